@@ -79,7 +79,8 @@ format: setup ## rewrite files into the house format
 	$(BIN)/ruff check --fix .
 
 proto: setup ## generate the protobuf messages again
-	$(BIN)/python -m grpc_tools.protoc -I . --python_out=. --pyi_out=. pyengine/provider/proto/*.proto cli/terraform/*.proto
+	$(BIN)/python -m grpc_tools.protoc -I . --python_out=. --pyi_out=. \
+		pyengine/provider/proto/*.proto pyengine/_workflows/terraform/*.proto
 
 catalog: setup ## generate the catalog of provider schemas again; needs terraform and micromamba
 	$(BIN)/python -m pyengine.install._generate_catalog build/catalog

@@ -6,11 +6,11 @@ from typing import Any, Final, TypeVar
 
 import click
 
-from cli.client import Work
-from cli.client.connections import TerminatedError
-from cli.invocation import Invocation
 from cli.options import settings_of
 from cli.terminal import Terminal
+from pyengine._workflows.client import Work
+from pyengine._workflows.client.connections import TerminatedError
+from pyengine._workflows.invocation import Invocation
 
 T = TypeVar("T")
 

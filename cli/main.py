@@ -21,7 +21,7 @@ import click
 from cli.compatibility import translate
 from cli.options import Group, format_of, with_formats
 from cli.output import print_notice
-from cli.text import cell
+from pyengine._workflows.text import cell
 from pyengine.errors import EXIT_FAILED, EXIT_USAGE, KilolockError
 
 # The exit status with which shells report Ctrl-C.

@@ -13,9 +13,9 @@ from typing import Any, Final
 import click
 import msgspec
 
-from cli.notices import as_log_line
-from cli.text import cell, encode_json, escaped, kl_command_in
 from pyengine import _csv
+from pyengine._workflows.notices import as_log_line
+from pyengine._workflows.text import cell, encode_json, escaped, kl_command_in
 
 _MOST_LISTED: Final = 25  # under a heading
 

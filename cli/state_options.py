@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from cli.options import F, Text, remember, settings_of
-from cli.text import TERRAGRUNT_HINT
+from pyengine._workflows.text import TERRAGRUNT_HINT
 from pyengine.errors import KilolockError
 from pyengine.state_url import StateUrl
 

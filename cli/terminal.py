@@ -7,8 +7,8 @@ from typing import TextIO
 import click
 
 from cli.output import print_notice, print_table
-from cli.reporter import Reporter, RootTable
-from cli.text import escaped
+from pyengine._workflows.reporter import Reporter, RootTable
+from pyengine._workflows.text import escaped
 
 
 class Terminal(Reporter):

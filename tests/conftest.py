@@ -7,8 +7,8 @@ from collections.abc import Iterator
 import pytest
 from hypothesis import HealthCheck, settings
 
-from cli.invocation import Invocation
 from cli.terminal import Terminal
+from pyengine._workflows.invocation import Invocation
 from tests.support import forking
 from tests.support.clusters import (
     NEWEST,

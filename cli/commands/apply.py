@@ -8,7 +8,7 @@
 
 A scope is the set of resources that a plan may change, chosen with -changed, -f or -target. A
 request or a saved plan without a scope is called plain. A plain apply in a directory without a
-Kilolock backend is passed on to Terraform. The work itself is in cli/applying.
+Kilolock backend is passed on to Terraform. The work itself is in _workflows/applying.
 """
 
 from dataclasses import replace
@@ -18,9 +18,6 @@ from uuid import UUID
 
 import click
 
-from cli.applying import failures, recovery, saved_plan
-from cli.applying.from_file import apply_file
-from cli.applying.from_request import plan_and_apply
 from cli.calls import call, invocation_of
 from cli.commands.env import root_option
 from cli.commands.plan import (
@@ -46,12 +43,15 @@ from cli.commands.terraform_options import (
     root_module_of,
     terraform_flags,
 )
-from cli.configuration.expressions import CONFIGURATION
-from cli.conflicts.links import OVERRIDE
 from cli.options import TEXT, Command, format_of, shared_options
 from cli.output import kl_command, print_json
-from cli.planning.request import Request
-from cli.terraform import flags
+from pyengine._workflows.applying import failures, recovery, saved_plan
+from pyengine._workflows.applying.from_file import apply_file
+from pyengine._workflows.applying.from_request import plan_and_apply
+from pyengine._workflows.configuration.expressions import CONFIGURATION
+from pyengine._workflows.conflicts.links import OVERRIDE
+from pyengine._workflows.planning.request import Request
+from pyengine._workflows.terraform import flags
 from pyengine.errors import KilolockError
 
 # These options switch off a guard, so each apply run records them.

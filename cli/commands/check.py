@@ -2,7 +2,7 @@
 
 A policy is a SQL query on the states of one Kilolock environment, which is a namespace of states.
 Each row that it returns is a violation. With plans, it sees the states as they will be after the
-apply, and only new rows count. cli/checking does the work.
+apply, and only new rows count. _workflows/checking does the work.
 
 The command also looks for links, which tie an object of a plan to another state: for example, that
 state uses or manages an object that the plan destroys.
@@ -18,18 +18,18 @@ from typing import BinaryIO, Final
 import click
 
 from cli.calls import call, invocation_of
-from cli.checking.given_plans import GivenPlan, compare_with_state, find_state
-from cli.checking.run import Checked, Users, check_states
-from cli.conflicts import links
 from cli.options import TEXT, Command, format_of, settings_of, shared_options
 from cli.output import print_json
-from cli.planning.summary import as_markdown
-from cli.policies.plan_json import parse_plan
-from cli.policies.report import Report
 from cli.state_options import slice_of, state_option
-from cli.text import escaped
 from pyengine import textfile
 from pyengine._policies.messages import Policy
+from pyengine._workflows.checking.given_plans import GivenPlan, compare_with_state, find_state
+from pyengine._workflows.checking.run import Checked, Users, check_states
+from pyengine._workflows.conflicts import links
+from pyengine._workflows.planning.summary import as_markdown
+from pyengine._workflows.policies.plan_json import parse_plan
+from pyengine._workflows.policies.report import Report
+from pyengine._workflows.text import escaped
 from pyengine.errors import EXIT_FAILED
 from pyengine.wording import count
 

@@ -13,12 +13,12 @@ from typing import Any, BinaryIO
 import click
 
 from cli.calls import use
-from cli.client import ServerClient, decode
 from cli.options import VERSION, VERSIONS, Command, format_of, shared_options
 from cli.output import print_json
 from cli.state_options import slice_of, slice_option, state_argument, state_option
-from cli.text import cell
 from pyengine import textfile
+from pyengine._workflows.client import ServerClient, decode
+from pyengine._workflows.text import cell
 from pyengine.errors import KilolockError
 
 

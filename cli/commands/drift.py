@@ -15,7 +15,7 @@ from cli.commands.drift_age import read_coverage
 from cli.options import TEXT, Group, exact_option, format_of, shared_options, with_formats
 from cli.output import print_json, print_notice, print_table
 from cli.state_options import ADDRESS, state_argument, state_of, state_option, state_or_all
-from cli.text import cell
+from pyengine._workflows.text import cell
 from pyengine.errors import KilolockError
 from pyengine.wording import count
 

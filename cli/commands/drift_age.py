@@ -17,8 +17,8 @@ import msgspec
 from cli.calls import call
 from cli.options import format_of
 from cli.output import kl_command
-from cli.refreshing.coverage import LastRefresh, count_covered, group_uncovered
-from cli.text import shorten
+from pyengine._workflows.refreshing.coverage import LastRefresh, count_covered, group_uncovered
+from pyengine._workflows.text import shorten
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.wording import ago, count
 

@@ -1,4 +1,4 @@
-"""kl state edit: change the attributes of one instance. cli/editing has the steps."""
+"""kl state edit: change the attributes of one instance. _workflows/editing has the steps."""
 
 import shlex
 from typing import Any, BinaryIO
@@ -9,13 +9,14 @@ from msgspec import Raw
 from cli.calls import call, invocation_of, use
 from cli.commands import editor
 from cli.commands.history import change_cells
-from cli.editing import json_text, protocol
-from cli.editing.protocol import Reading
 from cli.options import Command, format_of, shared_options
 from cli.output import print_json, print_list, print_notice, print_table
 from cli.state_options import ADDRESS, state_of, state_option
-from cli.text import cell
 from pyengine import textfile
+from pyengine._workflows.editing import json_text, protocol
+from pyengine._workflows.editing.attributes import attributes_of, with_attributes
+from pyengine._workflows.editing.protocol import Reading
+from pyengine._workflows.text import cell
 from pyengine.errors import KilolockError
 
 
@@ -60,7 +61,7 @@ def edit(ctx: click.Context, address: str, patch: BinaryIO | None, *, dry_run: b
 
 
 def _edit_in_editor(ctx: click.Context, reading: Reading, *, dry_run: bool) -> dict[str, Any]:
-    attributes = _attributes_of(reading)
+    attributes = attributes_of(reading)
     # Refuse a read-only token, a mirror or an old server before the user has typed anything.
     if not dry_run:
         call(ctx, "require_access", state=reading.state, permission="state:write")
@@ -73,16 +74,16 @@ def _edit_with_patch(
     ctx: click.Context, reading: Reading, file: BinaryIO, *, dry_run: bool
 ) -> dict[str, Any]:
     patch = json_text.read_object(textfile.read_stream(file, code="invalid_request"), "the patch")
-    return _store(ctx, reading, json_text.patched(_attributes_of(reading), patch), dry_run=dry_run)
+    return _store(ctx, reading, json_text.patched(attributes_of(reading), patch), dry_run=dry_run)
 
 
 def _store(
     ctx: click.Context, reading: Reading, attributes: str, *, dry_run: bool
 ) -> dict[str, Any]:
     """Preview the new attributes, and commit them if they differ."""
-    stored = _attributes_of(reading)
+    stored = attributes_of(reading)
     attributes = json_text.respelled(stored, attributes)
-    resources = _with_attributes(reading, attributes)
+    resources = with_attributes(reading, attributes)
     committed: dict[str, Any] = {}
     try:
         # This also refuses a server that is too old, and would record the commit as an apply.
@@ -112,32 +113,6 @@ def _store(
         "committed_serial": committed.get("committed_serial"),
         "new_version_id": committed.get("new_version_id"),
     }
-
-
-def _attributes_of(reading: Reading) -> str:
-    """Return the attributes of the instance's current object."""
-    for resource in json_text.elements(reading.resources):
-        for instance in json_text.elements(json_text.fields(resource)["instances"]):
-            fields = json_text.fields(instance)
-            if "deposed" not in fields and fields.get("attributes", "").startswith("{"):
-                return fields["attributes"]
-    raise KilolockError(
-        "invalid_request",
-        f"{reading.address} has no attributes to edit: it is an output, has only deposed objects,"
-        " or is in the format of Terraform 0.11",
-    )
-
-
-def _with_attributes(reading: Reading, attributes: str) -> str:
-    """Return the resources that were read, with other attributes in the current object."""
-    resources = []
-    for resource in json_text.elements(reading.resources):
-        instances = json_text.elements(json_text.fields(resource)["instances"])
-        for position, instance in enumerate(instances):
-            if "deposed" not in json_text.fields(instance):
-                instances[position] = json_text.with_field(instance, "attributes", attributes)
-        resources.append(json_text.with_field(resource, "instances", json_text.array(instances)))
-    return json_text.array(resources)
 
 
 def _print_result(ctx: click.Context, result: dict[str, Any]) -> None:

@@ -17,9 +17,9 @@ from pathlib import Path
 
 import click
 
-from cli.editing import json_text
 from cli.output import print_notice
 from pyengine import textfile
+from pyengine._workflows.editing import json_text
 from pyengine.errors import KilolockError
 
 

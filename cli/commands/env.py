@@ -2,9 +2,9 @@
 
 One directory can have several states, such as prod and staging. A [[root]] table of .kl.toml gives
 each a name, a state and variables. Terraform learns of these through environment variables, which
-cli/roots/environment.py computes: `entering` returns the changes that select a root, and `leaving`
-those that undo an earlier `kl env`. -root makes the changes in this process, and `kl env` prints
-them as shell commands.
+_workflows/roots/running/environment.py computes: `entering` returns the changes that select a root,
+and `leaving` those that undo an earlier `kl env`. -root makes the changes in this process, and `kl
+env` prints them as shell commands.
 """
 
 import os
@@ -23,13 +23,13 @@ from cli.commands.recursive import is_recursive
 from cli.commands.terraform_options import SELECTED, backend_options, flags_of, started_in
 from cli.options import Command, F
 from cli.output import print_notice
-from cli.roots import environment
-from cli.terraform.flags import ADDED
-from cli.text import shorten
+from pyengine._workflows.roots.running import environment
+from pyengine._workflows.terraform.flags import ADDED
+from pyengine._workflows.text import shorten
 from pyengine.errors import KilolockError
 
 if TYPE_CHECKING:
-    from cli.roots.root import DiscoveredRoot
+    from pyengine._workflows.roots.root import DiscoveredRoot
 
 # In `ctx.meta`, the name of the selected root.
 _NAME_KEY: Final = "kilolock.root"
@@ -117,9 +117,9 @@ def env(ctx: click.Context, name: str | None) -> None:
 
 def _open(ctx: click.Context, flags: list[str], *, for_shell: bool = False) -> environment.Changes:
     """Initialize the selected root, and return the changes that enter its environment."""
-    from cli.roots.finding.repository import Repository
-    from cli.roots.finding.servers import Servers
-    from cli.roots.running.opening import open_root, prepare_environment
+    from pyengine._workflows.roots.discovering.repository import Repository
+    from pyengine._workflows.roots.discovering.servers import Servers
+    from pyengine._workflows.roots.running.opening import open_root, prepare_environment
 
     name = ctx.meta[_NAME_KEY]
     choices = _root_names()
@@ -151,7 +151,7 @@ def _open(ctx: click.Context, flags: list[str], *, for_shell: bool = False) -> e
 
 def _find_unswitched(ctx: click.Context) -> "DiscoveredRoot | None":
     """Return the selected root, if its state may be mirrored from a bucket."""
-    from cli.roots.finding.discovery import Discovery
+    from pyengine._workflows.roots.discovering.discovery import Discovery
 
     name, here = ctx.meta[_NAME_KEY], Path.cwd()
     if name not in _root_names():
@@ -165,7 +165,7 @@ def _find_unswitched(ctx: click.Context) -> "DiscoveredRoot | None":
 
 def _root_names() -> list[str]:
     """Return the names of the current directory's roots. A root without a name is "."."""
-    from cli.configuration.declarations import read_tables
+    from pyengine._workflows.configuration.declarations import read_tables
 
     here = Path.cwd()
     tables = read_tables(here, [here])

@@ -10,10 +10,10 @@ from typing import Any, Final
 import click
 
 from cli.calls import call
-from cli.configuration.addresses import node_of
 from cli.options import TEXT, Command, format_of, shared_options
 from cli.output import print_json, print_notice, print_table
-from cli.text import escaped
+from pyengine._workflows.configuration.addresses import node_of
+from pyengine._workflows.text import escaped
 from pyengine.errors import KilolockError
 
 

@@ -11,11 +11,11 @@ from typing import Any, Final
 import click
 
 from cli.calls import call, use
-from cli.client import ServerClient, decode
 from cli.options import TEXT, VERSION, Command, Group, format_of, shared_options
 from cli.output import operation, print_json, print_table, title
 from cli.state_options import state_argument, state_of, state_option, state_or_all
-from cli.text import cell, encode_json
+from pyengine._workflows.client import ServerClient, decode
+from pyengine._workflows.text import cell, encode_json
 from pyengine.errors import EXIT_FAILED
 from pyengine.wording import count
 

@@ -12,12 +12,12 @@ from typing import Any, Final
 
 import click
 
-from cli import client
 from cli.calls import invocation_of
-from cli.client import identity
 from cli.options import TEXT, Command
 from cli.output import print_notice
-from cli.text import cell
+from pyengine._workflows import client
+from pyengine._workflows.client import identity
+from pyengine._workflows.text import cell
 from pyengine.settings import Settings, load, trust
 from pyengine.settings.values import parse_server_url
 

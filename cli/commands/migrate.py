@@ -1,7 +1,7 @@
 """The group kl migrate, and its commands `from` (import) and `to` (export).
 
-Both open a *store*, the bucket or directory with the state files, and pass it with their options
-to cli.migration. `migrate_report` prints the results. `migrate_switch` has the third command.
+Both open a *store*, the bucket or directory with the state files, and pass it with their options to
+_workflows/migration. `migrate_report` prints the results. `migrate_switch` has the third command.
 """
 
 from typing import Any, Final
@@ -16,11 +16,11 @@ from cli.commands.migrate_options import (
 )
 from cli.commands.migrate_report import print_import, print_totals
 from cli.commands.migrate_switch import switch
-from cli.migration.copies import read_copies
-from cli.migration.exporting import export_states
-from cli.migration.importing import Importer
-from cli.migration.opening import open_source, open_store
 from cli.options import TEXT, Group, shared_options
+from pyengine._workflows.migration.copies import read_copies
+from pyengine._workflows.migration.exporting import export_states
+from pyengine._workflows.migration.importing import Importer
+from pyengine._workflows.migration.opening import open_source, open_store
 
 
 @click.group(cls=Group)

@@ -6,12 +6,12 @@ from typing import Any, Final
 
 import click
 
-from cli.migration.batch import Batch
-from cli.migration.store import Source
-from cli.migration.transfer import TransferResult
 from cli.options import TEXT, F, settings_of
-from cli.reporter import Reporter
-from cli.text import escaped
+from pyengine._workflows.migration.batch import Batch
+from pyengine._workflows.migration.store import Source
+from pyengine._workflows.migration.transfer import TransferResult
+from pyengine._workflows.reporter import Reporter
+from pyengine._workflows.text import escaped
 from pyengine.state_url import shown_server
 from pyengine.wording import count
 

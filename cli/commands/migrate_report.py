@@ -12,15 +12,15 @@ import click
 
 from cli.calls import call
 from cli.commands.migrate_options import server_url
-from cli.migration.batch import Batch
-from cli.migration.copies import Copy, probably_abandoned
-from cli.migration.findings import Cause
-from cli.migration.importing import Importer
-from cli.migration.store import split_name, state_url
-from cli.migration.transfer import TransferResult
 from cli.options import format_of
 from cli.output import print_json, print_notice, print_table
-from cli.text import escaped, shorten
+from pyengine._workflows.migration.batch import Batch
+from pyengine._workflows.migration.copies import Copy, probably_abandoned
+from pyengine._workflows.migration.importing import Importer
+from pyengine._workflows.migration.remarks import Cause
+from pyengine._workflows.migration.store import split_name, state_url
+from pyengine._workflows.migration.transfer import TransferResult
+from pyengine._workflows.text import escaped, shorten
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.state_url import environment_prefix
 from pyengine.wording import count
@@ -136,9 +136,9 @@ def read_incomplete_notice(ctx: click.Context, batch: Batch) -> str | None:
 
 def _warn_of_missing_history(results: list[TransferResult]) -> None:
     """Name all of it, also from earlier runs: the source may be deleted after this one."""
-    lacking = [result for result in results if Cause.MISSING_HISTORY in result.findings]
+    lacking = [result for result in results if Cause.MISSING_HISTORY in result.remarks]
     for result in lacking:
-        detail = result.findings[Cause.MISSING_HISTORY]
+        detail = result.remarks[Cause.MISSING_HISTORY]
         print_notice(escaped(f"warning: the history of {result.state} is incomplete: {detail}"))
     if lacking:
         print_notice(

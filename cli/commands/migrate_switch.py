@@ -1,7 +1,7 @@
 """The command kl migrate switch, which rewrites a repository to use the imported states.
 
-It reads the server's records of the imports, lets cli.migration.switch plan the edits, and saves
-them. `migrate_switch_report` prints the result.
+It reads the server's records of the imports, lets _workflows/migration/switch plan the edits, and
+saves them. `migrate_switch_report` prints the result.
 """
 
 from collections.abc import Sequence
@@ -14,14 +14,14 @@ import click
 from cli.calls import use
 from cli.commands.migrate_options import name_prefixes, server_url
 from cli.commands.migrate_switch_report import print_switch, report_of
-from cli.migration.mirror import read_backend_states, record_switches
 from cli.options import TEXT, Command, format_of, settings_of, shared_options
 from cli.output import print_json
+from pyengine._workflows.migration.records import read_backend_states, record_switches
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.settings.values import invalid
 
 if TYPE_CHECKING:
-    from cli.migration.switch.imports import Imports
+    from pyengine._workflows.migration.switch.imports import Imports
 
 
 @click.command("switch", cls=Command)
@@ -99,11 +99,13 @@ def switch(
       kl migrate switch . -backend-config 'key={dir}/{env}.tfstate'
       kl migrate switch . -var 'environment={env}' -var-file 'environments/{env}.tfvars'
     """
-    from cli.migration.switch.options import Options
-    from cli.migration.switch.repository import Switch
-    from cli.terraform.binary import find_binary
+    from pyengine._workflows.migration.switch.options import SwitchOptions
+    from pyengine._workflows.migration.switch.repository import Switch
+    from pyengine._workflows.terraform.binary import find_binary
 
-    options = Options(directory.resolve(), backend_config, var, var_file, name, edit_generated)
+    options = SwitchOptions(
+        directory.resolve(), backend_config, var, var_file, name, edit_generated
+    )
     options.validate()
     imports = _read_imports(ctx, prefix)
 
@@ -126,7 +128,7 @@ def switch(
 
 def _read_imports(ctx: click.Context, prefix: Sequence[str]) -> "Imports":
     """Read the server's records of the imports that -prefix selects. Fail if there are none."""
-    from cli.migration.switch.imports import Imports
+    from pyengine._workflows.migration.switch.imports import Imports
 
     if not (server := server_url(ctx)):
         raise invalid("backend blocks need the URL of a server; set KL_STATE_URL or -state-url")

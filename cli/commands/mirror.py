@@ -8,24 +8,24 @@ from typing import Any, Final
 import click
 
 from cli.calls import call, invocation_of, use
-from cli.client import ServerClient, decode
 from cli.commands.migrate_options import batch_of, import_options, server_url
 from cli.commands.migrate_report import print_totals, read_incomplete_notice
-from cli.migration.batch import Batch
-from cli.migration.failures import announce_failure
-from cli.migration.findings import Cause, Finding
-from cli.migration.importing import Importer
-from cli.migration.opening import open_source
-from cli.migration.transfer import TransferResult
 from cli.options import TEXT, Command, format_of, settings_of, shared_options
 from cli.output import print_notice
-from cli.reporter import Reporter
-from cli.text import escaped
+from pyengine._workflows.migration.batch import Batch
+from pyengine._workflows.migration.failures import announce_failure
+from pyengine._workflows.migration.importing import Importer
+from pyengine._workflows.migration.mirroring import update_mirror
+from pyengine._workflows.migration.opening import open_source
+from pyengine._workflows.migration.remarks import Cause, Remark
+from pyengine._workflows.migration.transfer import TransferResult
+from pyengine._workflows.reporter import Reporter
+from pyengine._workflows.text import escaped
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.wording import count
 
 _QUERY: Final = "select account, type, count(*) from inventory group by 1, 2 order by 3 desc"
-# These findings are about files that have no state.
+# These remarks are about files that have no state.
 _OF_FILES: Final = (Cause.NOT_IMPORTED, Cause.NOT_LISTED, Cause.NOT_RECOGNIZED, Cause.BACKUP)
 
 
@@ -77,7 +77,8 @@ def mirror(
     try:
         batch = batch_of(reporter, open_source(location, options, hints, is_mirror=True), options)
         importer = _create_importer(batch, history=not no_history, delete_missing=delete_missing)
-        results = use(ctx, partial(_run, ctx, importer), create=True, pool=True)
+        work = partial(update_mirror, importer, has_server=settings_of(ctx).transport == "http")
+        results = use(ctx, work, create=True, pool=True)
     except (KilolockError, OSError):
         if webhook:
             announce_failure(reporter, partial(call, ctx), webhook, importer)
@@ -108,39 +109,13 @@ def _create_importer(batch: Batch, *, history: bool, delete_missing: bool) -> Im
     return importer
 
 
-async def _run(
-    ctx: click.Context, importer: Importer, client: ServerClient
-) -> list[TransferResult]:
-    results = await importer.run(client)
-    if settings_of(ctx).transport == "sql" and any(result.versions for result in results):
-        await _fill_cache(client)
-    has_failed = importer.errors or any(result.problems for result in results)
-    if not has_failed and not importer.batch.dry_run:
-        arguments = {"mirror": importer.source, "is_announced": False}
-        try:
-            await client.call("mark_mirror_failure", arguments)
-        except KilolockError as exc:
-            if exc.code != "server_too_old":
-                raise
-    return results
-
-
-async def _fill_cache(client: ServerClient) -> None:
-    """Do the background work of a server, without which queries are slow."""
-    try:
-        while decode(await client.call("fill_cache", {})):
-            pass
-    except KilolockError as exc:
-        print_notice(f"queries may be slow until kld serve fills their cache: {exc.message}")
-
-
 def _print_report(ctx: click.Context, importer: Importer, results: list[TransferResult]) -> int:
     """Print the news and the totals, and return the exit status."""
     batch = importer.batch
     is_json = format_of(ctx) == "json"
-    news = importer.findings if importer.is_first else importer.news
+    news = importer.remarks if importer.is_first else importer.news
     failed = {result.location for result in results if result.problems}  # printed in every run
-    _print_findings([finding for finding in news if finding.origin not in failed])
+    _print_remarks([remark for remark in news if remark.origin not in failed])
     for error in importer.errors:
         print_notice(error)
 
@@ -157,12 +132,12 @@ def _print_report(ctx: click.Context, importer: Importer, results: list[Transfer
     return EXIT_FAILED if importer.errors else status
 
 
-def _print_findings(findings: list[Finding]) -> None:
-    """Print one line for the findings that differ only in their state or file."""
+def _print_remarks(remarks: list[Remark]) -> None:
+    """Print one line for the remarks that differ only in their state or file."""
     groups = defaultdict(list)
-    for finding in findings:
-        subject = finding.origin if finding.cause in _OF_FILES else finding.state
-        groups[finding.cause, finding.detail].append(subject)
+    for remark in remarks:
+        subject = remark.origin if remark.cause in _OF_FILES else remark.state
+        groups[remark.cause, remark.detail].append(subject)
     for (cause, detail), subjects in sorted(groups.items()):
         line = f"{cause}: {', '.join(sorted(subjects))}: {detail}"
         print_notice(detail if cause == Cause.COPY else line)

@@ -15,7 +15,6 @@ from typing import Any, Final
 
 import click
 
-from cli.applying.plan_and_save import plan_and_save
 from cli.commands.env import root_option
 from cli.commands.recursive import (
     is_recursive,
@@ -36,15 +35,16 @@ from cli.commands.terraform_options import (
     root_module_of,
     terraform_flags,
 )
-from cli.configuration.addresses import parse_target
 from cli.options import F
 from cli.output import print_notice
-from cli.planning.foreground import run_command
-from cli.planning.relaying import texts_of_file
-from cli.planning.request import Request
-from cli.planning.rounds import CHANGES
-from cli.planning.terragrunt import require_unit_arguments
-from cli.terraform import flags
+from pyengine._workflows.applying.plan_and_save import plan_and_save
+from pyengine._workflows.configuration.addresses import parse_target
+from pyengine._workflows.planning.foreground import run_command
+from pyengine._workflows.planning.relaying import texts_of_file
+from pyengine._workflows.planning.request import Request
+from pyengine._workflows.planning.rounds import CHANGES
+from pyengine._workflows.planning.terragrunt import require_unit_arguments
+from pyengine._workflows.terraform import flags
 from pyengine.module_directory import configuration_files
 
 _SWITCHES: Final = {

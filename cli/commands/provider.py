@@ -5,7 +5,6 @@ lacks its arguments, such as a region. These commands store the arguments in the
 state, so that a scheduled refresh needs no checkout of the root module.
 """
 
-import asyncio
 import json
 import os
 from pathlib import Path
@@ -13,11 +12,9 @@ from typing import Any, BinaryIO, Final
 
 import click
 import msgspec
-from msgspec import Struct
 from msgspec.structs import asdict
 
 from cli.calls import call, use
-from cli.client import ServerClient
 from cli.commands.refresh import concurrency_option, search_path_option
 from cli.commands.terraform_options import (
     TerraformCommand,
@@ -28,8 +25,9 @@ from cli.commands.terraform_options import (
 from cli.options import TEXT, Group, format_of, shared_options
 from cli.output import kl_command, print_json, print_notice, print_table
 from cli.state_options import state_argument, state_of, state_option
-from cli.text import cell
 from pyengine import textfile
+from pyengine._workflows.client import ServerClient
+from pyengine._workflows.text import cell
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.provider.address import config_address
 from pyengine.provider.discovery import SearchPath
@@ -37,19 +35,6 @@ from pyengine.wording import count
 
 _source = click.argument("source", type=TEXT)
 _alias = click.option("-alias", metavar="NAME", help="Select the provider block with this alias.")
-
-
-class _Checked(Struct):
-    """A provider that a state needs. `problem` is None if it is ready."""
-
-    provider: str
-    objects: int
-    # Whether a configuration is stored for the provider.
-    is_configured: bool
-    version: str | None = None
-    problem: str | None = None
-    # The version of Terraform's plugin protocol that the provider speaks.
-    protocol: int | None = None
 
 
 @click.group(cls=Group)
@@ -156,7 +141,7 @@ def _read_object(file: BinaryIO) -> bytes:
 
 def _configure_all(ctx: click.Context, search_path: tuple[Path, ...]) -> int:
     """Store the provider blocks of the current directory, and report those that fail."""
-    from cli.planning.provider_blocks import store_blocks
+    from pyengine._workflows.planning.provider_blocks import store_blocks
 
     state = state_of(ctx)
     problems = store_blocks(
@@ -243,34 +228,12 @@ def verify(
     kl starts and configures each provider as kl refresh -all does. Exits with status 1 if a
     provider is not ready.
     """
-    from pyengine.refresh.providers import Providers, RequiredProvider, Session
+    from pyengine._workflows.refreshing.provider_check import check_providers
 
     state = state_of(ctx, name)
-
-    async def work(client: ServerClient) -> list[_Checked]:
-        session = Session(client)
-        providers = Providers(session, SearchPath.from_environment(search_path), os.environ, state)
-        slots = asyncio.Semaphore(concurrency)
-
-        async def check(required: RequiredProvider) -> _Checked:
-            checked = _Checked(required.provider, len(required.objects), required.is_configured)
-            if required.is_builtin:
-                checked.version = "builtin"
-                return checked
-            try:
-                async with slots, providers.ready(required, validate=True) as ready:
-                    checked.version = ready.found.version
-                    checked.protocol = ready.client.protocol
-                    if unknown := set(required.types) - ready.types.keys():
-                        checked.problem = f"unknown resource type {', '.join(sorted(unknown))}"
-            except KilolockError as exc:
-                checked.problem = exc.message
-            return checked
-
-        needed = await session.call(list[RequiredProvider], "required_providers", state=state)
-        return await asyncio.gather(*map(check, needed))
-
-    found = use(ctx, work, pool=True)
+    found = use(
+        ctx, lambda client: check_providers(client, state, search_path, concurrency), pool=True
+    )
     if format_of(ctx) == "json":
         print_json([asdict(item) | {"object_count": item.objects} for item in found])
     else:

@@ -12,13 +12,13 @@ import click
 import msgspec
 
 from cli.calls import invocation_of
-from cli.client.connections import run
-from cli.client.sql_client import embedded_conninfo
 from cli.options import TEXT, Command, exact_option, format_of, settings_of, with_formats
 from cli.output import print_csv, print_json, print_notice, print_table
-from cli.reporter import Reporter
-from cli.text import escaped
 from pyengine import textfile
+from pyengine._workflows.client.connections import run
+from pyengine._workflows.client.sql_client import embedded_conninfo
+from pyengine._workflows.reporter import Reporter
+from pyengine._workflows.text import escaped
 from pyengine.settings import Settings
 from pyengine.wording import count
 

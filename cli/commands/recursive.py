@@ -2,19 +2,18 @@
 
 -recursive works on every root module (root, for short) below the current directory. This module
 checks the command line, and turns it into a `Request`, which says how to plan each root, and
-`RunOptions`, which concern the whole run. cli/roots does the work. `kl refresh -recursive` shares
-the selection options and `opened_repository`.
+`RunOptions`, which concern the whole run. _workflows/roots does the work. `kl refresh -recursive`
+shares the selection options and `opened_repository`.
 
 `kl plan -recursive -out` writes a review file, which lists the planned changes.
 `kl apply -recursive FILE` plans again, and applies a root only if the file has all its changes.
 
-Every plan imports this module, so cli/roots is imported only where it is needed.
+Every plan imports this module, so _workflows/roots is imported only where it is needed.
 """
 
 import os
-import tempfile
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -25,14 +24,14 @@ from cli.calls import invocation_of
 from cli.commands.terraform_options import RECURSIVE_OPTIONS, backend_options, flags_of, started_in
 from cli.options import F, format_of
 from cli.output import kl_command, print_json, print_notice
-from cli.terraform import flags as terraform_flags
-from cli.text import shorten
 from pyengine import textfile
-from pyengine.errors import EXIT_FAILED, KilolockError
+from pyengine._workflows.terraform import flags as terraform_flags
+from pyengine._workflows.text import shorten
+from pyengine.errors import EXIT_FAILED
 
 if TYPE_CHECKING:
-    from cli.roots.finding.repository import Repository
-    from cli.roots.reviewing.review_file import Review
+    from pyengine._workflows.roots.discovering.repository import Repository
+    from pyengine._workflows.roots.reviewing.review_file import Review
 
 _MOST_JOBS: Final = 4  # by default: a large provider takes a gigabyte of memory
 # These flags apply to a single root module.
@@ -97,7 +96,7 @@ def is_review(path: Path) -> bool:
 def show_review(path: Path, *, as_json: bool) -> None:
     """Print a review file."""
     from cli.commands.recursive_report import print_review
-    from cli.roots.reviewing.review_file import read_review
+    from pyengine._workflows.roots.reviewing.review_file import read_review
 
     review = read_review(path)
     if as_json:
@@ -106,40 +105,23 @@ def show_review(path: Path, *, as_json: bool) -> None:
         print_review(review)
 
 
-@contextmanager
 def opened_repository(
     ctx: click.Context, flags: Sequence[str], *, with_unswitched: bool = False
-) -> Iterator["Repository"]:
-    """Yield the root modules below the current directory. Any error in the block exits with 1."""
-    from cli.roots.finding.repository import Repository
-    from cli.roots.finding.servers import Servers
-    from cli.roots.running.opening import prepare_environment
+) -> AbstractContextManager["Repository"]:
+    """Open the root modules that the options select below the current directory."""
+    from pyengine._workflows.roots.running.opening import open_repository
 
     given = ctx.meta[RECURSIVE_OPTIONS]
-    shell_directory = started_in(ctx)
-    invocation = invocation_of(ctx)
-    try:
-        servers = Servers(invocation, backend_options(ctx), runs_terraform="list" not in given)
-        only, exclude = given.get("only", ()), given.get("exclude", ())
-        with (
-            invocation.connections.delegating(),
-            tempfile.TemporaryDirectory(prefix="kl-") as scratch,
-        ):
-            repository = Repository(
-                Path.cwd(),
-                shell_directory,
-                servers,
-                flags,
-                Path(scratch),
-                only,
-                exclude,
-                with_unswitched=with_unswitched,
-            )
-            prepare_environment(shell_directory)
-            yield repository
-    except KilolockError as exc:
-        exc.exit_code = EXIT_FAILED
-        raise
+    return open_repository(
+        invocation_of(ctx),
+        started_in(ctx),
+        backend_options(ctx),
+        flags,
+        only=given.get("only", ()),
+        exclude=given.get("exclude", ()),
+        runs_terraform="list" not in given,
+        with_unswitched=with_unswitched,
+    )
 
 
 def run_recursive(
@@ -155,11 +137,11 @@ def run_recursive(
 
     `scope` has the values of the options that choose a scope, such as -changed.
     """
-    from cli.planning.request import Request
-    from cli.planning.rounds import CHANGES
-    from cli.roots.reviewing.review_file import with_flags_of_plan
-    from cli.roots.run import list_roots, run_repository
-    from cli.roots.running.work import RunOptions
+    from pyengine._workflows.planning.request import Request
+    from pyengine._workflows.planning.rounds import CHANGES
+    from pyengine._workflows.roots.reviewing.review_file import with_flags_of_plan
+    from pyengine._workflows.roots.run import list_roots, run_repository
+    from pyengine._workflows.roots.running.work import RunOptions
 
     given = ctx.meta[RECURSIVE_OPTIONS]
     out = ctx.params.get("out")
@@ -220,7 +202,7 @@ def _is_destroy(ctx: click.Context, review: "Review | None", *, changed: bool) -
 
 def _read_review(ctx: click.Context, name: str, scope: Mapping[str, Any]) -> "Review":
     """Read a review file, and select its roots. The command line can narrow that selection."""
-    from cli.roots.reviewing.review_file import read_review
+    from pyengine._workflows.roots.reviewing.review_file import read_review
 
     review = read_review(Path(name))
     given = ctx.meta[RECURSIVE_OPTIONS]

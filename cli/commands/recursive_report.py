@@ -6,12 +6,12 @@ from typing import Any
 import click
 
 from cli.output import print_notice, print_table
-from cli.planning import summary
-from cli.roots.outcome import RootOutcome, Status
-from cli.roots.reviewing.report import DESTROYS, IGNORES, listed_roots, table_of
-from cli.roots.reviewing.review_file import Review
 from cli.terminal import Terminal
-from cli.text import escaped, shorten
+from pyengine._workflows.planning import summary
+from pyengine._workflows.roots.outcome import RootOutcome, Status
+from pyengine._workflows.roots.reviewing.report import DESTROYS, IGNORES, listed_roots, table_of
+from pyengine._workflows.roots.reviewing.review_file import Review
+from pyengine._workflows.text import escaped, shorten
 from pyengine.state_url import name_with_slice
 
 

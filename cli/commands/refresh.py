@@ -19,7 +19,6 @@ import click
 import msgspec
 
 from cli.calls import invocation_of, use, use_delegated
-from cli.client import ServerClient, Work
 from cli.commands.env import UNSWITCHED, root_option
 from cli.commands.recursive import is_recursive, opened_repository, selection_options
 from cli.commands.terraform_options import (
@@ -34,6 +33,7 @@ from cli.options import Time, settings_of, shared_options
 from cli.output import print_notice
 from cli.state_options import slice_of, state_argument, state_or_all
 from pyengine import times
+from pyengine._workflows.client import ServerClient, Work
 from pyengine.errors import EXIT_FAILED
 from pyengine.provider.discovery import SearchPath
 from pyengine.refresh.result import Options
@@ -42,8 +42,8 @@ from pyengine.settings.trust import same_server
 from pyengine.state_url import StateUrl
 
 if TYPE_CHECKING:
-    from cli.refreshing.job import Job
-    from cli.refreshing.summary import Outcome
+    from pyengine._workflows.refreshing.job import Job
+    from pyengine._workflows.refreshing.summary import RefreshOutcome
 
 
 class _Seconds(click.IntRange):
@@ -166,7 +166,7 @@ def refresh(
       kl refresh -recursive                      # all root modules below here
       kl refresh -all -older-than 24h -jobs 4    # all states, on a schedule
     """
-    from cli.refreshing.job import Job
+    from pyengine._workflows.refreshing.job import Job
 
     is_named = name is not None or "state" in ctx.ensure_object(dict)
     has_root_option = SELECTED in ctx.meta or UNSWITCHED in ctx.meta
@@ -194,10 +194,10 @@ def refresh(
 
 def _refresh_roots(
     ctx: click.Context, search_path: tuple[Path, ...], options: Options, jobs: int
-) -> list["Outcome"]:
+) -> list["RefreshOutcome"]:
     """Refresh each selected root module in a process of its own."""
-    from cli.refreshing.every_root import refresh_every_root, summarize_root
-    from cli.refreshing.mirrored import MirroredRoots
+    from pyengine._workflows.refreshing.every_root import refresh_every_root, summarize_root
+    from pyengine._workflows.refreshing.mirrored import MirroredRoots
 
     with opened_repository(ctx, flags_of(ctx), with_unswitched=True) as repository:
         mirrored = MirroredRoots(
@@ -212,9 +212,9 @@ def _refresh_roots(
 
 def _refresh_all(
     ctx: click.Context, search_path: tuple[Path, ...], options: Options, older_than: str, jobs: int
-) -> list["Outcome"]:
+) -> list["RefreshOutcome"]:
     """Refresh all states without their root modules."""
-    from cli.refreshing.every_state import refresh_every_state
+    from pyengine._workflows.refreshing.every_state import refresh_every_state
 
     search = SearchPath.from_environment(search_path)
     return refresh_every_state(
@@ -227,7 +227,7 @@ def _refresh_all(
     )
 
 
-def _report(ctx: click.Context, job: "Job", outcomes: list["Outcome"]) -> int:
+def _report(ctx: click.Context, job: "Job", outcomes: list["RefreshOutcome"]) -> int:
     """Print a table of the outcomes, and return the exit status."""
     from cli.commands.refresh_report import print_summaries
 
@@ -246,10 +246,10 @@ def _refresh_one(
 ) -> int:
     """Refresh one state, print the report, and return the exit status."""
     from cli.commands.refresh_report import print_report, progress_bar
-    from cli.migration.source_check import check_source
-    from cli.refreshing.mirrored import find_old_backend, find_own_state
-    from cli.refreshing.summary import Target
-    from cli.roots.module_refresh import refresh_mirrored_module, refresh_root_module
+    from pyengine._workflows.migration.source_check import check_source
+    from pyengine._workflows.refreshing.mirrored import find_old_backend, find_own_state
+    from pyengine._workflows.refreshing.one_root import refresh_mirrored_module, refresh_root_module
+    from pyengine._workflows.refreshing.summary import RefreshTarget
     from pyengine.refresh.providers import Session
     from pyengine.refresh.run import refresh as run_refresh
 
@@ -271,7 +271,7 @@ def _refresh_one(
         named, workspace = (None, root.workspace) if root else (state_or_all(ctx, name), None)
         mirrored = find_own_state(job.reporter, partial(use, ctx), checkout, named, workspace)
     state, slice_name = (mirrored.name, "") if mirrored else slice_of(ctx, name)
-    job.target = Target(partial(use, ctx), state, slice_name)
+    job.target = RefreshTarget(partial(use, ctx), state, slice_name)
     with progress_bar() as progress:
         if mirrored:
             result = refresh_mirrored_module(

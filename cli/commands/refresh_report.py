@@ -17,8 +17,13 @@ import msgspec
 
 from cli.options import format_of
 from cli.output import print_json, print_list, print_notice, print_pairs, print_table
-from cli.refreshing.summary import RefreshSummary, describe_superseded, merged, one_line
-from cli.text import cell
+from pyengine._workflows.refreshing.summary import (
+    RefreshSummary,
+    describe_superseded,
+    merged,
+    one_line,
+)
+from pyengine._workflows.text import cell
 from pyengine.refresh.result import Progress, Result
 from pyengine.wording import count, listed
 

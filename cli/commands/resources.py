@@ -16,7 +16,7 @@ from cli.commands.edit import edit
 from cli.options import VERSION, VERSIONS, Command, Group, format_of, shared_options
 from cli.output import print_json, print_list, print_notice, print_pairs, print_table, title
 from cli.state_options import ADDRESS, STATE, slice_of, state_of, state_option
-from cli.text import cell, escaped
+from pyengine._workflows.text import cell, escaped
 from pyengine.wording import count
 
 _PAST_TENSE: Final = {"remove": "removed", "move": "moved", "rollback": "rolled back"}

@@ -10,12 +10,12 @@ from typing import Any, Final
 import click
 
 from cli.calls import call
-from cli.configuration.addresses import node_of
 from cli.options import Command, Time, format_of, shared_options
 from cli.output import print_json, print_table
 from cli.state_options import explicit_state, explicit_state_argument
-from cli.text import cell
 from pyengine import textfile
+from pyengine._workflows.configuration.addresses import node_of
+from pyengine._workflows.text import cell
 from pyengine.errors import EXIT_FAILED
 from pyengine.wording import count
 

@@ -13,7 +13,7 @@ from cli.calls import call
 from cli.options import TEXT, Group, format_of, shared_options
 from cli.output import print_json, print_table
 from cli.state_options import ADDRESS, state_argument, state_of, state_option
-from cli.text import cell
+from pyengine._workflows.text import cell
 from pyengine.wording import count
 
 

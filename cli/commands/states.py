@@ -14,7 +14,7 @@ from cli.calls import call
 from cli.options import TEXT, Command, format_of, shared_options
 from cli.output import operation, print_json, print_list, print_notice, print_pairs, print_table
 from cli.state_options import state_argument, state_or_all
-from cli.text import cell, name_part
+from pyengine._workflows.text import cell, name_part
 from pyengine.wording import age, ago, count
 
 
@@ -168,7 +168,7 @@ def _comparison(source: dict[str, Any]) -> str:
 
 def _warn_if_unfinished() -> None:
     """Print a notice if a `kl plan` or `kl apply` in this directory was interrupted."""
-    from cli.planning.runs import ERRORED, is_applying, unfinished_runs
+    from pyengine._workflows.planning.runs import ERRORED, is_applying, unfinished_runs
     from pyengine.module_directory import data_directory
 
     directory = Path.cwd()

@@ -21,15 +21,15 @@ import click
 from cli.calls import invocation_of
 from cli.commands.option_groups import write_options
 from cli.options import Command, F, actor_option, settings_of
-from cli.terraform.binary import TerraformBinary, find_binary
-from cli.terraform.flags import from_environment, is_on
+from pyengine._workflows.terraform.binary import TerraformBinary, find_binary
+from pyengine._workflows.terraform.flags import from_environment, is_on
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings, load
 from pyengine.settings.trust import same_server
 from pyengine.state_url import StateUrl, shown_server
 
 if TYPE_CHECKING:
-    from cli.planning.root_module import RootModule
+    from pyengine._workflows.planning.root_module import RootModule
 
 # Flags that are passed to Terraform unchanged, each with its metavar and its help.
 # A flag without a metavar takes no value. The metavar "false" marks an optional boolean value.
@@ -221,7 +221,7 @@ def binary_of(ctx: click.Context) -> TerraformBinary:
 
 def root_module_of(ctx: click.Context) -> "RootModule":
     """Return the root module in the current directory. Its runs end with the command."""
-    from cli.planning.root_module import RootModule
+    from pyengine._workflows.planning.root_module import RootModule
 
     if SELECTED in ctx.meta:
         return cast("RootModule", ctx.meta[SELECTED])

@@ -13,7 +13,7 @@ from cli.calls import call
 from cli.options import Command, format_of, shared_options
 from cli.output import print_json
 from cli.state_options import STATE, slice_of, state_option
-from cli.text import cell
+from pyengine._workflows.text import cell
 
 
 @click.command(cls=Command)

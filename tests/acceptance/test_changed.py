@@ -9,7 +9,7 @@ from dataclasses import replace
 import pytest
 
 from cli.main import kl as group
-from cli.planning.changed import strategy as changed
+from pyengine._workflows.planning.changed import strategy as changed
 from tests.support.configurations import Configuration
 from tests.support.constructs import TERRAFORM
 from tests.support.scoped_plans import (

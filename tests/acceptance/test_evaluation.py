@@ -10,9 +10,9 @@ from unicodedata import normalize
 
 import pytest
 
-from cli.configuration.arguments import to_native
-from cli.configuration.checkout import Checkout
-from cli.configuration.evaluation import UNKNOWN, Values
+from pyengine._workflows.configuration.arguments import to_native
+from pyengine._workflows.configuration.checkout import Checkout
+from pyengine._workflows.configuration.evaluation import UNKNOWN, Values
 from pyengine.quoting import quoted
 from tests.support.expressions import Expressions
 

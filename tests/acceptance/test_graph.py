@@ -4,8 +4,8 @@ import os
 
 import pytest
 
-from cli.configuration.addresses import Node
-from cli.configuration.graph import Configuration
+from pyengine._workflows.configuration.addresses import Node
+from pyengine._workflows.configuration.graph import Configuration
 from tests.support import configurations
 from tests.support.constructs import TERRAFORM
 from tests.support.constructs_opentofu import OPENTOFU

@@ -81,6 +81,6 @@ def test_an_apply_records_providers_and_the_repository(terraform, backend):
 
 def test_a_failure_to_record_does_not_fail_the_apply(terraform):
     write_version(terraform, 'R "a" {}', 1)
-    fault = "import cli.git as git; git.origin_url = None"
+    fault = "import pyengine._workflows.git as git; git.origin_url = None"
     done = run(terraform, "apply -auto-approve", fault=fault)
     assert "cannot read the module and provider versions" in done.err

@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from cli.configuration.addresses import parse_target
-from cli.terraform.plan_file import read_plan
-from cli.terraform.prior_state import PriorState
-from cli.terraform.shown_plan import read_shown
+from pyengine._workflows.configuration.addresses import parse_target
+from pyengine._workflows.terraform.plan_file import read_plan
+from pyengine._workflows.terraform.prior_state import PriorState
+from pyengine._workflows.terraform.shown_plan import read_shown
 from pyengine.errors import KilolockError
 from tests.support.documents import instance, resource, state
 from tests.support.scoped_plans import applied

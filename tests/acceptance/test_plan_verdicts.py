@@ -4,12 +4,12 @@ import json
 
 import pytest
 
-from cli.roots.outcome import Output
-from cli.roots.reviewing.preview import PlannedState
-from cli.terraform import plan_file
-from cli.terraform.errors import reports_error
-from cli.terraform.plan_file import read_plan
-from cli.terraform.shown_plan import read_shown
+from pyengine._workflows.roots.outcome import Output
+from pyengine._workflows.roots.reviewing.preview import PlannedState
+from pyengine._workflows.terraform import plan_file
+from pyengine._workflows.terraform.errors import reports_error
+from pyengine._workflows.terraform.plan_file import read_plan
+from pyengine._workflows.terraform.shown_plan import read_shown
 from tests.support.terraform import OLD_BINARIES, Terraform, programs
 
 pytestmark = [pytest.mark.slow, pytest.mark.opentofu]

@@ -2,9 +2,9 @@
 
 import pytest
 
-from cli.policies.checking import run_check
-from cli.policies.plans import read_plan
 from pyengine._policies.messages import Policy
+from pyengine._workflows.policies.checking import run_check
+from pyengine._workflows.policies.plans import read_plan
 from pyengine.settings import load
 
 BEFORE = """

@@ -76,13 +76,13 @@ def test_providers_are_resolved_as_terraform_does(terraform, text):
 
 def test_show_json_gives_no_false_provider_for_an_inherited_default(terraform):
     write_version(terraform, f"{_call('m')}-- m/main.tf --\n{_A}", 1)
-    untested = "from cli.terraform import plan_file; plan_file._TESTED.clear()"
+    untested = "from pyengine._workflows.terraform import plan_file; plan_file._TESTED.clear()"
     assert is_native(run(terraform, "plan -target=module.m", fault=untested).err)
 
 
 # The search for a provider block ends at a module's own block, even if that is empty.
 STOPS_EARLY = """
-from cli.configuration.provider_graph import ProviderGraph
+from pyengine._workflows.configuration.provider_graph import ProviderGraph
 ProviderGraph._passed = lambda *_: None
 """
 TLS = """

@@ -18,7 +18,7 @@ from tests.support.scoped_plans import (
 pytestmark = pytest.mark.slow
 
 DEAF_PARSER = """
-from cli.configuration.syntax import NativeFile
+from pyengine._workflows.configuration.syntax import NativeFile
 NativeFile.__init__ = lambda self, source, real=NativeFile.__init__: (
     real(self, source), self.other_starts.extend(self.starts), self.other_starts.sort(),
     self.starts.clear(),
@@ -194,7 +194,8 @@ R "a" {
     write_version(terraform, text, 1)
     install_providers(terraform, "local")
     terraform("init")
-    untested = "from cli.terraform import plan_file; plan_file._TESTED.clear()"  # use show -json
+    # An untested release makes kl use show -json.
+    untested = "from pyengine._workflows.terraform import plan_file; plan_file._TESTED.clear()"
     for fault in (None, untested):
         run(terraform, "plan -changed -summary=summary.md", fault=fault)
         summary = (terraform.folder / "summary.md").read_text()

@@ -169,7 +169,10 @@ def test_a_provider_block_that_reads_no_object_needs_no_plugin(terraform):
 @pytest.mark.costly
 def test_a_missing_type_ends_in_one_plain_run(pet):
     pet.write('resource "random_pet" "a" { length = 3 }\n')
-    blind = "from cli.planning.state_client import StateClient\nStateClient.read = lambda *_: b''"
+    blind = (
+        "from pyengine._workflows.planning.state_client import StateClient\n"
+        "StateClient.read = lambda *_: b''"
+    )
     for args in ([], ["-json"], ["-changed"]):
         done = relaying(pet, blind).attempt("plan", "-detailed-exitcode", *args)
         assert done.exit_code == 2, done

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cli.terraform.plan_file import read_plan
+from pyengine._workflows.terraform.plan_file import read_plan
 from tests.support.cloud import running_cloud
 from tests.support.company import ALIAS, EDITS, FILES, PROVIDER, cloud_variables
 from tests.support.relay import shown, was_relayed

@@ -355,7 +355,7 @@ R "c" { input = "{{one=>two}}" }
     assert "left out: terraform_data.a: update in the unscoped plan" in done.err
     assert "left out: terraform_data.b: update, with other values" in done.err
     fault = """
-from cli.configuration.scratch import Scratch
+from pyengine._workflows.configuration.scratch import Scratch
 Scratch._cut = lambda *args, real=Scratch._cut: real(*args).replace(b"two", b"three")
 """
     assert "MISMATCH: terraform_data.c" in run(terraform, "plan -f c.tf -verify", 1, fault).err

@@ -4,10 +4,10 @@ from contextlib import closing
 
 import pytest
 
-from cli.planning.entry import plan_request
-from cli.planning.planner import Planner
-from cli.planning.request import Request
-from cli.planning.root_module import RootModule
+from pyengine._workflows.planning.entry import plan_request
+from pyengine._workflows.planning.planner import Planner
+from pyengine._workflows.planning.request import Request
+from pyengine._workflows.planning.root_module import RootModule
 from tests.support.scoped_plans import applied, kl
 
 TEXT = """

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 
-from cli.terraform.binary import TerraformBinary
+from pyengine._workflows.terraform.binary import TerraformBinary
 from tests.support.scoped_plans import kl
 from tests.support.terraform import Terraform
 from tests.support.waiting import wait_for
@@ -31,8 +31,8 @@ os.write(1, b"saved\\n")
 RUN = """
 import sys
 from pathlib import Path
-from cli.terraform import signals
-from cli.terraform.binary import TerraformBinary
+from pyengine._workflows.terraform import signals
+from pyengine._workflows.terraform.binary import TerraformBinary
 
 must_forward = signals.Witness.must_forward
 def logged(witness):

@@ -34,11 +34,11 @@ _EDITED = ('default = "1.0"', 'default = "1.1"')
 # Stores receipts as a first plan would, where Terraform cannot finish one.
 _SEED = """
 from pathlib import Path
-from cli.configuration.variables import Variables
-from cli.planning.changed.receipts import Receipts
-from cli.planning.root_module import RootModule
-from cli.terraform.prior_state import PriorState
-from cli.invocation import Invocation
+from pyengine._workflows.configuration.variables import Variables
+from pyengine._workflows.planning.changed.receipts import Receipts
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.terraform.prior_state import PriorState
+from pyengine._workflows.invocation import Invocation
 from cli.terminal import Terminal
 with Invocation(Terminal()) as invocation:
     receipts = Receipts(RootModule.open(invocation, Path(), Path()), Variables(Path(), []))

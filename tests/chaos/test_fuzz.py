@@ -14,8 +14,8 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from cli.configuration.directory import read_file
 from pyengine import statefile
+from pyengine._workflows.configuration.directory import read_file
 from pyengine.codec import Codec, CodecError, DynamicValue
 from pyengine.errors import KilolockError
 from tests.support.constructs import TERRAFORM

@@ -2,10 +2,10 @@
 
 import pytest
 
-from cli.applying.diagnosis import Diagnosis
-from cli.applying.failures import message_for
-from cli.configuration.graph import Configuration
-from cli.invocation import Failure, find_job_url
+from pyengine._workflows.applying.diagnosis import Diagnosis
+from pyengine._workflows.applying.failures import message_for
+from pyengine._workflows.configuration.graph import Configuration
+from pyengine._workflows.invocation import Failure, find_job_url
 
 GITHUB = {
     "GITHUB_SERVER_URL": "https://git.example.com",

@@ -2,9 +2,9 @@
 
 from pathlib import Path
 
-from cli.configuration.block_arguments import find_set_arguments
-from cli.configuration.checkout import Checkout
-from cli.configuration.evaluation import Values
+from pyengine._workflows.configuration.block_arguments import find_set_arguments
+from pyengine._workflows.configuration.checkout import Checkout
+from pyengine._workflows.configuration.evaluation import Values
 
 MODULE = """
 variable "rules" { default = [] }

@@ -8,8 +8,8 @@ from contextlib import closing
 import psutil
 import pytest
 
-from cli.client.delegate import Delegate
-from cli.roots.finding.mirrored import NotCoveredError
+from pyengine._workflows.client.delegate import Delegate
+from pyengine._workflows.roots.discovering.mirrored import NotCoveredError
 from tests.support.leftovers import is_alive
 from tests.support.waiting import wait_for
 

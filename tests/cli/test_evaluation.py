@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from cli.configuration.checkout import Checkout
-from cli.configuration.evaluation import UNKNOWN, Values, constant
+from pyengine._workflows.configuration.checkout import Checkout
+from pyengine._workflows.configuration.evaluation import UNKNOWN, Values, constant
 from pyengine.backend_block import written_backend
 from pyengine.module_directory import configuration_files, uses_tofu
 from pyengine.quoting import quoted

@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from cli.configuration.addresses import parse_target
-from cli.planning import guards
-from cli.planning.guards import Case, Step, judge, select_guards
-from cli.planning.request import Request
-from cli.planning.verdict import Entrance, Guard
+from pyengine._workflows.configuration.addresses import parse_target
+from pyengine._workflows.planning import guards
+from pyengine._workflows.planning.guards import Case, Step, judge, select_guards
+from pyengine._workflows.planning.request import Request
+from pyengine._workflows.planning.verdict import Entrance, Guard
 
 PLAN = Request("plan", [])
 APPLY = Request("apply", [], will_apply=True, is_approved=True)

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from cli.output import print_csv
-from cli.refreshing.message import compose
-from cli.refreshing.news import Finding, News
-from cli.refreshing.summary import Outcome, RefreshSummary
 from pyengine import times
+from pyengine._workflows.refreshing.message import compose
+from pyengine._workflows.refreshing.news import Finding, News
+from pyengine._workflows.refreshing.summary import RefreshOutcome, RefreshSummary
 from tests.support.documents import instance, resource, state
 
 RED = "\x1b[31mred\x1b[0m"
@@ -48,7 +48,7 @@ def test_csv_sends_no_control_characters_to_a_terminal(capfd, monkeypatch):
 
 def test_webhook_text_is_escaped_and_bounded():
     findings = [Finding('a.b["<!channel>\n&"]'), Finding("a.c", change="🌍" * 9000)]
-    drifted = [News(Outcome(RefreshSummary(f"s{no}")), findings) for no in range(500)]
+    drifted = [News(RefreshOutcome(RefreshSummary(f"s{no}")), findings) for no in range(500)]
     text = compose(["@all`"], drifted, ["500 of 501 states covered"])
     first, _, third, *rest, last, coverage = text.splitlines()
     assert coverage == "500 of 501 states covered"

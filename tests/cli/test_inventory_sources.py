@@ -2,8 +2,8 @@
 
 import pytest
 
-from cli.configuration.installed import InstalledModule
-from cli.planning.inventory import ModuleVersion, describe_module, repository_name
+from pyengine._workflows.configuration.installed import InstalledModule
+from pyengine._workflows.planning.inventory import ModuleVersion, describe_module, repository_name
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from cli.client.sql_client import SqlClient
+from pyengine._workflows.client.sql_client import SqlClient
 from server.commands import kld
 from tests.support.documents import ENCRYPTED, encoded, instance, lock_info, resource, state
 from tests.support.service import running_server

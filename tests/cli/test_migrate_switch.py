@@ -8,8 +8,8 @@ from uuid import uuid4
 
 import pytest
 
-from cli.configuration.checkout import Checkout
-from cli.configuration.remote_state_urls import find_reads
+from pyengine._workflows.configuration.checkout import Checkout
+from pyengine._workflows.configuration.remote_state_urls import find_reads
 from tests.support.documents import encoded, instance, resource, state
 from tests.support.switching import Repository, backend, read, reader, tree, write
 

@@ -7,7 +7,7 @@ from uuid import uuid4
 
 import pytest
 
-from cli.migration.transfer import MigrationStatus
+from pyengine._workflows.migration.transfer import MigrationStatus
 from tests.support.documents import instance, resource, state
 from tests.support.switching import Repository, backend, block, read, reader, tables, tree, write
 
@@ -249,5 +249,7 @@ def test_a_server_that_is_too_old(repository, monkeypatch):
     async def without_is_empty(*_):
         return {"app": MigrationStatus(origin="s3://sw/app")}
 
-    monkeypatch.setattr("cli.migration.switch.imports.read_statuses", without_is_empty)
+    monkeypatch.setattr(
+        "pyengine._workflows.migration.switch.imports.read_statuses", without_is_empty
+    )
     assert repository.run("switch", ".", "-json").code == "server_too_old"

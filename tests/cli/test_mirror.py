@@ -6,7 +6,7 @@ from uuid import uuid4
 
 import pytest
 
-from cli.client.http_client import HttpClient
+from pyengine._workflows.client.http_client import HttpClient
 from tests.support.documents import instance, lock_info, remote_state, resource, state
 from tests.support.mirroring import Mirror
 from tests.support.service import running_server

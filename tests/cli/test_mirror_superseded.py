@@ -9,7 +9,7 @@ from uuid import uuid4
 
 import pytest
 
-from cli.migration import source_check
+from pyengine._workflows.migration import source_check
 from tests.support import emulators
 from tests.support.buckets import Bucket, use_cloud
 from tests.support.cloud import running_cloud

@@ -13,9 +13,9 @@ from pathlib import Path
 import httpx
 import pytest
 
-from cli.client import http_client, retries
-from cli.client.http_transport import proxy_for
 from cli.terminal import Terminal
+from pyengine._workflows.client import http_client, retries
+from pyengine._workflows.client.http_transport import proxy_for
 from pyengine.errors import KilolockError
 from pyengine.settings import load
 from tests.support.certificates import self_signed
@@ -251,7 +251,7 @@ def test_a_proxy_is_used_except_for_loopback(kl, gateway, service, monkeypatch):
     monkeypatch.setenv("HTTP_PROXY", proxy.url.removeprefix("http://"))
     assert kl("list", "-state-url", service.url).exit_code == 0
     assert proxy.requests == []
-    monkeypatch.setattr("cli.client.http_transport.is_loopback", lambda _: False)
+    monkeypatch.setattr("pyengine._workflows.client.http_transport.is_loopback", lambda _: False)
     assert kl("list", "-state-url", service.url).exit_code == 0
     assert [path for path, _ in proxy.requests] == [f"{service.url}/v1/call/list_states"]
     monkeypatch.setenv("HTTP_PROXY", proxy.url.replace("http://", "ftp://ann:hunter2@"))
@@ -344,7 +344,7 @@ def test_all_proxy_is_the_fallback(name):
 
 _FORKING = """
 import os, sys
-from cli.invocation import Invocation
+from pyengine._workflows.invocation import Invocation
 from cli.terminal import Terminal
 from pyengine.errors import KilolockError
 from pyengine.settings import load

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from cli.client import webhook
+from pyengine._workflows.client import webhook
 from tests.support.chat import running_chat
 from tests.support.client import Kl
 from tests.support.clusters import Cluster, Database

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from cli.client import webhook
+from pyengine._workflows.client import webhook
 from tests.support.chat import running_chat
 from tests.support.client import Kl
 from tests.support.refreshing import Refreshing, error, thing, widget

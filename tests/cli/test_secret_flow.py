@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from cli.configuration.addresses import node_of
-from cli.configuration.checkout import Checkout
-from cli.configuration.reverse_graph import Dependents
-from cli.configuration.secret_flow import SecretFlow
+from pyengine._workflows.configuration.addresses import node_of
+from pyengine._workflows.configuration.checkout import Checkout
+from pyengine._workflows.configuration.reverse_graph import Dependents
+from pyengine._workflows.configuration.secret_flow import SecretFlow
 
 OUTPUTS = "data.terraform_remote_state.up.outputs"
 MODULE = """

@@ -5,9 +5,9 @@ import re
 
 from markdown_it import MarkdownIt
 
-from cli.notices import as_warning
-from cli.planning.summary import ChangeRecord, as_markdown, section_of
-from cli.planning.values.diff import ChangeValues, diff_lines
+from pyengine._workflows.notices import as_warning
+from pyengine._workflows.planning.summary import ChangeRecord, as_markdown, section_of
+from pyengine._workflows.planning.values.diff import ChangeValues, diff_lines
 
 
 def diff(old, new):

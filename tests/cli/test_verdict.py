@@ -5,12 +5,20 @@ from pathlib import Path
 
 import pytest
 
-from cli.checking.run import GivenPlans
 from cli.commands.apply import apply
-from cli.conflicts.links import Link, Relation
-from cli.planning import guards
-from cli.planning.verdict import RULES, Effect, Entrance, Guard, Objection, Verdict, weigh
-from cli.policies.report import Report
+from pyengine._workflows.checking.run import GivenPlans
+from pyengine._workflows.conflicts.links import Link, Relation
+from pyengine._workflows.planning import guards
+from pyengine._workflows.planning.verdict import (
+    RULES,
+    Effect,
+    Entrance,
+    Guard,
+    Objection,
+    Verdict,
+    weigh,
+)
+from pyengine._workflows.policies.report import Report
 
 MANUAL = Path(__file__).parents[2] / "docs" / "plan-rules.md"
 PASSING = dict.fromkeys(Guard, lambda: None)

@@ -10,12 +10,12 @@ from pathlib import Path
 import httpx
 import pytest
 
-from cli.conflicts.decision import UserChange, decide_conflicts
-from cli.conflicts.identity import Identity
-from cli.conflicts.links import Link, Relation
-from cli.planning.state_client import StateClient
-from cli.policies.checking import stored_policies
 from pyengine import install
+from pyengine._workflows.conflicts.decision import UserChange, decide_conflicts
+from pyengine._workflows.conflicts.identity import Identity
+from pyengine._workflows.conflicts.links import Link, Relation
+from pyengine._workflows.planning.state_client import StateClient
+from pyengine._workflows.policies.checking import stored_policies
 from pyengine.settings import load
 from tests.support import releases
 from tests.support.documents import lock_info, state

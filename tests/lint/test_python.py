@@ -1,4 +1,5 @@
 import ast
+import re
 from pathlib import Path
 
 import pytest
@@ -9,6 +10,13 @@ MAY_IMPORT = {
     "server": {"pyengine", "server"},
     "cli": {"pyengine", "cli"},
 }
+WORKFLOWS = ROOT / "pyengine" / "_workflows"
+TERMINAL = re.compile(
+    r"print|input|exit|quit|SystemExit|getpass\.getpass|traceback\.print_\w+|os\._exit|os\.isatty"
+    r"|sys(\.(exit|_*std(in|out|err)_*))?"
+)
+# These end a forked child, which must not return into its parent's code.
+FORKS = {"client/delegate.py": {"os._exit"}, "roots/running/jobs.py": {"os._exit"}}
 
 
 @pytest.mark.parametrize("package", MAY_IMPORT)
@@ -32,3 +40,45 @@ def test_numbers_never_pass_through_floats(package: str) -> None:
                 )
                 assert name != "float", f"{path}:{node.lineno}"
                 assert exact or name not in ("json.load", "json.loads"), f"{path}:{node.lineno}"
+
+
+def terminal_uses(source):
+    """Return the names in a module that print, prompt or exit, or that could hide such a use."""
+    nodes = list(ast.walk(ast.parse(source)))
+    owners = {node.value for node in nodes if isinstance(node, ast.Attribute)}
+    names = set()
+    for node in nodes:
+        if isinstance(node, ast.ImportFrom):
+            names |= {f"{node.module}.{alias.name}" for alias in node.names}
+        elif isinstance(node, ast.Name | ast.Attribute) and isinstance(node.ctx, ast.Load):
+            is_whole_name = not (isinstance(node, ast.Name) and node in owners)
+            names |= {ast.unparse(node)} if is_whole_name else set()
+    return set(filter(TERMINAL.fullmatch, names))
+
+
+@pytest.mark.parametrize(
+    "source",
+    ["print(1)", "sys.stderr.write('')", "getattr(sys, name)", "from sys import exit", "input()"],
+)
+def test_a_use_of_the_terminal_is_recognized(source):
+    assert terminal_uses(source)
+
+
+def test_the_workflows_neither_print_nor_prompt_nor_exit():
+    found = {}
+    for path in WORKFLOWS.rglob("*.py"):
+        if uses := terminal_uses(path.read_text(encoding="utf-8")):
+            found[path.relative_to(WORKFLOWS).as_posix()] = uses
+    assert found == FORKS
+
+
+def test_the_map_of_the_workflows_has_each_package():
+    listed = re.findall(r"(?m)^    (\w+(?:/|\.py)) ", (WORKFLOWS / "__init__.py").read_text())
+    packages = [f"{path.parent.name}/" for path in WORKFLOWS.glob("*/__init__.py")]
+    modules = [path.name for path in WORKFLOWS.glob("[!_]*.py")]
+    assert sorted(listed) == sorted(packages + modules)
+
+
+def test_the_command_line_stays_thin():
+    lines = sum(len(path.read_bytes().splitlines()) for path in (ROOT / "cli").rglob("*.py"))
+    assert lines <= 8000, "work that is no parsing or rendering belongs in pyengine/_workflows"

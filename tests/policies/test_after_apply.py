@@ -2,9 +2,9 @@
 
 import pytest
 
-from cli.policies.after_apply import name_added_violations
-from cli.policies.checking import check_plans
-from cli.policies.plans import read_plan
+from pyengine._workflows.policies.after_apply import name_added_violations
+from pyengine._workflows.policies.checking import check_plans
+from pyengine._workflows.policies.plans import read_plan
 from pyengine.settings import load
 from tests.support.documents import instance, resource, state
 from tests.support.policies import TAKEN, change, plan, queues, stored

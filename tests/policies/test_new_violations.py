@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from cli.policies.checking import check_plans
-from cli.policies.plans import read_plan, removal_plan
+from pyengine._workflows.policies.checking import check_plans
+from pyengine._workflows.policies.plans import read_plan, removal_plan
 from pyengine.settings import load
 from tests.support.documents import ENCRYPTED, instance, resource, state
 from tests.support.policies import TAKEN, change, plan, queues, stored

@@ -9,10 +9,10 @@ import pytest
 from click.testing import CliRunner
 from psycopg.conninfo import make_conninfo
 
-from cli.policies.plans import read_plan
 from pyengine import db
 from pyengine._policies.evaluation import check
 from pyengine._policies.messages import CheckRequest, EncodedPlan
+from pyengine._workflows.policies.plans import read_plan
 from pyengine.errors import KilolockError
 from pyengine.places import Places
 from pyengine.query import Limits, QueryDoor

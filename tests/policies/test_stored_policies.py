@@ -2,8 +2,8 @@
 
 import pytest
 
-from cli.policies.checking import check_plans, stored_policies
-from cli.policies.plans import read_plan
+from pyengine._workflows.policies.checking import check_plans, stored_policies
+from pyengine._workflows.policies.plans import read_plan
 from pyengine.settings import load
 from tests.support.policies import TAKEN, change, plan, queues, stored
 from tests.support.service import serving

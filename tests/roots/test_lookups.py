@@ -2,10 +2,10 @@
 
 import pytest
 
-from cli.configuration.addresses import Node
-from cli.conflicts.identity import Identity
-from cli.roots.effects import Effects, subtype_of
-from cli.roots.lookup import Lookup
+from pyengine._workflows.configuration.addresses import Node
+from pyengine._workflows.conflicts.identity import Identity
+from pyengine._workflows.roots.reviewing.effects import Effects, subtype_of
+from pyengine._workflows.roots.reviewing.lookup_matching import Lookup
 from tests.support.scoped_plans import install_providers
 
 VPC = Identity.of("aws_vpc.a", {"id": "vpc-1", "name": "main"})

@@ -23,7 +23,7 @@ LOCK_FILE = ".terraform.lock.hcl"
 NULL = 'resource "null_resource" "a" {}'
 PET = 'resource "random_pet" "a" {}'
 COUNTING = """
-from cli.terraform.relay import schemas
+from pyengine._workflows.terraform.relay import schemas
 from pyengine.provider import lockfile
 def counted(function):
     def call(*args):

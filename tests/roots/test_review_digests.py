@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from cli.configuration.checkout import Checkout
-from cli.roots.reviewing.digests import keyed_digest, plain_digest, unkeyed_digests
-from cli.roots.root import DiscoveredRoot
+from pyengine._workflows.configuration.checkout import Checkout
+from pyengine._workflows.roots.reviewing.digests import keyed_digest, plain_digest, unkeyed_digests
+from pyengine._workflows.roots.root import DiscoveredRoot
 from tests.support.reviewed_values import APPLY, PLAN, leaked, review, summary
 
 DECLARATIONS = """

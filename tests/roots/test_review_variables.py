@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from cli.configuration.checkout import Checkout
-from cli.roots.reviewing.given_variables import find_given, name_forgotten
-from cli.roots.root import DiscoveredRoot
+from pyengine._workflows.configuration.checkout import Checkout
+from pyengine._workflows.roots.reviewing.given_variables import find_given, name_forgotten
+from pyengine._workflows.roots.root import DiscoveredRoot
 
 TAG = 'variable "tag" { default = "latest" }\n'
 SERVICE = TAG + 'R "a" { input = var.tag }\noutput "tag" { value = var.tag }'

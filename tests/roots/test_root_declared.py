@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 
-from cli.roots.finding.discovery import Discovery
+from pyengine._workflows.roots.discovering.discovery import Discovery
 from pyengine.errors import KilolockError
 
 EMPTY = 'terraform {\n  backend "http" {}\n}\n'

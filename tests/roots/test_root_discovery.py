@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from cli.configuration.evaluation import UNKNOWN
-from cli.roots.finding.discovery import Discovery
+from pyengine._workflows.configuration.evaluation import UNKNOWN
+from pyengine._workflows.roots.discovering.discovery import Discovery
 from pyengine.errors import KilolockError
 from tests.support.documents import resource, state
 from tests.support.guarded import Guarded

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from cli.configuration.graph import ALL
-from cli.terraform.plan_file import read_plan
-from cli.terraform.state_blocks import Pulled, find_pulled_state
+from pyengine._workflows.configuration.graph import ALL
+from pyengine._workflows.terraform.plan_file import read_plan
+from pyengine._workflows.terraform.state_blocks import Pulled, find_pulled_state
 from tests.support.documents import instance, resource, state
 from tests.support.scoped_plans import install_providers
 from tests.support.terraform import programs

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cli.terraform.masking import without_secrets
+from pyengine._workflows.terraform.masking import without_secrets
 from tests.support.monorepo import summarized
 from tests.support.scoped_plans import install_providers
 

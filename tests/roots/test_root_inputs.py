@@ -4,9 +4,9 @@ import sys
 
 import pytest
 
-from cli.configuration.checkout import Checkout
-from cli.configuration.fingerprints import Fingerprints, Surroundings
-from cli.configuration.statements import Statements
+from pyengine._workflows.configuration.checkout import Checkout
+from pyengine._workflows.configuration.fingerprints import Fingerprints, Surroundings
+from pyengine._workflows.configuration.statements import Statements
 from tests.provider_stub.install import install_program
 from tests.support.monorepo import git_module
 

@@ -6,9 +6,9 @@ import signal
 
 import pytest
 
-from cli.planning.summary import ChangeRecord
-from cli.roots.outcome import RootOutcome, Status
-from cli.roots.reviewing import report
+from pyengine._workflows.planning.summary import ChangeRecord
+from pyengine._workflows.roots.outcome import RootOutcome, Status
+from pyengine._workflows.roots.reviewing import report
 from tests.support.network_mirror import network_mirror
 from tests.support.waiting import wait_for
 

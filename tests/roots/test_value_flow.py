@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from cli.configuration.addresses import Node, show
-from cli.configuration.checkout import Checkout
-from cli.configuration.value_flow import FileRead, Part, ValueFlow
+from pyengine._workflows.configuration.addresses import Node, show
+from pyengine._workflows.configuration.checkout import Checkout
+from pyengine._workflows.configuration.value_flow import FileRead, Part, ValueFlow
 
 DECLARATIONS = """
 variable "tag" {}

@@ -5,11 +5,11 @@ import subprocess
 
 import pytest
 
-from cli import git
-from cli.notices import Callout, RoutineNotice, as_warning
-from cli.planning.summary import ChangeRecord, code
-from cli.roots.outcome import RootOutcome, Status
-from cli.roots.reviewing.report import as_markdown
+from pyengine._workflows import git
+from pyengine._workflows.notices import Callout, RoutineNotice, as_warning
+from pyengine._workflows.planning.summary import ChangeRecord, code
+from pyengine._workflows.roots.outcome import RootOutcome, Status
+from pyengine._workflows.roots.reviewing.report import as_markdown
 
 COMMIT = "git add -A; git -c user.name=t -c user.email=t@example.com commit -qm"
 

@@ -8,14 +8,14 @@ import sys
 import tempfile
 from pathlib import Path
 
-from cli.configuration.addresses import show
-from cli.invocation import Invocation
-from cli.roots.finding.order import Order
-from cli.roots.finding.repository import Repository
-from cli.roots.finding.servers import Servers
-from cli.roots.skipping.receipts import SkipRule, digests_of
-from cli.roots.skipping.survey import ReceiptComparison
 from cli.terminal import Terminal
+from pyengine._workflows.configuration.addresses import show
+from pyengine._workflows.invocation import Invocation
+from pyengine._workflows.roots.discovering.order import Order
+from pyengine._workflows.roots.discovering.repository import Repository
+from pyengine._workflows.roots.discovering.servers import Servers
+from pyengine._workflows.roots.skipping.receipts import SkipRule, digests_of
+from pyengine._workflows.roots.skipping.survey import ReceiptComparison
 
 
 def record_empty_plans(repository, names):

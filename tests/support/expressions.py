@@ -1,4 +1,4 @@
-"""Random expressions and variables of the kinds that `cli.configuration.evaluation` knows."""
+"""Random expressions and variables of the kinds that configuration/evaluation.py knows."""
 
 import json
 import re

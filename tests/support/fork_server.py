@@ -27,7 +27,10 @@ _LIBRARIES = (
     *("platformdirs", "psycopg_pool", "rich.cells", "truststore", "uvloop"),
 )
 # Their SDKs would only make every child larger.
-_RARELY_USED = ("cli.migration.azure_container", "cli.migration.gcs")
+_RARELY_USED = (
+    "pyengine._workflows.migration.azure_container",
+    "pyengine._workflows.migration.gcs",
+)
 
 
 def main():

@@ -4,9 +4,9 @@ import re
 from collections import defaultdict
 from dataclasses import dataclass
 
-from cli.configuration.addresses import Node, node_of, show
-from cli.configuration.graph import Configuration
-from cli.configuration.provider_graph import without_default_host
+from pyengine._workflows.configuration.addresses import Node, node_of, show
+from pyengine._workflows.configuration.graph import Configuration
+from pyengine._workflows.configuration.provider_graph import without_default_host
 
 _VERTEX = r'"\[root\] ((?:[^"\\]|\\.)*)"'
 _EDGE = re.compile(rf"^\s*{_VERTEX} -> {_VERTEX}", re.MULTILINE)

@@ -9,8 +9,8 @@ from typing import Any
 import msgspec
 from psycopg.rows import dict_row
 
-from cli.client.sql_client import SqlClient
 from pyengine import db, states
+from pyengine._workflows.client.sql_client import SqlClient
 from pyengine.places import Places
 from pyengine.provider.discovery import SearchPath
 from pyengine.refresh.providers import Session

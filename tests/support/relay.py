@@ -11,7 +11,7 @@ from tests.support.forking import Forkable
 from tests.support.scoped_plans import kl
 
 _SMALL = """
-from cli.terraform.relay.plugins import RELAYED
+from pyengine._workflows.terraform.relay.plugins import RELAYED
 for name in ("local", "null", "random", "restapi", "time"):
     RELAYED[f"hashicorp/{name}"] = f"{name.upper()}_"
 """
@@ -20,10 +20,10 @@ _VALIDATE = """
 import sys
 from pathlib import Path
 from cli.main import _show_log
-from cli.planning.foreground import run_command
-from cli.planning.relaying import texts_of_plan
-from cli.planning.root_module import RootModule
-from cli.invocation import Invocation
+from pyengine._workflows.planning.foreground import run_command
+from pyengine._workflows.planning.relaying import texts_of_plan
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.invocation import Invocation
 from cli.terminal import Terminal
 _show_log("info")
 with Invocation(Terminal()) as invocation:

@@ -1,7 +1,0 @@
-"""Change the attributes of one instance, for `kl state edit`.
-
-- protocol.py reads and commits the instance, as a client of the state engine protocol.
-- json_text.py applies the edit to the stored JSON, and leaves every other byte as it is.
-
-The database checks the edit and masks its diff (sql/functions/edits).
-"""

@@ -1,0 +1,298 @@
+"""Run `terraform apply` on a plan file, and record the result on the server.
+
+from_request.py and from_file.py call `apply_plan` once the plan is approved. It takes these steps:
+
+1. Begin a row in kl.apply_runs, whose ID is `apply_id`. `run` is the local counterpart: a directory
+   below .terraform/kl and, for a plan in the native lane (of a reduced copy of the configuration),
+   a temporary slice of the state.
+2. Run Terraform in the real directory, so that provisioners and relative paths work as always.
+   Terraform locks, saves and unlocks by itself, and continues if `kl` is killed.
+3. Check that the server has received the state, and write the outputs that a scoped plan omitted.
+4. Finish the row, and delete the local run. If the state or the row could not be written, the run
+   stays for `kl recover`.
+"""
+
+import os
+import subprocess
+from collections.abc import Sequence
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+from pyengine._workflows.applying import apply_run, found_drift
+from pyengine._workflows.applying.diagnosis import Diagnosis
+from pyengine._workflows.applying.missing_version import is_state_current
+from pyengine._workflows.applying.saved_plan import Manifest
+from pyengine._workflows.applying.terraform_output import run_reading
+from pyengine._workflows.applying.withheld_outputs import WithheldOutputs
+from pyengine._workflows.invocation import FAILED, STOPPED, Failure
+from pyengine._workflows.planning import inventory, state_reads
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.rounds import NATIVE, Round
+from pyengine._workflows.planning.runs import ERRORED, Run
+from pyengine._workflows.planning.unfinished_runs import (
+    name_blocking_lock,
+)
+from pyengine._workflows.terraform import flags as terraform_flags
+from pyengine._workflows.terraform.backend import RETRIES
+from pyengine._workflows.text import shorten
+from pyengine.errors import KilolockError
+
+_NOT_SAVED: Final = "the apply succeeded, but the server received no new version of the state"
+_STALE: Final = "the state changed after the plan, so nothing was applied; apply again"
+_STALE_FILE: Final = "the saved plan was stale, so nothing was applied; plan again"
+
+
+class StalePlanError(Exception):
+    """Terraform has applied nothing, and a new plan can succeed."""
+
+
+def apply_plan(
+    root: RootModule,
+    run: Run,
+    plan: Path,
+    manifest: Manifest,
+    flags: Sequence[str],
+    *,
+    may_plan_again: bool = False,
+) -> Failure | None:
+    """Apply a plan file as a row of kl.apply_runs. Return None if that succeeds.
+
+    If another run has written the state since the plan, Terraform applies nothing. That raises
+    StalePlanError if the caller `may_plan_again`, and is a failure otherwise.
+    """
+    root.runs.lock_directory()
+    require_no_errored_state(root)
+    # A saved plan can be tried again, so its slice outlives an apply that did not start.
+    is_saved_plan = plan != run.plan
+    locks = terraform_flags.is_on(flags, "-lock", default=True)
+    try:
+        if manifest.destroys:
+            _refuse_new_dependents(root, manifest.slice)
+        apply_id = apply_run.begin(
+            root, manifest, locks=locks and bool(root.backend.address("lock_address"))
+        )
+    except KilolockError:
+        root.runs.end(run, keep_slice=is_saved_plan)
+        raise
+
+    run.apply_id.write_text(apply_id, encoding="ascii")
+    state_reads.record(root, manifest.reads, is_applied=False)  # the apply may end halfway
+    drift = found_drift.announce(root, apply_id, plan, flags)
+    root.reporter.notice(f"applying as run {apply_id}")
+    code, diagnosis = _run_and_diagnose(
+        root, run, apply_id, manifest, flags, plan=plan, may_plan_again=may_plan_again
+    )
+
+    if diagnosis.is_stale:
+        reason = _STALE_FILE if is_saved_plan else _STALE
+        apply_run.finish(root, apply_id, "aborted", reason)
+        _clean_up(root, run, has_failed=False, keep_slice=is_saved_plan)
+        if may_plan_again:
+            raise StalePlanError
+        return Failure(STOPPED, reason)
+    if _abandon_if_unsaved(root, run):
+        reason = "the state could not be saved during the apply"
+        return Failure(FAILED, reason, diagnosis.addresses)
+
+    failure = _conclude(
+        root, run, apply_id, manifest, flags, code=code, plan=plan, diagnosis=diagnosis
+    )
+    found_drift.report(root, drift)
+    return failure
+
+
+def _run_and_diagnose(
+    root: RootModule,
+    run: Run,
+    apply_id: str,
+    manifest: Manifest,
+    flags: Sequence[str],
+    *,
+    plan: Path,
+    may_plan_again: bool,
+) -> tuple[int, Diagnosis]:
+    """Return Terraform's exit code, and what its output says about a failure."""
+    is_json = terraform_flags.is_on(flags, "-json")
+    error_stream = "stdout" if is_json else "stderr"
+    # Only the progress lines name an object that could not be destroyed.
+    needs_progress = manifest.deletes_objects and not is_json
+    streams = ["stdout", error_stream] if needs_progress else [error_stream]
+
+    apply = partial(_run_terraform, root, plan, manifest, flags)
+    with apply_run.watching(root, apply_id) as watch:
+        code, printed = run_reading(
+            root.reporter, apply, watch, run, streams, continues_json=is_json and may_plan_again
+        )
+    if code == 0:
+        return code, Diagnosis([])
+    if advice := name_blocking_lock(root.state, printed[error_stream]):
+        root.reporter.notice(advice)
+    progress = printed.get("stdout", b"")
+    return code, Diagnosis.read(
+        printed[error_stream], root.configuration, progress, manifest.blocks
+    )
+
+
+def _conclude(
+    root: RootModule,
+    run: Run,
+    apply_id: str,
+    manifest: Manifest,
+    flags: Sequence[str],
+    *,
+    code: int,
+    plan: Path,
+    diagnosis: Diagnosis,
+) -> Failure | None:
+    """Check and record the end of an apply whose Terraform has exited with `code`."""
+    is_saved_plan = plan != run.plan
+    if code < 0:
+        root.reporter.notice(
+            f"{root.binary.name} was killed; the state may lack resources created in the last 20"
+            " seconds"
+        )
+    error = _describe_exit(root, code, diagnosis)
+
+    try:
+        if code == 0 and manifest.changes_state and _is_upload_lost(root, apply_id, plan, flags):
+            error = _NOT_SAVED
+            root.reporter.notice(
+                f"{_NOT_SAVED}; a proxy may have answered the upload itself, or a provider may"
+                " have ignored the change; import any created objects before you apply again"
+            )
+
+        outputs = WithheldOutputs(root)
+        if manifest.lane == NATIVE:
+            outputs.read(run.name)
+        # A failed apply outdates the omitted outputs only if it has saved some changes.
+        if not error or (manifest.outputs and apply_run.has_saved(root, apply_id)):
+            outputs.add_left_out(manifest)
+        if not error:
+            state_reads.record(root, manifest.reads)
+            inventory.record(root, manifest.inventory)
+            _compute_outputs(root, apply_id, outputs, manifest, flags)
+        outputs.report()
+
+        apply_run.finish(root, apply_id, "failed" if error else "committed", error)
+        # If the state was locked, a saved plan is still good.
+        _clean_up(root, run, has_failed=code > 0, keep_slice=is_saved_plan and code > 0)
+    except KilolockError as exc:  # the state is saved, so the exit code is still Terraform's
+        _leave_to_recover(root, run, "failed" if error else "committed", exc)
+
+    return Failure(FAILED, error, diagnosis.addresses) if error else None
+
+
+def _describe_exit(root: RootModule, code: int, diagnosis: Diagnosis) -> str | None:
+    """Return the error to record for Terraform's exit code, or None if it has succeeded."""
+    if code == 0:
+        return None
+    ending = "was interrupted" if root.binary.interrupts else f"exited with status {code}"
+    return diagnosis.explain(f"{root.binary.name} {ending}")
+
+
+def _is_upload_lost(root: RootModule, apply_id: str, plan: Path, flags: Sequence[str]) -> bool:
+    """Return whether the server has no state from the apply, and the stored one may be outdated."""
+    return not apply_run.has_saved(root, apply_id) and not is_state_current(root, plan, flags)
+
+
+def _leave_to_recover(root: RootModule, run: Run, status: str, cause: KilolockError) -> None:
+    """Keep a run's files, with the status that `kl recover` must record for it."""
+    root.runs.abandon(run)
+    with run.apply_id.open("a", encoding="ascii") as file:
+        file.write(f" {status}")
+    recover = root.command("recover")
+    root.reporter.notice(
+        f"cannot record the end of the run: {cause.message}; later, run: {recover}"
+    )
+
+
+def _clean_up(root: RootModule, run: Run, *, has_failed: bool, keep_slice: bool) -> None:
+    """Delete the files and, unless `keep_slice`, the slice of a run whose row is finished."""
+    try:
+        if has_failed:
+            root.report_locks()  # another run may have taken the lock first
+        root.runs.end(run, keep_slice=keep_slice)
+    except KilolockError as exc:
+        if exc.code != "unauthenticated":
+            raise
+        root.runs.end(run, keep_slice=True)  # the token has expired, and so will the slice
+
+
+def require_no_errored_state(root: RootModule) -> None:
+    """Raise if an earlier apply left changes that are not in the state."""
+    if (root.directory / ERRORED).exists():
+        raise KilolockError(
+            "invalid_request",
+            f"{ERRORED} contains changes that an earlier apply could not save; first run:"
+            f" {root.command('recover')}",
+        )
+
+
+def _refuse_new_dependents(root: RootModule, slice_name: str) -> None:
+    """Raise if new dependents make a plan stale. The server checks again when Terraform locks."""
+    if found := root.state.call("new_dependents", slice=slice_name):
+        raise KilolockError(
+            "changed_meanwhile",
+            f"the plan is stale: it replaces or destroys a resource that has new dependents:"
+            f" {shorten(found)}; update the checkout, and plan again",
+        )
+
+
+def _run_terraform(
+    root: RootModule,
+    plan: Path,
+    manifest: Manifest,
+    flags: Sequence[str],
+    **options: Any,  # noqa: ANN401
+) -> int:
+    """Run `terraform apply`. If `kl` is killed, the directory stays locked until that ends."""
+    args = terraform_flags.of_apply(flags, variables=manifest.needs_variables)
+    variables: dict[str, str | None] = {
+        "TF_HTTP_RETRY_MAX": os.environ.get("TF_HTTP_RETRY_MAX", str(RETRIES))
+    }
+    if not manifest.needs_variables:  # provisioners would inherit the answers to kl's prompts
+        variables |= {name: None for name in root.binary.variables if name.startswith("TF_VAR_")}
+    if terraform_flags.values(args, "-var", "-var-file") and root.binary.refuses_variables:
+        # This binary refuses these flags with a plan file, which has their values. But the key of
+        # an encrypted plan is needed to open that file, so -var goes through the environment.
+        given = (value.partition("=") for value in terraform_flags.values(args, "-var"))
+        variables |= {f"TF_VAR_{name}": value for name, _, value in given}
+        args = terraform_flags.without(args, "-var", "-var-file")
+    return root.binary.run(
+        ["apply", *args, root.path_for_terraform(plan)],
+        variables=variables,
+        pass_fds=[root.runs.lock_directory()],
+        **options,
+    )
+
+
+def _abandon_if_unsaved(root: RootModule, run: Run) -> bool:
+    """Return whether Terraform could not save the state. If so, leave the run to `kl recover`."""
+    if not (root.directory / ERRORED).exists():
+        return False
+    root.runs.abandon(run)
+    recover = root.command("recover")
+    root.reporter.notice(
+        f"the state could not be saved; when the server is reachable, run: {recover}"
+    )
+    return True
+
+
+def _compute_outputs(
+    root: RootModule,
+    apply_id: str,
+    outputs: WithheldOutputs,
+    manifest: Manifest,
+    flags: Sequence[str],
+) -> None:
+    """Write outputs that were left out, as a part of the same run."""
+    flags = ["-lock-timeout=60s", "-refresh=false", *terraform_flags.without(flags, "-replace")]
+
+    def apply(last: Round) -> bool:
+        root.state.call("continue_scoped_apply", apply_id=apply_id, slice=last.run.name)
+        silence = dict.fromkeys(("stdout", "stderr"), subprocess.DEVNULL)
+        code = _run_terraform(root, last.run.plan, manifest, flags, **silence)
+        return not _abandon_if_unsaved(root, last.run) and code == 0
+
+    outputs.compute(manifest, flags, apply)

@@ -1,0 +1,133 @@
+"""Keep the server's record of one apply, a row in kl.apply_runs.
+
+`begin` adds the row before Terraform starts, and `finish` records the result. Terraform knows
+nothing of the row, so `begin` gives the server the name that Terraform will put into its lock.
+
+Another user can mark the row as aborted. `watching` polls for that while Terraform runs.
+"""
+
+import os
+import pwd
+import signal
+import socket
+import subprocess
+import threading
+import uuid
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager, suppress
+from dataclasses import replace
+from typing import Final
+
+from pyengine._workflows import client, git
+from pyengine._workflows.applying.saved_plan import Manifest
+from pyengine._workflows.client.connections import Connections
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine.errors import KilolockError
+from pyengine.settings import Settings
+
+_POLL_SECONDS: Final = 1
+
+
+def begin(root: RootModule, manifest: Manifest, *, locks: bool = True) -> str:
+    """Record an apply, and return its ID. `locks` says whether Terraform will lock the state."""
+    apply_id = str(uuid.uuid4())
+    branch = git.describe_branch(root.directory, manifest.commit) if manifest.blocks else None
+    info = root.invocation.describe() | {
+        "fallback_reason": manifest.reason or None,
+        "git_branch": branch,
+        "empty_plan": manifest.is_empty or None,
+    }
+    root.state.call(
+        "begin_scoped_apply",
+        apply_id=apply_id,
+        lane=manifest.lane,
+        slice=manifest.slice,
+        actor=actor_of(root.settings),
+        who=_lock_holder() if locks else None,
+        blocks=manifest.blocks,
+        resources_planned=manifest.changes,
+        git_commit=manifest.commit,
+        info={name: value for name, value in info.items() if value is not None},
+    )
+    return apply_id
+
+
+def has_saved(root: RootModule, apply_id: str) -> bool:
+    """Return whether the server has received a state from an apply, or cannot rule that out."""
+    try:
+        return bool(root.state.call("apply_has_saved", apply_id=apply_id))
+    except KilolockError as exc:
+        if exc.code != "server_too_old":
+            raise
+    root.reporter.notice("the server is too old to confirm that the state was saved")
+    return True
+
+
+def finish(root: RootModule, apply_id: str, status: str, error: str | None = None) -> None:
+    """Record the status of an apply: "committed", "failed" or "aborted"."""
+    remaining_lock = root.state.call(
+        "finish_scoped_apply", apply_id=apply_id, status=status, error=error
+    )
+    # Only the holder's name ties such a lock to the run. It may belong to another Terraform that
+    # still runs, so the user must release it.
+    if remaining_lock:
+        root.reporter.notice(
+            f"the state is still locked by {_lock_holder()}; if no other Terraform runs under that"
+            f" name, run: {root.command('unlock', remaining_lock)}"
+        )
+
+
+@contextmanager
+def watching(
+    root: RootModule, apply_id: str
+) -> Iterator[Callable[[subprocess.Popen[bytes]], None]]:
+    """Poll the server in a thread, to learn whether the run is aborted.
+
+    Yield the `watch` function that `TerraformBinary.run` calls repeatedly. It interrupts Terraform
+    after an abort.
+    """
+    done = threading.Event()
+    # The thread adds the reason for an abort, and `interrupt` takes it out.
+    reasons: list[str] = []
+
+    def poll() -> None:
+        settings = replace(root.settings, retry_max=0)
+        arguments = {"apply_id": apply_id}
+        # The command's own connections belong to the main thread.
+        with closing(Connections(root.reporter)) as connections:
+            while not done.wait(_POLL_SECONDS):
+                with suppress(KilolockError):  # Terraform outlives an outage, too
+                    text = connections.run(
+                        connections.client(settings).call("apply_run_status", arguments)
+                    )
+                    run = client.decode(text)
+                    if run["status"] == "aborted":
+                        reasons.append(run["error_summary"] or "no reason given")
+                        return
+
+    def interrupt(process: subprocess.Popen[bytes]) -> None:
+        if reasons:  # only once: a second interrupt would stop Terraform without saving
+            process.send_signal(signal.SIGINT)
+            root.reporter.notice(
+                f"the run was aborted ({reasons.pop()}); stopping Terraform gracefully"
+            )
+
+    threading.Thread(target=poll, daemon=True).start()
+    try:
+        yield interrupt
+    finally:
+        done.set()
+
+
+def actor_of(settings: Settings) -> str:
+    """Return the name under which an apply is recorded."""
+    return settings.actor if "actor" in settings.sources else _lock_holder()
+
+
+def _lock_holder() -> str:
+    """Return the name that Terraform puts into its lock."""
+    try:
+        user = pwd.getpwuid(os.getuid()).pw_name
+    except KeyError:
+        user = os.environ.get("USER", "")
+    return f"{user}@{socket.gethostname()}"

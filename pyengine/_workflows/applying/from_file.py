@@ -1,0 +1,164 @@
+"""`kl apply PLANFILE`: check a plan that kl or Terraform has saved, and hand it to apply.py.
+
+The plan must belong to this root module's state. It must also pass the policies, and must not harm
+other states (planning/links.py). Both checks run now, because the policies and the other states
+may have changed since the plan was saved.
+
+A plan that kl has saved has a manifest (saved_plan.py). A plan of the native lane belongs to a
+temporary slice, which must still exist.
+"""
+
+from collections.abc import Sequence
+from functools import cache
+from pathlib import Path
+
+import msgspec
+
+from pyengine._workflows.applying import failures, guard_notices, saved_plan
+from pyengine._workflows.applying.apply import apply_plan, require_no_errored_state
+from pyengine._workflows.applying.saved_plan import Manifest
+from pyengine._workflows.configuration.addresses import node_of
+from pyengine._workflows.conflicts.links import Link, Relation, warnings
+from pyengine._workflows.invocation import STOPPED, Failure
+from pyengine._workflows.planning import links, policies
+from pyengine._workflows.planning.guards import Case, judge
+from pyengine._workflows.planning.planner import Planner
+from pyengine._workflows.planning.request import Request
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.rounds import NATIVE
+from pyengine._workflows.planning.runs import Run
+from pyengine._workflows.planning.verdict import Entrance
+from pyengine._workflows.policies.report import Report
+from pyengine._workflows.terraform.plan import Plan
+from pyengine._workflows.terraform.plan_file import read_plan
+from pyengine._workflows.terraform.shown_plan import shown_json
+from pyengine._workflows.terraform.state_changes import changes_state
+from pyengine.errors import KilolockError
+
+
+class SavedPlan(Case):
+    """The case of a saved plan. The guards of its scope have judged it before it was saved."""
+
+    entrance = Entrance.SAVED_PLAN
+
+    def __init__(
+        self,
+        root: RootModule,
+        flags: Sequence[str],
+        plan: Plan,
+        plan_links: Sequence[Link],
+        policy_report: Report,
+    ) -> None:
+        self.invocation, self.request, self.root = root.invocation, Request("apply", flags), root
+        self.plan, self.links, self.policies = plan, plan_links, policy_report
+
+
+def apply_file(
+    root: RootModule,
+    name: str,
+    manifest: Manifest | None,
+    flags: Sequence[str],
+    ignored_policies: Sequence[str],
+) -> int:
+    """Apply the saved plan in the file `name`, and return the exit status.
+
+    `manifest` is None if Terraform has saved the plan.
+    """
+    with failures.recording(root):
+        failure = _judge_and_apply(root, name, manifest, flags, ignored_policies)
+    return failures.conclude(root, failure)
+
+
+def _judge_and_apply(
+    root: RootModule,
+    name: str,
+    manifest: Manifest | None,
+    flags: Sequence[str],
+    ignored_policies: Sequence[str],
+) -> Failure | None:
+    """Return None if the guards let the plan pass, and its apply succeeds."""
+    path = root.directory / name
+    saved_plan.require_own_label(root, name)  # kl names the state and server in the zip comment
+    if manifest:
+        _require_applicable(root, name, manifest)
+    require_no_errored_state(root)
+    policies.require_known_names(root, ignored_policies)  # each ignored policy must exist
+
+    show = cache(lambda: root.binary.output(root.show_command(path, flags)))
+    version_no = root.state.read_version_no()
+    plan = read_plan(path, show, tofu=root.binary.is_tofu)
+    policy_report = policies.check_plan(root, plan, lambda: shown_json(show()), ignored_policies)
+    moves = links.read_moves(root.state)
+    plan_links = links.find_links(root, plan, moves)
+
+    for warning in policy_report.lines() + warnings(plan_links):
+        root.reporter.notice(warning)
+    verdict = judge(SavedPlan(root, flags, plan, plan_links, policy_report))
+    guard_notices.report_warnings(root, verdict)
+    if refusal := verdict.refusal:
+        guard_notices.report_refusal(root, refusal)
+        return Failure(STOPPED, refusal.reason)
+
+    manifest = _complete_manifest(root, path, plan, manifest)
+    root.runs.lock_directory()
+    run = _start_run(root, name, manifest)
+    failure = apply_plan(root, run, path, manifest, flags)
+    guard_notices.warn_of_added_violations(root, policy_report, failure)
+
+    if failure is None:
+        # A move by `kl state mv -to-state` is pending until its block has followed the object.
+        # `plan_links` includes the moves that this plan undoes.
+        not_undone = set(moves) - set(plan_links)
+        followed = [move for move in not_undone if _has_block_arrived(move, plan)]
+        links.settle_moves(root.state, followed, version_no)
+    return failure
+
+
+def _complete_manifest(
+    root: RootModule, path: Path, plan: Plan, saved: Manifest | None
+) -> Manifest:
+    """Return the saved manifest, or a new one, with the facts that the plan itself shows."""
+    manifest = msgspec.structs.replace(
+        saved or saved_plan.describe_foreign(root, path),
+        changes_state=changes_state(plan),
+        deletes_objects=saved_plan.deletes_objects(plan),
+    )
+    if manifest.is_plain:  # Terraform compares the given variables with those in the plan
+        manifest = msgspec.structs.replace(manifest, needs_variables=True)
+    return manifest
+
+
+def _start_run(root: RootModule, name: str, manifest: Manifest) -> Run:
+    """Start the local run, on the plan's temporary slice if it has one."""
+    if manifest.lane != NATIVE:
+        return root.runs.new()
+    if root.state.call("list_slices", slice=manifest.slice):
+        return root.runs.start(manifest.slice)
+    raise KilolockError(
+        "invalid_request", f"{name} was applied already, or is over 30 days old; plan again"
+    )
+
+
+def _require_applicable(root: RootModule, name: str, manifest: Manifest) -> None:
+    """Raise if a plan is for another backend, or for a lane that this directory cannot use."""
+    is_native = manifest.lane == NATIVE
+    if is_native and (reason := Planner(root).fallback):
+        raise KilolockError("invalid_request", f"{name} is a scoped plan, but {reason}; plan again")
+    is_own_state = manifest.state in (None, root.state.name)
+    is_own_slice = is_native or manifest.slice == root.state.slice_name
+    if not (is_own_state and is_own_slice):
+        raise KilolockError(
+            "invalid_request",
+            f"{name} was planned for another backend; apply it in its own root module",
+        )
+
+
+def _has_block_arrived(move: Link, plan: Plan) -> bool:
+    """Return whether a plan proves that an object which was moved here has its block.
+
+    A saved plan may be partial. It can prove that a block is there, but not that a block is gone,
+    nor which instance keys a block has.
+    """
+    has_key = "[" in move.address
+    is_planned = node_of(move.address) in plan.evaluated
+    return move.relation is Relation.ARRIVED and not has_key and is_planned

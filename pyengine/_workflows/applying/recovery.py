@@ -1,0 +1,177 @@
+"""`kl recover`: save the state of an interrupted apply, and release its locks.
+
+An apply that is killed, or that loses the server, can leave two things in its directory:
+
+- errored.tfstate, the state that Terraform could not upload. It is saved unless that could
+  overwrite the changes of another run. In that case, the error says how to proceed by hand.
+- The files of an unfinished run, below .terraform/kl. They name its row in kl.apply_runs, which is
+  then finished.
+
+A scoped apply in the native lane works on a temporary slice of the state, so its errored.tfstate
+has only that slice. An apply in the fallback lane works on the backend's own address, which is a
+whole state or a permanent slice.
+"""
+
+import shlex
+from collections.abc import Iterable
+from typing import Any
+
+import msgspec
+
+from pyengine._workflows.applying import apply_run
+from pyengine._workflows.applying.withheld_outputs import WithheldOutputs
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.runs import ERRORED, Run
+from pyengine.errors import KilolockError
+from pyengine.wording import count
+
+
+def recover(root: RootModule) -> None:
+    """Finish the runs of this directory whose process has ended."""
+    root.runs.lock_directory()
+    errored = root.directory / ERRORED
+    unfinished = root.runs.unfinished()
+    statuses = _read_statuses(unfinished)
+
+    if errored.exists():
+        _save(root, errored.read_bytes(), set(statuses))
+        errored.unlink()
+        root.reporter.notice(f"saved {ERRORED} to the state")
+    elif not unfinished:
+        root.reporter.notice("nothing to recover")
+
+    for apply_id, status in statuses.items():
+        error = None if status == "committed" else "the apply was cut off; ended by kl recover"
+        apply_run.finish(root, apply_id, status or "failed", error)
+    for run in unfinished:
+        if not root.state.has_slice_token:  # such a token has no native lane
+            _report_outputs(root, run.name)
+        root.runs.end(run)
+    if unfinished:
+        root.reporter.notice(f"ended {count(len(unfinished), 'unfinished run')}")
+
+
+def _read_statuses(runs: Iterable[Run]) -> dict[str, str]:
+    """Map the ID of each apply to its status, or to "" if kl did not note one."""
+    statuses = {}
+    for run in runs:
+        # The file is empty if kl was killed while creating it, before Terraform started.
+        if run.apply_id.exists() and run.apply_id.stat().st_size:
+            apply_id, _, status = run.apply_id.read_text("ascii").partition(" ")
+            statuses[apply_id] = status
+    return statuses
+
+
+def _save(root: RootModule, document: bytes, apply_ids: set[str]) -> None:
+    """Write a document that Terraform could not save, with the lock that it may still have."""
+    try:
+        lineage = msgspec.json.decode(document)["lineage"]
+    except (msgspec.DecodeError, LookupError, TypeError):
+        raise KilolockError("invalid_request", f"{ERRORED} is not a state") from None
+
+    # An apply in the fallback lane may still hold the backend's ordinary lock.
+    status = root.state.status()
+    for lock in status.get("locks", ()):
+        if lock["apply_id"] in apply_ids and (lock["slice"] or "") == root.state.slice_name:
+            root.state.write(document, root.state.slice_name, lock["lock_id"])
+            return
+
+    # Otherwise, the lineage tells to which slice or state the document belongs.
+    slices = [row for row in _list_slices(root) if row["lineage"] == lineage]
+    if slices and not slices[0]["permanent"]:
+        _save_to_temporary_slice(root, document, slices[0])
+        return
+
+    is_new_state = not status
+    is_own_state = is_new_state or bool(slices) or _lineage_of(status) == lineage
+    if not is_own_state:
+        raise KilolockError(
+            "invalid_request",
+            f"{ERRORED} belongs to another state than {root.state.name}, or was saved already",
+        )
+    if len(apply_ids) != 1:  # only the row of its apply tells which version the document follows
+        push = root.command("state", "push", ERRORED)
+        raise KilolockError(
+            "invalid_request",
+            f"{ERRORED} is a copy of the whole state; if no other run has changed the state since,"
+            f" run: {push}; then delete it",
+        )
+    _save_with_new_lock(root, document, *apply_ids)
+
+
+def _save_to_temporary_slice(root: RootModule, document: bytes, row: dict[str, Any]) -> None:
+    """Write a document to the slice in a row of kl.list_slices, and delete that slice."""
+    if row["outdated"]:
+        raise _changed_since(root)
+    lock_id = next(iter(row["lock_ids"]), "")
+    root.state.write(document, row["slice"], lock_id)
+    _report_outputs(root, row["slice"])
+    root.state.delete_slice(row["slice"])
+
+
+def _list_slices(root: RootModule) -> list[dict[str, Any]]:
+    try:
+        return list(root.state.call("list_slices"))
+    except KilolockError as exc:
+        if exc.code != "state_not_found":  # the first apply of a state has failed to save
+            raise
+    return []
+
+
+def _lineage_of(status: dict[str, Any]) -> str | None:
+    return (status.get("current_version") or {}).get("lineage")
+
+
+def _save_with_new_lock(root: RootModule, document: bytes, apply_id: str) -> None:
+    """Write the state of an apply that has released its lock, unless another run has written.
+
+    A version has the ID of its lock. With the apply's ID, it counts as a write of that apply.
+    """
+    state = root.state
+    info = {"ID": apply_id, "Operation": "OperationTypeApply", "Who": root.settings.actor}
+
+    # The call returns the conflicting lock, if there is one.
+    if state.call("lock_state", lock_info=info, slice=state.slice_name):
+        state.report_locks()
+        raise KilolockError(
+            "terraform_locked", f"{ERRORED} was not saved, because of a lock; try again"
+        )
+    try:
+        if state.read_version_no():
+            run = state.call_server("apply_run_status", apply_id=apply_id)
+            last_seen = run["to_version_id"] or run["from_version_id"]
+            if state.call("current_version_id", slice=state.slice_name) != last_seen:
+                raise _changed_beside_slice(root) if state.slice_name else _changed_since(root)
+        state.write(document, state.slice_name, apply_id)
+    finally:
+        state.call("unlock_state", lock_id=apply_id, slice=state.slice_name)
+
+
+def _changed_beside_slice(root: RootModule) -> KilolockError:
+    """Return the error for a permanent slice whose state has a newer version.
+
+    All slices share the state's versions, so the other run may have left this slice alone.
+    """
+    return KilolockError(
+        "state_serial_conflict",
+        f"another run has written this state, so {ERRORED} was not saved; if"
+        f" {root.command('history')} shows that it changed only other slices, run:"
+        f" {root.binary.name} state push {ERRORED}; then delete the file",
+    )
+
+
+def _changed_since(root: RootModule) -> KilolockError:
+    path = shlex.quote(f"-state={root.directory / ERRORED}")
+    return KilolockError(
+        "state_serial_conflict",
+        f"another run has changed this scope since your apply lost its lock, so {ERRORED} was"
+        f" not saved; to list its resources, run: {root.binary.name} state list {path};"
+        " import those that the state lacks, and delete the file",
+    )
+
+
+def _report_outputs(root: RootModule, slice_name: str) -> None:
+    """Name the outputs that the server left out of the last write to a slice."""
+    outputs = WithheldOutputs(root)
+    outputs.read(slice_name)
+    outputs.report()

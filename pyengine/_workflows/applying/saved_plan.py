@@ -1,0 +1,226 @@
+"""The manifest of a plan, and the files of `kl plan -out`.
+
+A *manifest* has the facts that `kl apply` needs besides Terraform's plan file. `describe` makes it
+from the planner's last round. An immediate apply keeps it in memory. `save` adds it to the plan
+file, a zip archive, as an entry that Terraform ignores, and `read_manifest` reads it back.
+"""
+
+import os
+import re
+import shutil
+import zipfile
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+import msgspec
+from msgspec import Raw, Struct
+
+from pyengine._workflows import git
+from pyengine._workflows.configuration.addresses import Node, addresses, is_root_output
+from pyengine._workflows.configuration.fingerprints import Fingerprints, Surroundings, with_values
+from pyengine._workflows.configuration.variables import Variables
+from pyengine._workflows.planning import inventory
+from pyengine._workflows.planning.inventory import Inventory
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.rounds import FALLBACK, NATIVE, Round
+from pyengine._workflows.planning.state_reads import FinalRound, Reads
+from pyengine._workflows.terraform.flags import ADDED
+from pyengine._workflows.terraform.plan import Plan
+from pyengine._workflows.terraform.state_changes import changes_state
+from pyengine.errors import KilolockError
+from pyengine.state_url import StateUrl
+
+_ENTRY: Final = "kilolock.json"
+
+
+class Manifest(Struct, frozen=True):
+    """The lane and the contents of a plan. Its field names are part of the saved plan's format."""
+
+    # NATIVE or FALLBACK.
+    lane: str
+    # The slice in the plan's backend address, or "" for the whole state.
+    slice: str
+    state: str | None = None
+    # Why the fallback lane was used.
+    reason: str | None = None
+    # The git commit of the configuration.
+    commit: str | None = None
+    # The number of changed objects.
+    changes: int | None = None
+    # The blocks of the changed objects, and the changed root outputs.
+    blocks: list[str] = []
+    # The outputs that the cut left out, and that kl computes after the apply.
+    outputs: list[str] = []
+    # For a saved plan, the result of `inputs_of_outputs`. The apply computes an output only if its
+    # digest is still the same.
+    output_inputs: dict[str, str] | None = None
+    # The apply must be given the variables again, because the plan file does not suffice.
+    needs_variables: bool = True
+    # The temporary slice lists objects that the plan replaces or destroys. The plan is stale if
+    # they get new dependents.
+    destroys: bool = False
+    # The reads from other states.
+    reads: Reads | None = None
+    # The modules and providers that the plan used.
+    inventory: Inventory | None = None
+    # The plan has no scope (blocks to which kl limits it), so its apply accepts any Terraform flag.
+    is_plain: bool = False
+    # A successful apply must save a new version of the state. If not, the upload may be lost.
+    changes_state: bool = False
+    # The plan has nothing to apply. Its apply may still store refreshed values.
+    is_empty: bool = False
+    # The plan destroys or replaces an object, in either lane. kl then reads the apply's progress
+    # lines, since only those name an object that could not be destroyed.
+    deletes_objects: bool = False
+
+
+def describe(
+    root: RootModule, last: Round, reason: str | None, *, is_plain: bool = False
+) -> Manifest:
+    """Return the manifest of a final round. `reason` says why the fallback lane was used."""
+    return Manifest(
+        lane=last.lane,
+        slice=last.run.name if last.cut else root.state.slice_name,
+        state=root.state.name,
+        reason=reason,
+        commit=git.current_commit(root.directory),
+        changes=len(last.plan.managed),
+        blocks=addresses(_changed_blocks(last.plan)),
+        outputs=last.cut.skipped_outputs if last.cut else [],
+        needs_variables=_needs_variables(root),
+        destroys=bool(last.cut and last.plan.destroyed),
+        reads=last.reads if isinstance(last, FinalRound) else None,
+        inventory=last.inventory if isinstance(last, FinalRound) else None,
+        is_plain=is_plain,
+        changes_state=changes_state(last.plan),
+        is_empty=not last.needs_apply,
+        deletes_objects=deletes_objects(last.plan),
+    )
+
+
+def _changed_blocks(plan: Plan) -> set[Node]:
+    return {
+        change.node for change in plan.changes if change.is_managed or is_root_output(change.node)
+    }
+
+
+def _needs_variables(root: RootModule) -> bool:
+    """Return whether the apply needs variable values that it cannot take from the plan file."""
+    configuration = root.configuration
+    # OpenTofu evaluates the backend, encryption and module sources before it opens the plan.
+    if root.binary.is_tofu:
+        return True
+    for variable in configuration.root("var"):
+        if any(configuration.fact(variable, name) == "true" for name in ("ephemeral", "const")):
+            return True
+    return False
+
+
+def deletes_objects(plan: Plan) -> bool:
+    """Return whether a plan deletes a current or a deposed object."""
+    return any("delete" in change.actions for change in plan.managed)
+
+
+def describe_foreign(root: RootModule, plan: Path) -> Manifest:
+    """Return a manifest for a plan that Terraform has saved without kl.
+
+    The plan may be older than the configuration, so its reads are unknown. It also has no number of
+    changes, because the server takes that number as a sign that kl has made the plan.
+    """
+    return Manifest(
+        FALLBACK,
+        root.state.slice_name,
+        commit=git.current_commit(root.directory),
+        inventory=inventory.take(root, saved_plan=plan),
+        is_plain=True,
+    )
+
+
+def inputs_of_outputs(
+    root: RootModule, names: Iterable[str], flags: Sequence[str]
+) -> dict[str, str]:
+    """Hash the source code, files and variables from which Terraform computes some root outputs."""
+    configuration = root.configuration
+    variables = Variables(root.directory, flags)
+    fingerprints = Fingerprints(
+        configuration, root.statements, variables, Surroundings((), (), {}, ())
+    )
+    digests = {}
+    for name in names:
+        output = Node.root_output(name)
+        data_sources = sorted(
+            node for node in configuration.closure([output]) if node.kind == "data"
+        )
+        digests[name] = with_values(
+            b"", (fingerprints.of(node).digest for node in [output, *data_sources])
+        ).hex()
+    return digests
+
+
+def save(
+    root: RootModule, last: Round, manifest: Manifest, flags: Sequence[str], destination: Path
+) -> None:
+    """Add the manifest to a plan file, and move the file to `destination`."""
+    plan = last.run.plan
+    # The server may withhold an output that the cut writes, because of a concurrent apply. kl then
+    # computes it afterward, like those that the cut left out, so both kinds need a digest.
+    written = last.cut.writes if last.cut else ()
+    names = [node.name for node in filter(is_root_output, written)]
+    names += manifest.outputs
+    inputs = inputs_of_outputs(root, names, flags) if names else {}
+    manifest = msgspec.structs.replace(manifest, output_inputs=inputs)
+
+    if zipfile.is_zipfile(plan):
+        with zipfile.ZipFile(plan, "a") as parts:
+            parts.writestr(_ENTRY, msgspec.json.encode(manifest))
+            if ADDED in os.environ:  # kl has put the address into the environment
+                parts.comment = _label(root)
+    else:  # OpenTofu has encrypted it, and the envelope is JSON
+        envelope = msgspec.json.decode(plan.read_bytes(), type=dict[str, Raw])
+        # The manifest is not encrypted, so it omits the details of the configuration.
+        public = msgspec.structs.replace(
+            manifest, blocks=[], reason=None, output_inputs={}, reads=None, inventory=None
+        )
+        plan.write_bytes(msgspec.json.encode({**envelope, _ENTRY: public}))
+
+    plan.chmod(0o600)  # it has secrets
+    if destination.exists() and not destination.is_file():  # such as /dev/null
+        destination.write_bytes(plan.read_bytes())
+    else:
+        shutil.move(plan, destination)
+
+
+def require_own_label(root: RootModule, name: str) -> None:
+    """Raise if a saved plan is labelled for another state or server."""
+    with suppress(zipfile.BadZipFile), zipfile.ZipFile(root.directory / name) as parts:
+        if parts.comment not in (b"", _label(root)):
+            state = parts.comment.decode(errors="replace")
+            raise KilolockError("invalid_request", f"{name} was planned for the state {state}")
+
+
+def _label(root: RootModule) -> bytes:
+    """Return the zip comment that ties a saved plan to this state and server.
+
+    Terraform saves no backend address that comes from the environment. Without the label, such a
+    plan could be applied to another state: Terraform compares only the lineage and the serial and,
+    since 1.10, the variables.
+    """
+    address = StateUrl.read(str(root.settings.state_url))
+    return f"{address} on {address.server}".encode()
+
+
+def read_manifest(plan: Path) -> Manifest | None:
+    """Return the manifest of a saved plan, or None if plain Terraform made it."""
+    with suppress(zipfile.BadZipFile, KeyError, msgspec.DecodeError):
+        if not zipfile.is_zipfile(plan):
+            envelope = msgspec.json.decode(plan.read_bytes(), type=dict[str, Raw])
+            return msgspec.json.decode(envelope[_ENTRY], type=Manifest)
+        with zipfile.ZipFile(plan) as parts:
+            if _ENTRY in parts.namelist():
+                return msgspec.json.decode(parts.read(_ENTRY), type=Manifest)
+            # Release 0.1.0 wrote none. The backend address is plain text in the plan.
+            if found := re.search(rb"[?&]slice=(run-[0-9a-f-]{36})", parts.read("tfplan")):
+                return Manifest(NATIVE, found[1].decode())
+    return None

@@ -1,0 +1,22 @@
+"""Read a Terraform configuration into a dependency graph, and cut it to a scope.
+
+An item is the smallest part that can be removed: a block, a local value, or an argument of a module
+call. A node is an item's address.
+
+- Parsing: `syntax` and `json_syntax` read one file through the interface in `element`. `blocks`
+  turns the result into `items`, with `expressions`. `language` detects unknown syntax, and
+  `directory` caches the files of a module.
+- The graph: `graph` has each item's dependencies, and `reverse_graph` its dependents. `addresses`
+  names the nodes. `provider_graph` resolves providers, and `statements` follows `moved` blocks. The
+  modules come from `installed` after `init`, or from `checkout` without it.
+- Cutting: `cut` chooses the items to keep, and `scratch` writes them into a `shadow` of the file
+  system.
+- Values: `evaluation` computes simple expressions, with `variables` and `conversion`. A cut never
+  depends on them.
+- Changes: `fingerprints` hashes the inputs of each block. `computed_paths`, `named_files` and
+  `data_files` connect blocks to the files that they read.
+- Other states: `remote_states` finds the outputs that are read, and `remote_state_urls` the states.
+- Refreshes: `providers` and `arguments` let Terraform evaluate provider blocks. `ignore_changes`
+  finds the ignored attributes, and `block_arguments` those that each block sets.
+- Repositories: `tree` lists the directories, and `declarations` reads the [[root]] tables.
+"""

@@ -1,0 +1,357 @@
+"""Hash everything in the files and variables that decides the plan of a block.
+
+kl skips a block, or a whole root module, if Terraform has already planned the same inputs and found
+nothing to do. A block's fingerprint stands for those inputs:
+
+1. Its digest covers the block's own text, its providers' versions, and the files that it reads.
+2. The digest also covers the intermediate items, through which values reach the block: local
+   values, variables, module outputs, provider blocks and the like.
+3. The search stops at objects, which are resources and data sources. Their values are not in the
+   files, so the fingerprint lists the attributes that are read, for the caller to compare.
+
+"Block" here means a resource, a data source, a root output, or an item that none of them uses, so
+that its errors appear. A block whose inputs cannot be listed is volatile: every plan includes it.
+"""
+
+import os
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from fnmatch import translate
+from functools import cache
+from hashlib import blake2b
+from pathlib import Path
+from typing import Final
+
+import msgspec
+from msgspec import Struct
+
+from pyengine._workflows.configuration.addresses import Node, enclosing, parent, show
+from pyengine._workflows.configuration.computed_paths import ComputedPaths
+from pyengine._workflows.configuration.data_files import literal_path
+from pyengine._workflows.configuration.directory import stamp
+from pyengine._workflows.configuration.expressions import (
+    ANY,
+    FILE_CALL,
+    IMPURE_CALL,
+    LOCATION,
+    literal_paths,
+)
+from pyengine._workflows.configuration.graph import ORDER, Configuration, Edge
+from pyengine._workflows.configuration.items import STATEMENTS, Item
+from pyengine._workflows.configuration.named_files import NamedFiles, content_digest
+from pyengine._workflows.configuration.provider_graph import default_name
+from pyengine._workflows.configuration.statements import Statements
+from pyengine._workflows.configuration.variables import Variables
+
+# These data sources only compute a value from their arguments, so they count as intermediate items.
+PURE: Final = (
+    "data.aws_iam_policy_document.",
+    "data.google_iam_policy.",
+    "data.cloudinit_config.",
+)
+# Resource types whose plan reads a clock, a local file, the environment or a server.
+_ALWAYS_PLANNED: Final = (
+    *("tls_*_cert", "time_rotating", "acme_*", "aws_acm_certificate", "vault_pki_secret_backend_*"),
+    *("gitlab_*_access_token", "helm_release", "kube*_manifest", "kustomization_resource"),
+    *("archive_file", "docker_image", "docker_registry_image", "ko_build", "shell_script"),
+    *("google_storage_bucket_object", "databricks_*file", "databricks_notebook"),
+    *("cloudflare_workers_script", "cloudflare_worker_version", "databricks_global_init_script"),
+    *("google_apigee_api", "google_apigee_sharedflow", "okta_app_*", "okta_theme"),
+    *("argocd_*_token", "grafana_*_rotating_token", "cloudflare_origin_ca_certificate"),
+    *("cloudflare_*access_service_token", "docker_service"),
+)
+# The argument that names the file which such a type reads. It is needed only for the types that
+# can be in `Surroundings.settled`.
+_FILE_ARGUMENTS: Final = {"okta_app_oauth": "logo"}
+_encode: Final = msgspec.msgpack.Encoder().encode
+
+
+class Fingerprint(Struct, frozen=True, gc=False):
+    """The inputs of one block."""
+
+    digest: bytes
+    # The attributes of resources and data sources that the block reads.
+    reads: tuple[Edge, ...]
+    # The reason why the block is always planned, or None.
+    volatile: str | None
+
+
+class Fingerprints:
+    """The fingerprints of a configuration's blocks."""
+
+    def __init__(
+        self,
+        configuration: Configuration,
+        statements: Statements,
+        variables: Variables,
+        surroundings: "Surroundings",
+    ) -> None:
+        self._configuration, self._statements = configuration, statements
+        self._variables, self._surroundings = variables, surroundings
+        self._is_always_planned = _matcher((*_ALWAYS_PLANNED, *surroundings.always_plan))
+        # Many blocks share the same intermediate items, dependencies and providers.
+        self._own = cache(self._hash_own)
+        self._chain = cache(self._hash_chain)
+        self._object_shape = cache(self._describe_object_shape)
+        self._pins = cache(self._hash_pins)
+        self._named_files, self._digest_of = NamedFiles(configuration), cache(content_digest)
+        self._computed_paths = ComputedPaths(configuration, variables)
+        # The intermediate items that a fingerprint has covered so far.
+        self._used: set[Node] = set()
+        # For each hashed file, its `stamp` at that time and the items that read it.
+        self._files: dict[Path, tuple[object, set[Node]]] = {}
+        settings = [
+            node for node in configuration.root("terraform") if node.key != "terraform.backend"
+        ]
+        # This hash is a part of every block's digest.
+        self._common = _hash(surroundings.common, [self._chain(node).digest for node in settings])
+
+    def blocks(self) -> Iterator[tuple[Node, Fingerprint]]:
+        """Yield each block with its fingerprint."""
+        configuration = self._configuration
+        for node in (*configuration.objects, *configuration.root("output")):
+            yield node, self.of(node)
+
+        # The loop above has filled `_used`. Every cut keeps the root variables and settings, so
+        # those need no fingerprint.
+        others = ("ephemeral", "var", "local", "output", "module", "argument", "passed", "provider")
+        settings = ("required", "meta", "terraform", "action")
+        unused = set(configuration.nodes(*others, *STATEMENTS, *settings)) - self._used
+        for node in sorted(unused.difference(configuration.root("output", "var", "terraform"))):
+            yield node, self.of(node)
+
+    def of(self, block: Node) -> Fingerprint:
+        """Return the fingerprint of one block."""
+        own, intermediates = self._hash_own(block)
+        # The `moved`, `import` and `removed` blocks for a resource are its inputs, too.
+        if self._statements.ends and block.kind == "resource":
+            intermediates += self._statements.about(self._statements.connected([block]))
+        return _combine(self._common + own.digest, [own, *map(self._chain, intermediates)])
+
+    @property
+    def files(self) -> set[Path]:
+        """Return the files that the fingerprints so far have read, or looked for."""
+        return set(self._files)
+
+    def users_of_written_files(self) -> set[Node]:
+        """Return the items that read a file which was written since it was hashed."""
+        users: set[Node] = set()
+        for path, (stamp_when_hashed, nodes) in self._files.items():
+            if stamp(path) != stamp_when_hashed:
+                users.update(nodes)
+        return users
+
+    def _waits_for_indirect_changes(self, node: Node) -> bool:
+        """Return whether even a change of an indirect dependency can defer a data source.
+
+        That takes a condition in the block, or `depends_on` in it or in a module call around it.
+        """
+        configuration = self._configuration
+        if configuration.fact(node, "condition") is not None:
+            return True
+        for block in (node, *map(parent, enclosing(node.module))):
+            if any(item.waits_for for item in configuration.items(block)):
+                return True
+        return False
+
+    def _hash_chain(self, start: Node) -> Fingerprint:
+        """Return one fingerprint for an intermediate item and all those that it depends on."""
+        found, todo = {start}, [start]
+        while todo:
+            _, intermediates = self._own(todo.pop())
+            new = set(intermediates) - found
+            found |= new
+            todo += new
+        self._used |= found
+        return _combine(b"", [self._own(node)[0] for node in sorted(found)])
+
+    def _hash_own(self, node: Node) -> tuple[Fingerprint, list[Node]]:
+        """Return the fingerprint of an item alone, and the intermediate items that it refers to.
+
+        `inputs` collects the values to hash. Each `_add_*` method appends to that list, and returns
+        a reason if it finds that the item is volatile.
+        """
+        configuration = self._configuration
+        module, kind = node.module, node.kind
+        edges = configuration.edges(node)
+        # The key of a `moved`, `import` or `removed` block is its position, which does not matter.
+        inputs: list[object] = [module, kind if kind in STATEMENTS else node.key, edges]
+        volatile = self._volatile_kind(node, kind)
+
+        reads = []
+        intermediates = []
+        for dependency, attribute in edges:
+            if attribute == ORDER:
+                continue
+            if shape := self._object_shape(dependency):
+                reads.append((dependency, attribute))
+                inputs.append(shape)
+            else:
+                intermediates.append(dependency)
+
+        for item in configuration.items(node):
+            inputs += (item.digest, self._pins(module, item.providers))
+            if item.facts or item.files:
+                volatile = self._add_calls(node, item, inputs) or volatile
+            volatile = volatile or self._add_named_files(node, item.paths, inputs)
+        volatile = volatile or self._add_file_argument(node, inputs)
+
+        if module:
+            inputs.append(configuration.installed[module])
+        elif kind == "var":
+            assignments = self._variables.texts.get(node.name)
+            inputs.append(assignments)
+            paths = literal_paths(assignments[-1], node.name) if assignments else ()
+            volatile = volatile or self._add_named_files(node, paths, inputs)
+
+        # Whether these items are valid depends on the existence of the blocks that they name.
+        if kind in STATEMENTS:
+            inputs.append([end in configuration for end in self._statements.ends[node].values()])
+        elif kind == "argument":
+            inputs.append(Node(node.called_module, f"var.{node.parameter}") in configuration)
+        return Fingerprint(_hash(inputs), tuple(reads), volatile), intermediates
+
+    def _volatile_kind(self, node: Node, kind: str) -> str | None:
+        """Return the reason if an item's kind or type alone makes it volatile."""
+        if node in self._surroundings.settled:
+            return None
+        if kind == "resource" and self._is_always_planned(node.type):
+            return "its resource type reads the clock, a file or a server, or is in always_plan"
+        if kind == "data" and self._object_shape(node):
+            return "it is a data source"
+        if kind == "ephemeral":
+            return f"{show(node)} is ephemeral"
+        return None
+
+    def _describe_object_shape(self, node: Node) -> object:
+        """Return the settings that shape an object's value, or None for an intermediate item."""
+        configuration = self._configuration
+        if not node.is_object:
+            return None
+        only_computes = (
+            node.key.startswith(PURE)
+            and not self._waits_for_indirect_changes(node)
+            and not self._is_always_planned(node.type)
+        )
+        if only_computes:
+            return None
+        pins = [self._pins(node.module, item.providers) for item in configuration.items(node)]
+        return configuration.repetition(node), configuration.fact(node, "enabled"), pins
+
+    def _hash_pins(self, module: str, providers: tuple[str, ...]) -> bytes:
+        """Hash the lock file's entries for provider configurations such as "aws.west"."""
+        sources = [
+            self._configuration.providers.source(module, name.partition(".")[0])
+            for name in providers
+        ]
+        pins = self._surroundings.providers
+        return _hash([(name, pins.get(name)) for name in sources])
+
+    def _add_named_files(
+        self, node: Node, paths: Iterable[str], inputs: list[object]
+    ) -> str | None:
+        """Add the files that constant strings name, since a provider may read them."""
+        for pattern in paths:
+            files = self._named_files.find(node.module, pattern)
+            if files is None:
+                return f"{show(node)} names a directory with too many files to hash"
+            for path in files:
+                self._watch_file(path, node)
+                name = os.path.relpath(path, self._configuration.directory)
+                inputs.append((os.fsencode(name), self._digest_of(path)))
+        return None
+
+    def _watch_file(self, path: Path, user: Node) -> None:
+        """Remember that an item reads a file, for `files` and `users_of_written_files`."""
+        _, users = self._files.setdefault(path, (stamp(path), set()))
+        users.add(user)
+
+    def _may_read_files(self, module: str, function: str) -> bool:
+        if function.startswith("provider::"):
+            source = self._configuration.providers.source(module, function.split("::")[1])
+            return default_name(source) == "local"
+        return function == "templatestring"  # OpenTofu allows file() in its template
+
+    def _add_calls(self, node: Node, item: Item, inputs: list[object]) -> str | None:
+        """Add the inputs of an item's function calls: files, and the checkout's location."""
+        for function in item.impure_calls:
+            if self._surroundings.has_clock or self._may_read_files(node.module, function):
+                return f"{show(node)} calls {function}()"
+        if item.fact("location") is not None:
+            inputs.append(self._surroundings.location)
+        return self._add_files(node, self._computed_paths.of_calls(node, item), inputs)
+
+    def _add_file_argument(self, node: Node, inputs: list[object]) -> str | None:
+        """Add the file that the provider reads for a resource in `Surroundings.settled`."""
+        is_settled_resource = node in self._surroundings.settled and node.kind == "resource"
+        if not is_settled_resource or node.type not in _FILE_ARGUMENTS:
+            return None
+        reads = self._computed_paths.of_argument(node, _FILE_ARGUMENTS[node.type])
+        return self._add_files(node, reads, inputs)
+
+    def _add_files(
+        self, node: Node, reads: Iterable[tuple[str, str]], inputs: list[object]
+    ) -> str | None:
+        """Add the content of files. `reads` has pairs of a file function and a path pattern."""
+        for function, pattern in reads:
+            if ANY in pattern or function == "fileset":
+                return f"{show(node)} reads a computed path that kl cannot evaluate"
+            path = literal_path(self._configuration, node.module, pattern)
+            try:
+                self._watch_file(path, node)
+                if not path.exists():
+                    inputs.append(None)
+                    continue
+                if not path.is_file():
+                    return f"{show(node)} reads something that is not a regular file"
+                content = b"" if function == "fileexists" else path.read_bytes()
+            except OSError:  # in `try(file(var.key), var.key)`, the error would quote a secret
+                return f"{show(node)} reads a path that kl cannot open"
+            calls = (FILE_CALL, IMPURE_CALL, LOCATION) if function == "templatefile" else ()
+            if any(call.search(content) for call in calls):
+                return f"the template of {show(node)} reads files or the clock"
+            inputs.append(blake2b(content).digest())
+        return None
+
+
+class Surroundings(Struct, frozen=True):
+    """The inputs of a plan that are outside the configuration."""
+
+    # Values that affect every block, such as Terraform's version.
+    common: object
+    # The directories that affect only blocks with `abspath`, `pathexpand` or `path.cwd`.
+    location: object
+    # The lock file's entries, by provider source.
+    providers: Mapping[str, object]
+    # The user's patterns of further volatile types.
+    always_plan: Sequence[str]
+    # Blocks whose kind or type does not make them volatile, because the caller accounts for it.
+    settled: frozenset[Node] = frozenset()
+    # Whether functions such as `timestamp` make a block volatile.
+    has_clock: bool = True
+
+
+def with_values(digest: bytes, values: Iterable[bytes]) -> bytes:
+    """Return the digest of a block together with the values of the data sources that it reads."""
+    return _hash(digest, list(values))
+
+
+@cache
+def _matcher(patterns: tuple[str, ...]) -> Callable[[str], object]:
+    """Return a function that tests a name against shell patterns."""
+    return cache(re.compile("|".join(map(translate, patterns))).match)
+
+
+def _combine(prefix: bytes, parts: list[Fingerprint]) -> Fingerprint:
+    """Merge fingerprints. The digest does not depend on their order."""
+    digests, reads, volatile = [], set[Edge](), None
+    for part in parts:
+        digests.append(part.digest)
+        reads.update(part.reads)
+        volatile = volatile or part.volatile
+    digests.sort()
+    return Fingerprint(_hash(prefix, digests), tuple(sorted(reads)), volatile)
+
+
+def _hash(*values: object) -> bytes:
+    return blake2b(_encode(values), digest_size=16).digest()

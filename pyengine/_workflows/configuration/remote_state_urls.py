@@ -1,0 +1,55 @@
+"""Evaluate which states the `terraform_remote_state` data sources of a configuration read."""
+
+from dataclasses import dataclass
+from functools import cached_property
+
+from pyengine._workflows.configuration.addresses import Node
+from pyengine._workflows.configuration.evaluation import MISSING, UNKNOWN, Value, Values, arguments
+from pyengine._workflows.configuration.graph import Configuration
+from pyengine._workflows.configuration.remote_states import outputs_read, remote_states
+from pyengine._workflows.configuration.reverse_graph import Dependents
+from pyengine._workflows.configuration.variables import Variables
+from pyengine.state_url import StateUrl
+
+
+@dataclass(frozen=True)
+class StateRead:
+    """One instance of a `terraform_remote_state` data source."""
+
+    node: Node
+    # The address of an `http` backend, None for another backend, or UNKNOWN.
+    url: Value
+    # The names of the outputs that the configuration uses, or None if it may use any.
+    outputs: set[str] | None = None
+
+    @cached_property
+    def address(self) -> StateUrl | None:
+        """Return the state, if it is known and in Kilolock."""
+        return StateUrl.parse(self.url)
+
+
+def reading_blocks(configuration: Configuration) -> list[Node]:
+    """Return the data sources that can affect a plan. One inside a `check` block only warns."""
+    return [node for node in remote_states(configuration) if node in configuration]
+
+
+def find_reads(configuration: Configuration, variables: Variables) -> list[StateRead]:
+    """Return the reads of the root module and of its modules."""
+    found, dependents = [], None
+    for node in reading_blocks(configuration):
+        dependents = dependents or Dependents(configuration)
+        given = arguments(configuration.module(node.module), node.key)
+        outputs = outputs_read(dependents, node)
+        for module in Values(configuration, variables).in_module(node.module):
+            for values in module.instances(given):
+                backend = values.of(given.get("backend", MISSING))
+                config = values.of(given.get("config", MISSING))
+                found.append(StateRead(node, _url(backend, config), outputs))
+    return found
+
+
+def _url(backend: Value, config: Value) -> Value:
+    if isinstance(backend, str) and backend != "http":
+        return None
+    url = config.get("address") if backend == "http" and isinstance(config, dict) else None
+    return url if isinstance(url, str) else UNKNOWN

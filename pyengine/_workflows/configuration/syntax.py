@@ -1,0 +1,173 @@
+"""Read a file in Terraform's native syntax, and write it again without some of its items.
+
+Text is copied, never printed anew, and cut lines stay as empty lines. So Terraform's messages name
+the right line.
+"""
+
+import re
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator, Sequence
+from functools import cache
+from typing import TYPE_CHECKING, Final
+
+from pyengine import hcl
+from pyengine._workflows.configuration.expressions import (
+    DOTTED,
+    FILE_CALL,
+    file_calls,
+    may_name_configuration,
+    reference_at,
+)
+from pyengine._workflows.configuration.items import Reference, UnreadableError
+
+if TYPE_CHECKING:
+    from tree_sitter import Node, Query
+
+Edit = tuple[int, int, bytes]  # a range of bytes, and its new text
+# An expression that means something else in a copy: "module", "abspath" or "file", and its range.
+PathUse = tuple[str, int, int]
+
+_PATH_MODULE: Final = re.compile(rb"path\s*\.\s*module\b")
+_FUNCTION: Final = re.compile(rb"(?:core\s*::\s*)?(\w*)")
+_ALIGNED: Final = re.compile(rb"(?m)^([\w-]+)[ \t]+=[ \t]*")
+_WRAPPERS: Final = ("body", "expression", "collection_value", "object")
+
+
+class NativeFile:
+    """A parsed file."""
+
+    def __init__(self, source: bytes) -> None:
+        """Parse the source. Raises UnreadableError."""
+        from tree_sitter import QueryCursor
+
+        root = hcl.syntax_tree(source)
+        if root.has_error or any(child.type == "object" for child in root.children):
+            while inner := next((child for child in root.children if child.has_error), None):
+                root = inner
+            raise UnreadableError(root.start_byte)
+        self._root, self._found = root, QueryCursor(_query()).captures(root)
+        comments = (node.byte_range for node in self._found.get("comment", ()))
+        # The source with spaces in place of comments, so that all offsets stay valid.
+        self.text = edited(source, ((start, end, b" " * (end - start)) for start, end in comments))
+        # The offsets at which the parser has found the start of a reference.
+        self.starts = sorted(node.start_byte for node in self._found.get("variable", ()))
+        # The plain scan: text that looks like an address, although the parser found none there.
+        scanned = {match.start() for match in DOTTED.finditer(self.text)}
+        self.other_starts = sorted(scanned.difference(self.starts))
+
+    def elements(self) -> list["NativeElement"]:
+        """Return the top-level blocks and arguments."""
+        return [NativeElement(self, node) for node in _members(self._root)]
+
+    def path_uses(self) -> Iterator[PathUse]:
+        """Yield `path.module`, calls of `abspath`, and computed paths of file functions."""
+        starts = set(self.starts)
+        for match in _PATH_MODULE.finditer(self.text):
+            if match.start() in starts:
+                yield "module", *match.span()
+        for call in self._found.get("call", ()):
+            name = _FUNCTION.match(self.text, call.start_byte)
+            assert name is not None
+            if name[1] == b"abspath":
+                yield "abspath", *call.byte_range
+            elif name[1] != b"fileset" and FILE_CALL.match(self.text, name.start(1)):
+                _, pattern = next(file_calls(self.text[call.start_byte : call.end_byte]))
+                for inner in call.children:
+                    if inner.type == "function_arguments" and may_name_configuration(pattern):
+                        yield "file", *inner.children[0].byte_range
+
+
+class NativeElement:
+    """A block or an argument in native syntax. `element.Element` describes the methods."""
+
+    __slots__ = ("_children", "_file", "end", "is_block", "name", "start")
+
+    def __init__(self, file: NativeFile, node: "Node") -> None:
+        self._file, self._children = file, node.children
+        self.start, self.end = node.byte_range
+        self.name = self._text_of(self._children[0]).strip('"')
+        self.is_block = node.type == "block"
+        if node.type == "object_elem":
+            self.name = "".join(self.name.split())
+            if comma := re.compile(rb"\s*,").match(file.text, self.end):
+                self.end = comma.end()
+
+    @property
+    def labels(self) -> list[str]:
+        nodes = (node for node in self._children[1:] if node.type in ("identifier", "string_lit"))
+        return [self._text_of(node).strip('"') for node in nodes]
+
+    @property
+    def expression(self) -> str:
+        return self._text_of(self._children[-1])
+
+    @property
+    def value(self) -> str:
+        return self.expression.strip().strip('"')
+
+    def members(self, blocks: Sequence[str] = ()) -> list["NativeElement"]:  # noqa: ARG002
+        inside = (node for node in self._children[1:] if node.type in _WRAPPERS)
+        return [NativeElement(self._file, node) for outer in inside for node in _members(outer)]
+
+    def text(self) -> bytes:
+        text = self._file.text[self.start : self.end]
+        if b"<<" in text:  # only in a heredoc does a string go on in the next line
+            return text
+        if b"\n" in text:
+            text = b"\n".join(filter(None, map(bytes.strip, text.split(b"\n"))))
+        return _ALIGNED.sub(lambda match: match[1] + b"=", text)
+
+    def references(self) -> list[Reference]:
+        return self._references_at(self._file.starts)
+
+    def guesses(self) -> list[Reference]:
+        return self._references_at(self._file.other_starts)
+
+    def contains(self, text: bytes) -> bool:
+        return self._file.text.find(text, self.start, self.end) >= 0
+
+    def strings(self) -> bytes:
+        return self._file.text[self.start : self.end]
+
+    def _references_at(self, starts: list[int]) -> list[Reference]:
+        text = self._file.text
+        inside = starts[bisect_left(starts, self.start) : bisect_left(starts, self.end)]
+        return [reference for start in inside if (reference := reference_at(text, start))]
+
+    def uncuttable_reason(self) -> str | None:
+        return None
+
+    def _text_of(self, node: "Node") -> str:
+        return self._file.text[node.start_byte : node.end_byte].decode(errors="replace")
+
+
+def edited(source: bytes, edits: Iterable[Edit]) -> bytes:
+    """Replace ranges of the source. A range inside of one that is replaced does not count."""
+    pieces, position = [], 0
+    for start, end, new in sorted(edits, key=lambda edit: edit[:2]):
+        if start >= position:
+            pieces += [source[position:start], new]
+            position = end
+    return b"".join([*pieces, source[position:]])
+
+
+def blank(source: bytes, start: int, end: int) -> Edit:
+    """Return the edit that leaves only the line ends of a range."""
+    return start, end, b"\n" * source.count(b"\n", start, end)
+
+
+def _members(outer: "Node") -> "Iterator[Node]":
+    for node in outer.children:
+        if node.type in ("block", "attribute", "object_elem"):
+            yield node
+        elif node.type in _WRAPPERS:
+            yield from _members(node)
+
+
+@cache
+def _query() -> "Query":
+    from tree_sitter import Query
+
+    language = hcl.parser().language
+    assert language is not None
+    return Query(language, "(variable_expr) @variable (function_call) @call (comment) @comment")

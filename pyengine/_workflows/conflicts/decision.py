@@ -1,0 +1,92 @@
+"""Have the server decide which conflicts remain when several plans are taken together.
+
+The rules are in sql/functions/references/plan_conflicts.sql. `kl check` and `-recursive` only
+describe their plans to it.
+"""
+
+from collections.abc import Iterable, Sequence
+from typing import Literal
+
+from msgspec import Struct, to_builtins
+
+from pyengine._workflows.conflicts.identity import Identity
+from pyengine._workflows.conflicts.links import Link, Relation
+from pyengine._workflows.conflicts.search import StateCall
+from pyengine.errors import KilolockError
+
+
+class UserChange(Struct, frozen=True, omit_defaults=True):
+    """The planned change of an object that may use or manage a destroyed one."""
+
+    state_name: str
+    address: str
+    action: Literal["delete", "forget", "read", "update"]
+    # For each attribute that an update changes, the addresses of the destroyed objects that its new
+    # value still names. The value itself may be secret, and is not sent.
+    mentions: dict[str, list[str]] = {}
+
+
+def decide_conflicts(
+    call: StateCall,
+    slice_name: str,
+    *,
+    users: Sequence[Link] = (),
+    changes: Iterable[UserChange] = (),
+    destroyed: Sequence[Identity] = (),
+    imported: Sequence[tuple[str, Identity]] = (),
+) -> list[Link]:
+    """Return a link for each destroyed object that is imported, and then the remaining `users`.
+
+    Each element of `imported` has the name of the importing state. If the server is too old to
+    decide, all users remain, and a possible import stops an unattended apply.
+    """
+    addresses = {(user.state, user.other_address) for user in users}
+    relevant = [change for change in changes if (change.state_name, change.address) in addresses]
+    if not (destroyed and imported):
+        destroyed = imported = ()
+    if not (relevant or imported):
+        return list(users)
+
+    try:
+        rows = call(
+            "plan_conflicts",
+            slice=slice_name,
+            users=list(map(_user_as_json, users)),
+            changes=to_builtins(relevant),
+            destroyed=list(map(_identity_as_json, destroyed)),
+            imported=[_identity_as_json(identity) for _, identity in imported],
+        )
+    except KilolockError as exc:
+        if exc.code != "server_too_old":
+            raise
+        return [*users, undecided(exc, may_import=bool(imported))]
+
+    links = []
+    for row in rows:  # SQL counts from 1
+        if row["relation"] == "imports":
+            own = destroyed[row["destroyed_no"] - 1]
+            state, theirs = imported[row["imported_no"] - 1]
+            links.append(Link(Relation.IMPORTS, own.address, state, theirs.address))
+        else:
+            links.append(users[row["user_no"] - 1])
+    return links
+
+
+def undecided(exc: KilolockError, *, may_import: bool) -> Link:
+    """Return the link that says why the server has not decided."""
+    relation = Relation.UNKNOWN if may_import else Relation.UNSEARCHED
+    return Link(relation, f"the plans cannot be compared: {exc.message}")
+
+
+def _user_as_json(user: Link) -> dict[str, object]:
+    return {
+        "used_address": user.address,
+        "relation": user.relation.name.lower(),
+        "state_name": user.state,
+        "address": user.other_address,
+        "attribute": user.attribute,
+    }
+
+
+def _identity_as_json(identity: Identity) -> dict[str, object]:
+    return {"type": identity.type, "attributes": identity.values}

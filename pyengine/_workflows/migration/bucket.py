@@ -1,0 +1,428 @@
+"""Read and write states in an S3 bucket for `kl migrate`, as Terraform's s3 backend does.
+
+`store.Store` documents the public methods. The backend uses these locations:
+
+- The default workspace is at KEY, and any other at WORKSPACE_PREFIX/WORKSPACE/KEY. So the
+  workspaces of s3://BUCKET/PREFIX are usually outside PREFIX.
+- A lock is the object KEY.tflock, or the item BUCKET/KEY in a DynamoDB table.
+- That table also has the state's MD5 *digest*, in the item BUCKET/KEY-md5. Terraform refuses a
+  state that does not match it.
+"""
+
+import posixpath
+from base64 import b64encode
+from collections import defaultdict
+from collections.abc import Collection, Container, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+from datetime import datetime
+from hashlib import md5
+from typing import Any, Final
+
+import boto3
+import msgspec
+from botocore.config import Config
+from botocore.exceptions import BotoCoreError, ClientError
+
+from pyengine._workflows.migration.bucket_listing import Item, Listing
+from pyengine._workflows.migration.store import (
+    START_BYTES,
+    STATE_FILE,
+    Entry,
+    Presence,
+    Revision,
+    UnusableError,
+    gone,
+    keys_below,
+    object_entries,
+    split_name,
+    state_name,
+    workspace_key,
+)
+from pyengine._workflows.reporter import Reporter
+from pyengine.errors import KilolockError
+
+_DENIED: Final = "AccessDenied"
+# InvalidRequest: the object has a customer-provided encryption key.
+_UNREADABLE: Final = (
+    _DENIED,
+    "InvalidRequest",
+    "KMS.DisabledException",
+    "KMS.KMSInvalidStateException",
+    "KMS.NotFoundException",
+)
+_UNNAMED: Final = frozenset({"", "env:/"})  # workspace prefixes that say nothing about a state
+# The settings that a replaced object keeps.
+_ENCRYPTION: Final = ("ServerSideEncryption", "SSEKMSKeyId", "BucketKeyEnabled")
+
+
+@contextmanager
+def _as_migration_error() -> Iterator[None]:
+    try:
+        yield
+    except ClientError as exc:
+        code = _code_of(exc)
+        if code == "InvalidObjectState":
+            raise UnusableError("it is archived, and must be restored first") from exc
+        if exc.operation_name == "GetObject" and code in _UNREADABLE:
+            raise UnusableError(str(exc)) from exc
+        raise KilolockError("migration_failed", str(exc)) from exc
+    except (BotoCoreError, ValueError) as exc:  # ValueError: an invalid endpoint
+        raise KilolockError("migration_failed", str(exc)) from exc
+
+
+class Bucket:
+    """A `Store` at s3://BUCKET/PREFIX. A revision's ID is its S3 version ID and its ETag."""
+
+    @_as_migration_error()
+    def __init__(
+        self,
+        url: str,
+        endpoint: str | None,
+        workspace_prefixes: Sequence[str],
+        tables: Sequence[str],
+        reporter: Reporter,
+        *,
+        is_mirror: bool = False,
+    ) -> None:
+        """Open the bucket. A mirror lists only current objects, and only what it may list."""
+        self._is_mirror = is_mirror
+        self._bucket, _, prefix = url.removeprefix("s3://").partition("/")
+        self._prefix = f"{prefix.rstrip('/')}/" if prefix else ""
+        # Terraform removes empty and "." parts from the key of a workspace, but from no other.
+        self._clean_prefix = _directory(prefix)
+        # Longest first, so that a key is matched with the most specific prefix.
+        self._workspace_prefixes = sorted(
+            set(map(_directory, workspace_prefixes)), key=len, reverse=True
+        )
+        self._lock_tables = tables
+        self.url = self.location(self._prefix).rstrip("/")
+        # The revisions of each present object, as `find` has listed them.
+        self._listed: dict[str, list[Revision]] = {}
+
+        session = boto3.Session()
+        # Many S3-compatible stores reject AWS's newer checksums. Uploads carry Content-MD5 instead.
+        config = Config(
+            retries={"mode": "standard"},
+            request_checksum_calculation="when_required",
+            response_checksum_validation="when_required",
+        )
+        options = {"endpoint_url": endpoint, "config": config}
+        self._s3 = session.client("s3", **options)
+        self._listing = Listing(self._s3, self._bucket, reporter)
+        self._dynamodb: Any = None
+        if tables:
+            # The backend has one region for the bucket and the table. S3 redirects a request from
+            # any other, but DynamoDB would answer from another table of the same name.
+            self._dynamodb = session.client("dynamodb", region_name=self._region(), **options)
+
+    def find(self, origins: Collection[str]) -> Iterator[Entry]:
+        sizes: dict[str, int | None] = {}
+        refused = []
+        # Terraform puts the workspace before the whole key, so it is outside our prefix.
+        listed: list[str] = []
+        for prefix in sorted({self._prefix, *self._workspace_prefixes}):
+            if prefix.startswith(tuple(listed)):
+                continue
+            found = self._list_prefix(prefix)
+            if found is None:
+                refused.append(prefix)
+            else:
+                sizes |= found
+                listed.append(prefix)
+
+        problem = "the credentials may not list this prefix of Terraform workspaces"
+        for prefix in refused:
+            yield Entry(prefix, "*@*", problem=problem, presence=Presence.REFUSED)
+        imported = keys_below(self.location(""), "", origins)
+        for entry in object_entries(dict(self._names(sizes.keys() | imported)), sizes, imported):
+            if entry.key.startswith(tuple(listed)):
+                yield entry
+            else:  # it must not count as missing
+                yield replace(entry, problem=problem, presence=Presence.PRESENT)
+
+    @_as_migration_error()
+    def read_start(self, key: str) -> bytes:
+        found = self._s3.get_object(
+            Bucket=self._bucket, Key=key, Range=f"bytes=0-{START_BYTES - 1}"
+        )
+        return bytes(found["Body"].read())
+
+    def is_listed_as(self, key: str, revision_id: str) -> bool:
+        if key not in self._listed:
+            return False
+        listed = self._listed[key][-1].id
+        if self._is_mirror:  # a listing of objects has only their ETags
+            return listed.rpartition(" ")[2] == revision_id.rpartition(" ")[2]
+        return listed == revision_id
+
+    def listed_lock(self, key: str) -> str | None:
+        file = f"{key}.tflock"
+        return self.location(file) if file in self._listed else self._lock_in_table(key)
+
+    def listed_revisions(self, key: str) -> list[Revision]:
+        return self.revisions(key) if self._is_mirror else self._listed[key]
+
+    def keys_for(
+        self, name: str, siblings: Sequence[Entry], origins: Mapping[str, str]
+    ) -> list[str]:
+        directory, workspace = split_name(name)
+        prefixes, keys = self._backend_arguments_of(siblings)
+        is_named_after_prefix = directory in self._workspace_prefixes and directory not in _UNNAMED
+        if workspace and not keys and is_named_after_prefix:  # see `_names`
+            prefixes = {directory}
+            keys = {f"{self._prefix}{STATE_FILE}"}
+        if not keys:
+            keys = {self._prefix + _key_like_origin(directory, origins)}
+        if not workspace:
+            return sorted(keys)
+
+        workspace_keys = []
+        for prefix in prefixes or self._workspace_prefixes:
+            workspace_keys += [workspace_key(prefix, workspace, key) for key in keys]
+        return sorted(workspace_keys)
+
+    def location(self, key: str) -> str:
+        return f"s3://{self._bucket}/{key}"
+
+    @_as_migration_error()
+    def lock(self, key: str) -> str | None:
+        file = f"{key}.tflock"
+        return self.location(file) if self._look_up(file) else self._lock_in_table(key)
+
+    @_as_migration_error()
+    def locked_at(self, key: str) -> datetime | None:
+        file = self._look_up(f"{key}.tflock")
+        times = [file["LastModified"]] if file else []
+        items = [self._item(table, key) for table in self._lock_tables]
+        times += [_created_at(item) for item in items if item]
+        return max(times, default=None)
+
+    @_as_migration_error()
+    def is_current(self, key: str, revision_id: str) -> bool:
+        found = self._look_up(key)
+        if found is None:
+            raise gone(self.location(key))
+        return bool(found["ETag"] == revision_id.rpartition(" ")[2])  # as a mirror compares
+
+    @_as_migration_error()
+    def revisions(self, key: str) -> list[Revision]:
+        try:
+            return _revisions(self._listing.versions(key, only_key=True).get(key, []))
+        except ClientError as exc:
+            if not self._is_mirror or _code_of(exc) != _DENIED:
+                raise
+        return [replace(current, hides_history=True) for current in self._listed.get(key, [])]
+
+    @_as_migration_error()
+    def read(self, key: str, revision: Revision) -> bytes:
+        version, etag = revision.id.rsplit(" ", 1)
+        is_versioned = self._listing.has_versions and not revision.hides_history
+        options = {"VersionId": version} if is_versioned else {}
+        try:
+            found = self._s3.get_object(Bucket=self._bucket, Key=key, IfMatch=etag, **options)
+        except ClientError as exc:
+            is_current = self._is_mirror and self.is_listed_as(key, revision.id)
+            if _code_of(exc) != _DENIED or not (is_versioned and is_current):
+                raise
+            # Terraform's own role needs no GetObjectVersion.
+            found = self._s3.get_object(Bucket=self._bucket, Key=key, IfMatch=etag)
+        return bytes(found["Body"].read())
+
+    @_as_migration_error()
+    def write(self, key: str, document: bytes, replaces: Revision | None) -> None:
+        options = {"IfNoneMatch": "*"}
+        if replaces:
+            old = self._s3.head_object(Bucket=self._bucket, Key=key)
+            options = {name: old[name] for name in _ENCRYPTION if name in old}
+            options["IfMatch"] = replaces.id.rsplit(" ", 1)[1]
+        options["ContentMD5"] = b64encode(md5(document, usedforsecurity=False).digest()).decode()
+
+        # Terraform refuses a state that contradicts its digest in the table, but accepts one
+        # without a digest. So an interruption between these steps does no harm.
+        for table in self._lock_tables:
+            self._dynamodb.delete_item(TableName=table, Key=self._item_key(f"{key}-md5"))
+        self._s3.put_object(
+            Bucket=self._bucket, Key=key, Body=document, ContentType="application/json", **options
+        )
+        item = self._item_key(f"{key}-md5") | {"Digest": _digest(document)}
+        for table in self._lock_tables:
+            self._dynamodb.put_item(TableName=table, Item=item)
+
+    @_as_migration_error()
+    def repair(self, key: str, revision: Revision, *, dry_run: bool) -> bool:
+        was_outdated = False
+        for table in self._lock_tables:
+            item = self._item(table, f"{key}-md5")
+            if item is None:
+                continue
+            digest = _digest(self.read(key, revision))
+            if item["Digest"] == digest:
+                continue
+
+            was_outdated = True
+            # Terraform writes the object and then the digest. If it does so right now, either this
+            # check or the condition of the update fails.
+            if self.revisions(key)[-1:] != [revision]:
+                raise KilolockError("migration_failed", "the object has just changed; try again")
+            if not dry_run:
+                self._dynamodb.put_item(
+                    TableName=table,
+                    Item=item | {"Digest": digest},
+                    ConditionExpression="Digest = :old",
+                    ExpressionAttributeValues={":old": item["Digest"]},
+                )
+        return was_outdated
+
+    def _look_up(self, key: str) -> Item | None:
+        """Return a current object's entry in the listing, which needs no right to read it."""
+        listed = self._s3.list_objects_v2(Bucket=self._bucket, Prefix=key)
+        return next((item for item in listed.get("Contents", ()) if item["Key"] == key), None)
+
+    def _backend_arguments_of(self, entries: Sequence[Entry]) -> tuple[set[str], set[str]]:
+        """Return the values of `workspace_key_prefix` and of `key` that lead to some objects."""
+        prefixes = set()
+        keys = set()
+        for entry in entries:
+            _, workspace = split_name(entry.name)
+            if not workspace:
+                keys.add(posixpath.normpath(entry.key))
+                continue
+            for prefix in self._workspace_prefixes:
+                if entry.key.startswith(f"{prefix}{workspace}/"):
+                    prefixes.add(prefix)
+                    keys.add(entry.key.removeprefix(f"{prefix}{workspace}/"))
+                    break
+        return prefixes, keys
+
+    @_as_migration_error()
+    def _lock_in_table(self, key: str) -> str | None:
+        for table in self._lock_tables:
+            if self._item(table, key) is not None:
+                return f"DynamoDB table {table}"
+        return None
+
+    def _region(self) -> str | None:
+        """Return the bucket's region, or None if an S3-compatible server names none."""
+        try:
+            response = self._s3.head_bucket(Bucket=self._bucket)
+        except ClientError as exc:
+            response = exc.response  # S3 names the region in a refusal, too
+        headers: dict[str, str] = response["ResponseMetadata"].get("HTTPHeaders", {})
+        return headers.get("x-amz-bucket-region") or None
+
+    def _item_key(self, key: str) -> dict[str, dict[str, str]]:
+        return {"LockID": {"S": f"{self._bucket}/{key}"}}
+
+    def _item(self, table: str, key: str) -> dict[str, Any] | None:
+        try:
+            found = self._dynamodb.get_item(
+                TableName=table, Key=self._item_key(key), ConsistentRead=True
+            )
+        except ClientError as exc:
+            message = f"DynamoDB table {table} in {self._dynamodb.meta.region_name}: {exc}"
+            raise KilolockError("migration_failed", message) from exc
+        item: dict[str, Any] | None = found.get("Item")
+        return item
+
+    @_as_migration_error()
+    def _list_prefix(self, prefix: str) -> dict[str, int | None] | None:
+        """Add to `_listed`, and return each key's size. None if a mirror may not list them."""
+        listing = self._listing
+        try:
+            items = listing.objects(prefix) if self._is_mirror else listing.versions(prefix)
+        except ClientError as exc:
+            if _code_of(exc) != _DENIED or prefix == self._prefix:
+                raise
+            if self._is_mirror:
+                return None
+            raise KilolockError(
+                "migration_failed",
+                f"the credentials may not list {self.location(prefix)}, where Terraform keeps"
+                " workspaces. Allow that, or, if you use no workspaces, add"
+                f" -workspace-key-prefix '{self._prefix}'",
+            ) from exc
+        sizes = {}
+        for key, versions in items.items():
+            if revisions := _revisions(versions):
+                self._listed[key] = revisions
+            sizes[key] = versions[0]["Size"] if revisions else None
+        return sizes
+
+    def _names(self, keys: Collection[str]) -> Iterator[tuple[str, str]]:
+        """Yield the keys of this source, each with its state name.
+
+        The workspace prefix is part of the name if the key alone does not identify a root module.
+        """
+        parts = {key: found for key in keys if (found := self._split(key, keys))}
+        prefixes_by_path = defaultdict(set)
+        for prefix, workspace, path in parts.values():
+            if workspace:
+                prefixes_by_path[path].add(prefix)
+
+        for key, (prefix, workspace, path) in parts.items():
+            is_ambiguous = path == STATE_FILE or len(prefixes_by_path[path]) > 1
+            name_needs_prefix = is_ambiguous and prefix not in _UNNAMED
+            yield key, state_name(prefix + path if name_needs_prefix else path, workspace)
+
+    def _split(self, key: str, keys: Container[str]) -> tuple[str, str, str] | None:
+        """Return a key's workspace prefix, workspace and path, or None if it is outside.
+
+        With an empty workspace prefix, prod/KEY looks like any directory. It is the workspace prod
+        only if the bucket also has KEY, or if KEY is below the source while prod/KEY is not.
+        """
+        is_inside = key.startswith(self._prefix)
+        for prefix in self._workspace_prefixes:
+            workspace, _, rest = key.removeprefix(prefix).partition("/")
+            has_workspace = key.startswith(prefix) and workspace not in ("", ".", "..")
+            is_rest_inside = rest and rest.startswith(self._clean_prefix)
+            # Without a prefix, only the default key distinguishes a workspace from a directory.
+            is_plain_directory = not prefix and is_inside and rest not in keys
+            if has_workspace and is_rest_inside and not is_plain_directory:
+                return prefix, workspace, rest.removeprefix(self._clean_prefix)
+        return ("", "", key.removeprefix(self._prefix)) if is_inside else None
+
+
+def _revisions(versions: list[Item]) -> list[Revision]:
+    """Return the revisions of one key, oldest first, or none if it is deleted."""
+    # S3 lists the newest first. Dates cannot give the order: they are whole seconds.
+    if not versions or not versions[0]["IsLatest"]:
+        return []
+    return [
+        Revision(f"{item['VersionId']} {item['ETag']}", item["LastModified"])
+        for item in reversed(versions)
+    ]
+
+
+def _created_at(lock: Item) -> datetime:
+    """Return the time in a lock of a DynamoDB table."""
+    try:
+        info = msgspec.json.decode(lock["Info"]["S"])
+        return datetime.fromisoformat(info["Created"]).astimezone()
+    except (KeyError, TypeError, ValueError, msgspec.DecodeError) as exc:
+        raise KilolockError("migration_failed", "its lock in DynamoDB has no date") from exc
+
+
+def _code_of(error: ClientError) -> str:
+    return str(error.response.get("Error", {}).get("Code"))
+
+
+def _directory(path: str) -> str:
+    """Return a normalized path with a final slash, or an empty one."""
+    clean = posixpath.normpath(path.strip("/"))
+    return "" if clean == "." else f"{clean}/"
+
+
+def _digest(document: bytes) -> dict[str, str]:
+    """Return a document's MD5 as a DynamoDB string value."""
+    return {"S": md5(document, usedforsecurity=False).hexdigest()}
+
+
+def _key_like_origin(directory: str, origins: Mapping[str, str]) -> str:
+    """Return a root module's key in a new bucket, with the file name that it had in the old one."""
+    parent = posixpath.dirname(directory.rstrip("/"))
+    for origin in origins.values():
+        key = posixpath.join(parent, posixpath.basename(origin))
+        if origin.startswith("s3://") and split_name(state_name(key)) == (directory, ""):
+            return key
+    return directory + STATE_FILE

@@ -1,0 +1,117 @@
+"""The server's records of earlier imports, which make a repeated import a mirror.
+
+A run records the revision of each source that it has verified. The next run downloads nothing for
+a state whose source is listed with that revision. An interrupted run records nothing, so the next
+one verifies its states again.
+
+A listing does not show the locks in DynamoDB. So with -dynamodb-table, an unchanged state still
+costs a request to each lock table.
+"""
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+
+import msgspec
+
+from pyengine._workflows.client import ServerClient, decode
+from pyengine._workflows.migration.batch import Batch
+from pyengine._workflows.migration.transfer import TransferResult, read_statuses
+from pyengine.errors import KilolockError
+from pyengine.state_url import environment_prefix
+
+
+class Import(msgspec.Struct, frozen=True):
+    """A row of kl.list_imports."""
+
+    name: str
+    # The URL or the path that the state was imported from.
+    origin: str
+    # The version of that file which the state is known to equal.
+    verified_revision: str | None = None
+    # Terraform still uses the source: only refreshes have touched the state since its import.
+    is_mirrored: bool = False
+    # The source of the kl mirror that made the last comparison.
+    mirror: str | None = None
+    # The version that the last import has verified, whatever was written since.
+    imported_revision: str | None = None
+
+
+class BackendState(msgspec.Struct, frozen=True):
+    """A row of kl.backend_states."""
+
+    name: str
+    origin: str
+    workspace: str
+
+
+async def read_backend_states(
+    client: ServerClient, backend: str, config: Mapping[str, str | None]
+) -> list[BackendState]:
+    """Return the imports that a backend configuration names. A server before 0.8 finds none."""
+    try:
+        rows = await client.call("backend_states", {"backend": backend, "config": config})
+    except KilolockError as exc:
+        if exc.code != "server_too_old":
+            raise
+        return []
+    return msgspec.json.decode(rows, type=list[BackendState])
+
+
+async def record_switches(client: ServerClient, states: Sequence[str]) -> None:
+    """Record that states have moved in. Without this, their first plan shows it."""
+    for state in states:
+        try:
+            await client.call("record_switch", {"state": state})
+        except KilolockError as exc:
+            if exc.code not in ("server_too_old", "forbidden"):
+                raise
+
+
+async def read_imports(client: ServerClient, prefix: str) -> dict[str, Import]:
+    """Return the imported states whose names have a prefix."""
+    try:
+        rows = msgspec.json.decode(await client.call("list_imports", {}), type=list[Import])
+    except KilolockError as exc:
+        if exc.code != "server_too_old":
+            raise
+        # An older server knows only the origins, so every state is verified again.
+        names = [row["name"] for row in decode(await client.call("list_states", {}))]
+        statuses = await read_statuses(client, [name for name in names if name.startswith(prefix)])
+        rows = [Import(name, status.origin) for name, status in statuses.items() if status.origin]
+    return {row.name: row for row in rows if row.name.startswith(prefix)}
+
+
+async def record_comparisons(
+    client: ServerClient, results: Sequence[TransferResult], mirror: str | None, batch: Batch
+) -> None:
+    """Record the states that were compared with a source, in one call per Kilolock environment."""
+    by_environment: dict[str, dict[str, str | None]] = defaultdict(dict)
+    for result in results:
+        if result.revision or result.is_missing:
+            by_environment[environment_prefix(result.state)][result.state] = result.revision
+    for revisions in by_environment.values():
+        arguments: dict[str, object] = {
+            "states": list(revisions),
+            "revisions": list(revisions.values()),
+        }
+        if mirror:
+            arguments["mirror"] = mirror
+        try:
+            await _record_with_options(client, arguments, batch)
+        except KilolockError as exc:
+            if mirror or exc.code not in ("server_too_old", "forbidden"):
+                raise
+            batch.reporter.notice(f"the comparison with the source was not recorded: {exc.message}")
+
+
+async def _record_with_options(
+    client: ServerClient, arguments: dict[str, object], batch: Batch
+) -> None:
+    """Add what a refresh needs to check the source, unless the server is older than 0.10."""
+    options = {"lock_tables": list(batch.lock_tables), "has_endpoint": batch.has_endpoint}
+    try:
+        await client.call("record_comparisons", arguments | options)
+    except KilolockError as exc:
+        if exc.code != "server_too_old":
+            raise
+        await client.call("record_comparisons", arguments)

@@ -1,0 +1,159 @@
+"""Notice credentials for the wrong account or region.
+
+With such credentials, a refresh reports every object as deleted, and the plan creates them all
+again. A full plan shows that by itself. A scoped plan may have read only one object, which may
+really be gone, or none at all, because its blocks are new. So kl reads a few more before it
+decides. That takes a second plan, which is discarded.
+
+A provider configuration is "lost" here if a refresh looked for its objects, and found none.
+"""
+
+from collections.abc import Iterable, Sequence
+from itertools import chain
+from typing import Final
+
+from pyengine._workflows.configuration.addresses import Node, node_of, show
+from pyengine._workflows.configuration.cut import Scope, cut
+from pyengine._workflows.configuration.items import FallbackError
+from pyengine._workflows.configuration.provider_graph import ProviderAddress
+from pyengine._workflows.planning.request import Request
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.rounds import PlanFailedError, Round, plan_cut, plan_directory
+from pyengine._workflows.terraform import flags as terraform_flags
+from pyengine._workflows.terraform.plan import Plan
+from pyengine._workflows.text import shorten
+
+# These providers say nothing about an account. Their objects exist only in the state, disappear
+# from a fresh checkout, or expire.
+_WITHOUT_ACCOUNT: Final = (
+    *("terraform.io/builtin/terraform", "hashicorp/null", "hashicorp/random"),
+    *("hashicorp/local", "hashicorp/archive", "hashicorp/time", "hashicorp/tls"),
+)
+_SAMPLE_SIZE: Final = 3  # objects of each provider configuration
+_MOST_CANDIDATES: Final = 200  # blocks whose dependencies are counted
+
+
+def find_wrong_account(root: RootModule, last: Round, request: Request) -> str | None:
+    """Return why the credentials of a plan are probably for another account or region."""
+    if not request.refreshes or request.accept_deletions:
+        return None
+    lost = set(filter(_has_account, last.plan.state.lost_providers(_forgotten(last.plan))))
+    samples = _choose_samples(root, last.plan, last.cut.keep, lost) if last.cut else {}
+
+    sample = list(chain.from_iterable(samples.values()))
+    if sample:
+        try:
+            state = _refresh(root, sample, last.plan, request.flags).state
+        except PlanFailedError as exc:
+            root.reporter.output(exc.output)
+            return (
+                f"kl could not read {shorten(sample)} to check the account of the credentials. To"
+                " go on without that check, add -accept-deletions"
+            )
+        for provider, addresses in samples.items():
+            if any(map(state.has_instance, addresses)):
+                lost.discard(provider)
+            else:
+                lost.add(provider)
+
+    if not lost:
+        return None
+    names = [str(ProviderAddress.parse(text) or text) for text in sorted(lost)]
+    return (
+        f"the refresh found none of the objects of {shorten(names)}; the credentials are probably"
+        " for another account or region. If the objects are really gone, apply with"
+        " -accept-deletions"
+    )
+
+
+def _forgotten(plan: Plan) -> set[Node]:
+    """Return the blocks that leave the state. Terraform does not refresh their objects."""
+    return {change.node for change in plan.changes if change.actions == ("forget",)}
+
+
+def _has_account(text: str) -> bool:
+    """Like `is_cloud`, for an address from a state. A legacy address counts as a cloud."""
+    provider = ProviderAddress.parse(text)
+    return provider is None or is_cloud(provider)
+
+
+def is_cloud(provider: ProviderAddress) -> bool:
+    """Return whether a provider's objects live in an account, from which a refresh reads them."""
+    return provider.source not in _WITHOUT_ACCOUNT
+
+
+def _find_used_providers(root: RootModule, plan: Plan) -> set[ProviderAddress]:
+    """Return the cloud providers that make a plan's changes, or supply data for them."""
+    configuration = root.configuration
+    used = {plan.providers.get(change.node) for change in plan.managed}
+    changing = [change.node for change in plan.changes if change.node in configuration]
+    data_sources = [node for node in configuration.closure(changing) if node.kind == "data"]
+    used.update(map(configuration.providers.of, data_sources))
+    return {provider for provider in used if provider and is_cloud(provider)}
+
+
+def _choose_samples(
+    root: RootModule, plan: Plan, planned: set[Node], lost: set[str]
+) -> dict[str, list[str]]:
+    """Return the addresses of a few unplanned objects to read, by provider configuration.
+
+    Only configurations that are lost or that the changes use need a sample, and only if the plan
+    has found none of their objects.
+    """
+    found = plan.state.found_providers(_forgotten(plan))
+    used = _find_used_providers(root, plan)
+    if not (used or lost) or not root.state.read_version_no():
+        return {}
+    samples = {}
+    for row in root.state.call("stored_providers", slice=root.state.slice_name):
+        provider = row["provider"]
+        is_used = provider in lost or ProviderAddress.parse(provider) in used
+        if is_used and provider not in found:
+            blocks = set(map(node_of, row["blocks"])) - planned
+            configured = [node for node in blocks if node in root.configuration]
+            if chosen := _choose_objects(root, configured):
+                samples[provider] = chosen
+    return samples
+
+
+def _choose_objects(root: RootModule, blocks: Iterable[Node]) -> list[str]:
+    """Return the addresses of a few stored objects of these blocks.
+
+    Prefer blocks of different types, and with few dependencies, which Terraform reads too.
+    """
+    candidates = sorted(blocks)[:_MOST_CANDIDATES]
+    candidates.sort(key=lambda node: len(root.configuration.closure([node])))
+    # Move the first block of each type to the front. The sort is stable.
+    first_of_type = {node.type: node for node in reversed(candidates)}
+    candidates.sort(key=lambda node: node != first_of_type[node.type])
+    chosen = candidates[:_SAMPLE_SIZE]
+    if not chosen:
+        return []
+
+    # The address of a block finds no object below a module with keys, but its outermost call does.
+    prefixes = {Node(node.module.partition(".")[0]) if node.module else node for node in chosen}
+    rows = root.state.call(
+        "list_resources", addresses=list(map(show, prefixes)), slice=root.state.slice_name
+    )
+    current = (row["address"] for row in rows if not row["deposed_key"])
+    instances = [address for address in current if node_of(address) in chosen]
+    # Take one instance of each block before a second one of any.
+    first_of_block = {node_of(address): address for address in reversed(instances)}
+    instances.sort(key=lambda address: address != first_of_block[node_of(address)])
+    return instances[:_SAMPLE_SIZE]
+
+
+def _refresh(root: RootModule, sample: Sequence[str], plan: Plan, flags: Sequence[str]) -> Plan:
+    """Read some objects with the providers of the configuration. Raises PlanFailedError."""
+    args = terraform_flags.without(flags, "-replace", "-json")
+    targets = list(sample)
+    for change in plan.managed:
+        if change.moved_from:  # Terraform refuses targets that leave out a pending move
+            targets += [change.moved_from, change.address]
+    args += ["-refresh-only", "-lock=false", *(f"-target={address}" for address in targets)]
+    try:
+        scope = Scope(frozenset(map(node_of, sample)))
+        last = plan_cut(root, cut(root.configuration, root.statements, scope), set(), args, None)
+    except FallbackError:
+        last = plan_directory(root, args)
+    return last.plan

@@ -1,0 +1,63 @@
+"""Choose the dependents that `-changed` plans before it knows whether they are affected.
+
+If a plan changes a value that an unplanned block reads, Terraform must plan again. Including a few
+dependents from the start is cheaper than that second round. This is only an optimization:
+`ChangedScope.revise` adds every dependent that turns out to be affected.
+"""
+
+from collections.abc import Collection, Iterable
+
+from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of, show
+from pyengine._workflows.planning.changed.outline import Outline
+from pyengine._workflows.planning.root_module import RootModule
+
+
+def cheap_to_plan(
+    root: RootModule, outline: Outline, start: Collection[Node], limit: int
+) -> list[Node]:
+    """Return all direct and indirect dependents of `start`, if they have at most `limit` instances.
+
+    Otherwise, return only the nearest ones that have no instances, such as outputs.
+    """
+    dependents = []
+    instances = 0
+    for node in root.dependents.reach(start, through_resources=True):
+        dependents.append(node)
+        instances += _count_instances(outline, [node])
+        if instances > limit:
+            return [nearest for nearest in root.dependents.reach(start) if not nearest.is_object]
+    return dependents
+
+
+def cheap_to_refresh(
+    root: RootModule, outline: Outline, start: Collection[Node], scope: Iterable[Node], limit: int
+) -> list[Node]:
+    """Like `cheap_to_plan`, but also count the dependents' dependencies, which are refreshed too.
+
+    The blocks in `scope` and their dependencies are planned anyway, so they do not count.
+    """
+    configuration = root.configuration
+    planned = configuration.closure(scope)
+    needed = set(planned)
+    dependents = []
+    for node in root.dependents.reach(start, through_resources=True):
+        dependents.append(node)
+        configuration.add_needs(needed, [node])
+        if _count_instances(outline, needed - planned) > limit:
+            # Keep only the outputs that need no further object, since they cost nothing.
+            outputs = filter(is_root_output, root.dependents.reach(start))
+            dependents = [
+                output
+                for output in outputs
+                if not _count_instances(outline, configuration.closure([output]) - planned)
+            ]
+            break
+
+    # Saving a round is not worth a conflict with a colleague's apply.
+    if locked := set(map(node_of, outline.applying)) - planned:
+        return [node for node in dependents if locked.isdisjoint(configuration.closure([node]))]
+    return dependents
+
+
+def _count_instances(outline: Outline, nodes: Iterable[Node]) -> int:
+    return sum(outline.instances.get(show(node), 1) for node in nodes if node.is_object)

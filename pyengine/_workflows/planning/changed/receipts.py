@@ -1,0 +1,210 @@
+"""Look up and store receipts, which let `-changed` skip a block.
+
+A block's receipt holds for certain inputs and a certain state. The client hashes the inputs
+(`fingerprints`), and lists the parts of the state that the block reads. The server keeps the
+receipts, and compares those parts with the current state.
+
+The values of data sources are known only after a plan. So a block that reads one gets two receipts.
+The first has only its inputs, and is checked before the plan. The second also has those values, and
+is checked after the plan.
+"""
+
+import os
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import cache
+from pathlib import Path
+from typing import Any, Final
+
+from pyengine._workflows.configuration.addresses import Node, addresses, is_root_output, show
+from pyengine._workflows.configuration.cut import find_created_first, find_encryption
+from pyengine._workflows.configuration.fingerprints import (
+    Fingerprint,
+    Fingerprints,
+    Surroundings,
+    with_values,
+)
+from pyengine._workflows.configuration.graph import Configuration
+from pyengine._workflows.configuration.provider_graph import without_default_host
+from pyengine._workflows.configuration.variables import Variables
+from pyengine._workflows.planning.changed.drift import find_drift, sources_among
+from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.terraform.binary import TerraformBinary
+from pyengine._workflows.terraform.prior_state import PriorState
+from pyengine.provider.lockfile import read_lock_file
+
+# This is part of every digest. Raise it when the meaning of a receipt changes, to void old ones.
+_RULES_VERSION: Final = 5
+_BATCH: Final = 20_000  # digests or addresses in one request
+# Variables through which providers get defaults that show in plans.
+_ENVIRONMENT: Final = re.compile(
+    r"AWS_(DEFAULT_)?(REGION|PROFILE)$|TF_AWS_|(GOOGLE|GCLOUD|CLOUDSDK)_\w*(PROJECT|REGION|ZONE)$"
+    r"|ARM_(SUBSCRIPTION_ID|TENANT_ID|ENVIRONMENT)$|KUBE_(CTX|HOST)|GITHUB_OWNER$"
+)
+# The keys are the reasons that kl.unmatched_receipts returns.
+_CAUSES: Final = {
+    "input": PlanCause(Reason.INPUT),  # no usable receipt has this digest
+    "state": PlanCause(Reason.STATE),  # the block's own objects have changed
+    "reads": PlanCause(Reason.READS),  # an attribute that it reads has changed
+    "unread": PlanCause(Reason.UNREAD),  # its objects were not refreshed since their last write
+}
+
+
+class Receipts:
+    """The receipts of one root module's blocks."""
+
+    def __init__(self, root: RootModule, variables: Variables, *, refreshes: bool = False) -> None:
+        """Hash the inputs of all blocks.
+
+        Set `refreshes` for a plan with a refresh. A receipt then counts only if the block's objects
+        have been refreshed since their last write.
+        """
+        self._root, self._refreshes = root, refreshes
+        surroundings = surroundings_of(
+            root.binary, root.state.slice_name, root.settings.always_plan, _pins(root.directory)
+        )
+        self.fingerprints = Fingerprints(
+            root.configuration, root.statements, variables, surroundings
+        )
+        # The hash of the inputs of each block that can have a receipt.
+        self.digests: dict[Node, bytes] = {}
+        # The blocks that never get a receipt, each with the reason.
+        self.volatile: dict[Node, str] = {}
+        # The blocks in `digests` that read a data source.
+        self._data_dependents: dict[Node, Fingerprint] = {}
+
+        created_first = find_created_first(root.configuration, guesses=True)
+        for node, fingerprint in self.fingerprints.blocks():
+            if fingerprint.volatile:
+                self.volatile[node] = fingerprint.volatile
+                continue
+            self.digests[node] = fingerprint.digest
+            if node in created_first:  # an edit of a dependent can add or remove this setting
+                self.digests[node] = with_values(fingerprint.digest, [b"create_before_destroy"])
+            if any(dependency.kind == "data" for dependency, _ in fingerprint.reads):
+                self._data_dependents[node] = fingerprint
+
+    def missing(self) -> dict[Node, PlanCause]:
+        """Return the blocks without a receipt for the current state, each with the reason."""
+        return self._unmatched(self.digests)
+
+    def missing_for_data(self, state: PriorState) -> dict[Node, PlanCause]:
+        """Return the blocks without a receipt for the values that data sources have now."""
+        return self._unmatched(self._with_data(state))
+
+    def record(self, blocks: Iterable[Node], state: PriorState, version_no: int) -> None:
+        """Store the receipts of these blocks, if the state is still at `version_no`."""
+        batch, size = [], 0
+        for receipt in self._describe(blocks, state):
+            batch.append(receipt)
+            size += 1 + len(receipt["reads"])
+            if size >= _BATCH:
+                self._store(batch, version_no)
+                batch, size = [], 0
+        if batch:
+            self._store(batch, version_no)
+
+    def _store(self, batch: list[dict[str, Any]], version_no: int) -> None:
+        self._root.state.call(
+            "record_receipts", version_no=version_no, receipts=batch, refreshed=self._refreshes
+        )
+
+    def _describe(self, blocks: Iterable[Node], state: PriorState) -> Iterator[dict[str, Any]]:
+        """Yield the receipts of some blocks, in the form that kl.record_receipts takes."""
+        with_data = self._with_data(state)
+        drift = find_drift(state) if self._refreshes else {}
+        for node in blocks:
+            if node not in self.digests:
+                continue
+            is_stored = node.kind == "resource" or is_root_output(node)
+            own = addresses(self._root.statements.connected([node])) if is_stored else []
+            edges = self.fingerprints.of(node).reads
+            # An entry is "ADDRESS ATTRIBUTE". An empty attribute means the block's own objects.
+            reads = [f"{address} " for address in own]
+            for dependency, attribute in edges:
+                if dependency.kind != "data":
+                    reads.append(f"{show(dependency)} {attribute}")
+
+            receipt: dict[str, Any] = {"address": show(node), "reads": reads}
+            if node in drift or sources_among(edges, drift):
+                receipt["has_drift"] = True  # it then counts only for plans that refresh
+            yield receipt | {"digest": self.digests[node].hex()}
+            if node in with_data:
+                yield receipt | {"digest": with_data[node].hex()}
+
+    def _with_data(self, state: PriorState) -> dict[Node, bytes]:
+        """Return the digests of the second receipts, which include the values of data sources."""
+        hash_value = cache(state.digest)
+        digests = {}
+        for node, fingerprint in self._data_dependents.items():
+            values = [
+                hash_value(dependency, attribute)
+                for dependency, attribute in fingerprint.reads
+                if dependency.kind == "data"
+            ]
+            digests[node] = with_values(fingerprint.digest, values)
+        return digests
+
+    def _unmatched(self, digests: Mapping[Node, bytes]) -> dict[Node, PlanCause]:
+        """Return the blocks for whose digests the server has no valid receipt."""
+        nodes, found = list(digests), {}
+        for start in range(0, len(nodes), _BATCH):
+            batch = [digests[node].hex() for node in nodes[start : start + _BATCH]]
+            rows = self._root.state.call(
+                "unmatched_receipts", digests=batch, refresh=self._refreshes
+            )
+            for row in rows:
+                node = nodes[start + row["no"] - 1]  # "no" is the position in the batch, from 1
+                found[node] = _CAUSES[row["reason"]]
+        return found
+
+
+def find_full_plan_reason(
+    configuration: Configuration, variables: Variables, binary: TerraformBinary
+) -> str | None:
+    """Return why receipts cannot be trusted for this configuration."""
+    if configuration.unknown:
+        return configuration.unknown
+    if encryption := find_encryption(configuration):
+        return encryption
+    if variables.unreadable:
+        return f"{next(iter(variables.unreadable.values()))} cannot be read"
+    has_providers = any(not node.key.startswith("terraform_") for node in configuration.objects)
+    if has_providers and binary.has_development_providers:
+        return "dev_overrides or TF_REATTACH_PROVIDERS may replace a provider"
+    return None
+
+
+def surroundings_of(
+    binary: TerraformBinary,
+    slice_name: str,
+    always_plan: Sequence[str],
+    providers: Mapping[str, object],
+) -> Surroundings:
+    """Return the inputs outside the configuration. `providers` has the lock file's entries."""
+    environment = sorted(
+        (name, os.environ[name]) for name in filter(_ENVIRONMENT.match, os.environ)
+    )
+    return Surroundings(
+        common=(_RULES_VERSION, binary.release, slice_name, environment),
+        # Hashed only for blocks that use `abspath`, `pathexpand` or `path.cwd`, so checkouts in
+        # different directories share the other receipts.
+        location=(
+            str(binary.directory),
+            str(binary.started_in),
+            os.environ.get("PWD"),
+            str(Path.home()),
+        ),
+        providers=providers,
+        always_plan=always_plan,
+    )
+
+
+def _pins(directory: Path) -> dict[str, list[object]]:
+    """Return the locked versions and hashes, by provider source without the default registry."""
+    providers: dict[str, list[object]] = {}
+    for source, locked in sorted((read_lock_file(directory) or {}).items()):
+        pin = (source, locked.version, sorted(locked.hashes))
+        providers.setdefault(without_default_host(source), []).append(pin)
+    return providers

@@ -1,0 +1,176 @@
+"""Report on a finished plan with `-changed`. `strategy.ChangedScope` delegates to this module.
+
+Notices are the lines that kl prints after Terraform's plan. An objection is a reason not to save or
+apply the plan. `-verify` compares the plan with a full one, to detect a block that was wrongly
+skipped because of its receipt.
+
+`last` is always the final round. Without a cut, all blocks were planned in the real directory.
+-explain prints its lane as native-slice or full-trunk-fallback.
+"""
+
+from collections.abc import Iterator
+from typing import Protocol
+
+from pyengine._workflows import git
+from pyengine._workflows.configuration.addresses import Node, addresses, is_root_output, show
+from pyengine._workflows.notices import RoutineNotice
+from pyengine._workflows.planning.changed.outline import Outline
+from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
+from pyengine._workflows.planning.hints import names
+from pyengine._workflows.planning.orphans import Orphans
+from pyengine._workflows.planning.request import NOT_REFRESHED, Request
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.rounds import Round
+from pyengine._workflows.planning.verification import compare, report_differences
+from pyengine._workflows.text import shorten
+from pyengine.errors import KilolockError
+from pyengine.wording import count
+
+
+class ChangedResult(Protocol):
+    """The results of the strategy `ChangedScope` after its last round."""
+
+    root: RootModule
+    # The blocks that are in the state, but not in the configuration.
+    orphans: Orphans
+    # The server's summary of the state, and whether the token may write it.
+    outline: Outline
+    # The flags for Terraform.
+    flags: list[str]
+    # Whether Terraform reads the planned objects from their providers.
+    refreshes: bool
+    # Why each block is in the scope.
+    causes: dict[Node, PlanCause]
+    # The unedited blocks that are not planned, because another run is changing them.
+    locked_by_others: set[Node]
+
+    def record(self, last: Round) -> None:
+        """Store receipts for the blocks that a plan has found unchanged."""
+        ...
+
+    def has_state_changed(self) -> bool:
+        """Return whether the state was written since the last round."""
+        ...
+
+
+def notices(changed: ChangedResult, last: Round, request: Request) -> Iterator[str]:
+    """Yield the summary and the warnings, and with -explain the lane and each block's reason."""
+    root, deleted, explain = changed.root, changed.orphans.deleted, request.explain
+    objects = root.configuration.objects
+    planned = sum(node.is_object for node in last.cut.keep) if last.cut else len(objects)
+    if explain and last.cut:
+        yield from map(RoutineNotice, _explain(changed, last.cut.keep))
+    share = f"{planned + len(deleted)} of {len(objects) + len(deleted)} blocks"
+    kind = "scoped plan" if last.cut else "unscoped plan"
+    yield RoutineNotice(f"{root.binary.name} planned {share} ({last.lane if explain else kind})")
+
+    if request.omits_refresh and not request.is_recursive:  # -recursive says it once for all roots
+        yield RoutineNotice(NOT_REFRESHED)
+    if last.cut and (checks := root.configuration.nodes("check")):
+        yield f"check blocks were not evaluated: {names(checks)}"
+    if left_out := name_left_out(changed, last):
+        yield left_out
+    if not changed.outline.may_write:
+        yield RoutineNotice(
+            "this token cannot write, so the plan took no lock and cached no results"
+        )
+    # A plan that refreshes has looked for these objects itself.
+    if not changed.refreshes and (gone := changed.outline.deleted):
+        accept = root.command("refresh", "-accept-deletions")
+        yield (
+            f"a refresh did not find {shorten(gone)}, but could not confirm the deletion; this plan"
+            f" assumes that they exist. If they are gone, run: {accept}"
+        )
+    if not request.is_destroy:
+        yield from _warn_of_reverts(changed, last)
+
+
+def name_left_out(changed: ChangedResult, last: Round) -> str | None:
+    """Name the blocks that were not planned, because another run has locked them."""
+    omitted = changed.locked_by_others - last.cut.keep if last.cut else set()
+    if not omitted:
+        return None
+    return (
+        f"another run is changing {names(omitted)}, which this plan leaves out; if that run was"
+        f" killed, release its lock and plan again (see {changed.root.command('status')})"
+    )
+
+
+def _explain(changed: ChangedResult, kept: set[Node]) -> Iterator[str]:
+    """Yield why each block was planned. Routine reasons come last, grouped by module."""
+    causes = changed.causes | dict.fromkeys(changed.orphans.deleted, PlanCause(Reason.DELETED))
+    routine: dict[tuple[str, str], list[str]] = {}
+    for node in sorted(kept | changed.orphans.deleted):
+        if node.is_object or is_root_output(node):
+            cause = causes.get(node, PlanCause(Reason.NEEDED))
+            if cause.reason.is_routine:
+                routine.setdefault((str(cause), node.module), []).append(node.key)
+            else:
+                yield f"  {show(node)}: {cause}"
+    for (reason, module), keys in sorted(routine.items()):
+        prefix = f"in {show(Node(module))}, " if module else ""
+        yield f"  {prefix}{', '.join(keys)}: {reason}"
+
+
+def find_objection(changed: ChangedResult, last: Round) -> str | None:
+    """Object if a plan destroys resources that have neither a `resource` nor a `removed` block."""
+    configuration = changed.root.configuration
+    removed: set[Node] = set()
+    for change in last.plan.managed:
+        destroys_orphan = change.destroys and change.node not in configuration
+        if destroys_orphan and not changed.orphans.is_announced(change.node):
+            removed.add(change.node)
+    if not removed:
+        return None
+    return (
+        f"this plan destroys {count(len(removed), 'resource')} without a block (deleted here, or"
+        f" added by a change that this checkout lacks): {names(removed)}; add -allow-removed or a"
+        " removed block"
+    )
+
+
+def verify(changed: ChangedResult, last: Round) -> bool:
+    """Compare with the full plan, and drop contradicted receipts. Return whether they agree."""
+    root = changed.root
+    full, differences = compare(root, last, changed.flags) if last.cut else (last, [])
+    if differences and changed.has_state_changed():
+        raise KilolockError("changed_meanwhile", "the state changed between the two plans; retry")
+    if full is not last:
+        changed.record(full)
+    if not differences:
+        root.reporter.notice("verify: the plan equals the unscoped plan")
+        return True
+
+    report_differences(root, "MISMATCH", differences)
+    if changed.outline.may_write:
+        contradicted = {difference.change.node for difference in differences}
+        root.state.call("drop_receipts", addresses=addresses(contradicted))
+    outcome = "were dropped" if changed.outline.may_write else "stay, since this token cannot write"
+    root.reporter.notice(
+        f"verify: the plans disagree; the wrong cached results {outcome}. If a resource type reads"
+        " the clock or local files, add it to always_plan in .kl.toml"
+    )
+    if changed.refreshes:
+        root.reporter.notice(
+            "verify: the unscoped plan also shows drift that kl refresh has not stored yet"
+        )
+    return False
+
+
+def _warn_of_reverts(changed: ChangedResult, last: Round) -> Iterator[str]:
+    """Warn about changing blocks that were last applied from a commit which this checkout lacks."""
+    directory = changed.root.directory
+    blocks = addresses({change.node for change in last.plan.changes})
+    # `last_applies` needs an existing state, and a token that may read all of it.
+    if not blocks or not changed.outline.version_no or changed.root.state.has_slice_token:
+        return
+    for run in changed.root.state.call("last_applies", blocks=blocks):
+        if git.contains(directory, run["git_commit"]):
+            continue
+        # After a squash or a rebase, the checkout has the commit's edits under another hash.
+        if not git.contains_edits(directory, run.get("git_branch")):  # an older server has none
+            yield (
+                f"warning: {run['actor']} last applied {shorten(run['blocks'])} from commit"
+                f" {run['git_commit'][:12]}, which this checkout does not contain; this plan may"
+                " revert that change"
+            )

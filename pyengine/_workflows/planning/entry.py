@@ -1,0 +1,166 @@
+"""The entry point of planning, for `kl plan` and `kl apply` in one root module.
+
+1. Ask for missing variables, and choose the strategy, which decides which blocks are planned.
+2. Let the planner run Terraform in rounds, until the strategy accepts the plan.
+3. Update the server's records, check the policies, and look for effects on other states.
+4. Report Terraform's plan and kl's notices. The caller then has the guards judge the plan.
+"""
+
+import re
+from dataclasses import dataclass
+
+from pyengine._workflows.configuration.addresses import addresses
+from pyengine._workflows.configuration.variables import Variables
+from pyengine._workflows.conflicts.links import Link, warnings
+from pyengine._workflows.planning import policies, state_reads
+from pyengine._workflows.planning.affected_states import reader_notices
+from pyengine._workflows.planning.changed.strategy import ChangedScope
+from pyengine._workflows.planning.guards import Case
+from pyengine._workflows.planning.hints import names
+from pyengine._workflows.planning.links import find_links, read_moves
+from pyengine._workflows.planning.moves import settle_followed
+from pyengine._workflows.planning.named.strategy import NamedScope
+from pyengine._workflows.planning.plain import PlainScope
+from pyengine._workflows.planning.planner import Planner, Strategy
+from pyengine._workflows.planning.request import Request
+from pyengine._workflows.planning.reverted_drift import warn_of_reverted_drift
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.rounds import PlanFailedError, Round, Workplace
+from pyengine._workflows.planning.unfinished_runs import (
+    name_blocking_lock,
+    read_unfinished,
+    warn_of_unfinished,
+)
+from pyengine._workflows.planning.verdict import Objection
+from pyengine._workflows.policies.report import Report
+from pyengine._workflows.terraform import flags as terraform_flags
+
+
+@dataclass(frozen=True)
+class Planned:
+    """A plan that was shown to the user, with what kl knows about it."""
+
+    strategy: Strategy
+    # The final run of `terraform plan`.
+    last: Round
+    # What the strategy has against saving or applying the plan as it is, or None.
+    objection: Objection | None
+    notices: list[str]
+    # The plan's conflicts with other states, such as destroying an object that one of them uses.
+    links: list[Link]
+    # The objects that `kl state mv -to-state` has moved, and whose blocks may not have followed.
+    moves: list[Link]
+    # The apply settles the moves up to this version of the state. With 0, it settles none.
+    version_no: int
+    # Empty with -recursive, whose check includes other root modules.
+    policies: Report
+
+
+class NewPlan(Case):
+    """The case of a plan that kl has just made without -recursive."""
+
+    def __init__(self, root: RootModule, request: Request, planned: Planned) -> None:
+        self.invocation, self.request, self.root = root.invocation, request, root
+        self.last, self.plan, self.objection = planned.last, planned.last.plan, planned.objection
+        self.links, self.policies = planned.links, planned.policies
+
+
+def plan_request(planner: Planner, request: Request) -> Planned:
+    """Plan, and report the result. Raises PlanFailedError after reporting Terraform's errors."""
+    root = planner.root
+    variables = Variables(root.directory, request.flags)
+    if terraform_flags.allows_input(request.flags) and not variables.unreadable:
+        _ask_for_missing(root, variables)
+    strategy, version_no = _choose_strategy(root, variables, request)
+    try:
+        last = planner.plan(strategy)
+    except PlanFailedError as exc:
+        root.reporter.output(exc.output)
+        root.report_locks()
+        if advice := name_blocking_lock(root.state, exc.output or exc.printed):
+            root.reporter.notice(advice)
+        for notice in strategy.failure_notices():
+            root.reporter.notice(notice)
+        raise
+
+    last = state_reads.conclude(root, request, last)
+    moves = read_moves(root.state)
+    matches_state = request.is_complete and not (request.is_destroy or last.has_changes)
+    if request.command == "plan" and matches_state:
+        moves = settle_followed(root, variables, last.plan, moves, version_no)
+
+    links = find_links(root, last.plan, moves)
+    objection, notices = strategy.objection(last), strategy.notices(last)
+    policy_report = _check_policies(root, request, last)
+    planned = Planned(strategy, last, objection, notices, links, moves, version_no, policy_report)
+    planned.notices.extend(warn_of_reverted_drift(root, last.plan))
+    planned.notices.extend(_name_other_states(root, request, planned))
+    if request.command == "plan" and not request.is_recursive:  # that also covers skipped roots
+        planned.notices.extend(warn_of_unfinished(root.state.name, read_unfinished(root.state)))
+    if last.outdated:
+        planned.notices.append(
+            "the state may have another lifecycle setting or another provider configuration for"
+            f" {names(last.outdated)}; kl apply stores the new one"
+        )
+
+    # The server makes the plan stale if one of these blocks gets a new dependent before the apply.
+    if request.will_apply and last.cut and (blocks := last.plan.destroyed):
+        root.state.call("record_destroyed", slice=last.run.name, blocks=addresses(blocks))
+    _report_plan(root, request, planned)
+    return planned
+
+
+def _report_plan(root: RootModule, request: Request, planned: Planned) -> None:
+    output = planned.last.output
+    if request.command == "apply" and not planned.objection:
+        # With -json, the apply lists the planned changes again.
+        output = re.sub(rb'(?m)^\{.*"type":"planned_change".*\n', b"", output)
+    root.reporter.output(output)
+    for notice in planned.policies.lines() + planned.notices:
+        root.reporter.notice(notice)
+
+
+def _check_policies(root: RootModule, request: Request, last: Round) -> Report:
+    if request.is_recursive:
+        return Report()
+    policies.require_known_names(root, request.ignored_policies)
+    show = Workplace(root, last.run, request.flags).show
+    return policies.check_plan(root, last.plan, show, request.ignored_policies)
+
+
+def _name_other_states(root: RootModule, request: Request, planned: Planned) -> list[str]:
+    """Return the notices on other states, except those that -recursive gives for the whole run."""
+    if request.is_recursive and request.is_destroy:
+        return []
+    readers = reader_notices(root, planned.last.plan, request.states_of_run)
+    return readers if request.is_recursive else readers + warnings(planned.links)
+
+
+def _choose_strategy(
+    root: RootModule, variables: Variables, request: Request
+) -> tuple[Strategy, int]:
+    """Return the strategy, and the version up to which an apply of its plan settles moves."""
+    if request.changed:
+        changed = ChangedScope(root, variables, request)
+        return changed, 0 if request.is_destroy else changed.outline.version_no
+    if not request.is_plain:
+        return NamedScope.select(root, variables, request), 0
+    settles_moves = request.command == "apply" and request.is_complete and not request.is_destroy
+    return PlainScope(root, request), root.state.read_version_no() if settles_moves else 0
+
+
+def _ask_for_missing(root: RootModule, variables: Variables) -> None:
+    """Ask once for the variables that Terraform would prompt for in every round."""
+    configuration = root.configuration
+    for node in sorted(configuration.root("var")):
+        name = node.name
+        is_answered = f"TF_VAR_{name}" in root.binary.variables  # for a plan that became stale
+        has_value = name in variables.texts or is_answered
+        if not has_value and configuration.fact(node, "default") is None:
+            is_secret = configuration.fact(node, "sensitive") == "true"
+            description = configuration.fact(node, "description") or ""
+            value = root.reporter.ask_variable(name, description, is_secret=is_secret)
+            if value is None:
+                return
+            variables.assign(name, value)
+            root.binary.variables[f"TF_VAR_{name}"] = value

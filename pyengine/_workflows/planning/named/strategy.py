@@ -1,0 +1,291 @@
+"""Keep a plan inside the scope that the user named with `-f` or `-target`.
+
+In each round, Terraform plans a cut: a copy of the configuration with only the scope and its
+dependencies. If no cut is safe, it plans the real directory with -target (the fallback). `revise`
+then looks in both directions:
+
+- A dependency may have a pending change that the user did not ask for. The next round holds it,
+  which means that it keeps its stored values. If that is impossible, the user must add it to the
+  scope.
+- A dependent outside the scope may read a value that changes. kl reports it, or adds it to the
+  scope with -with-dependents.
+
+An orphan is a resource that is in the state, but not in the configuration. `scope.removed` has the
+orphans in the scope, and `scope.partial` the blocks of which only some instances are in it.
+`statements.connected` adds the addresses that `moved` blocks link to the given ones.
+"""
+
+from collections.abc import Iterable
+from dataclasses import replace
+from typing import Self
+
+from pyengine._workflows.configuration.addresses import (
+    Node,
+    enclosing,
+    is_root_output,
+    parent,
+    parse_target,
+    show,
+)
+from pyengine._workflows.configuration.cut import Cut, Scope, cut
+from pyengine._workflows.configuration.items import FallbackError
+from pyengine._workflows.configuration.variables import Variables
+from pyengine._workflows.planning.dependents import Impact, find_broken, find_impacts
+from pyengine._workflows.planning.hints import as_targets, names
+from pyengine._workflows.planning.lock_access import explain_refused_lock
+from pyengine._workflows.planning.named import report
+from pyengine._workflows.planning.named.selection import Selection
+from pyengine._workflows.planning.named.written_files import WrittenFiles
+from pyengine._workflows.planning.orphans import Orphans
+from pyengine._workflows.planning.request import Request
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.rounds import Round
+from pyengine._workflows.planning.verdict import Objection
+from pyengine._workflows.terraform import flags as terraform_flags
+from pyengine._workflows.terraform.plan import PlannedChange
+from pyengine.errors import KilolockError
+
+
+class NamedScope:
+    """The `planner.Strategy` of `-f` and `-target`."""
+
+    def __init__(
+        self,
+        root: RootModule,
+        orphans: Orphans,
+        scope: Scope,
+        request: Request,
+        inputs: Iterable[Node] = (),
+    ) -> None:
+        """Start with a scope. Raises `invalid_request` if -replace names an object outside it.
+
+        `inputs` has the local values, variables and the like that may have been edited, too.
+        """
+        self.root, self.orphans, self.scope = root, orphans, scope
+        self._request, self.flags = request, list(request.flags)
+        # The dependencies whose pending changes the plan leaves out.
+        self.held: set[Node] = set()
+        # The dependencies that could not be held. `_hold` sets this before it raises.
+        self.stuck: set[Node] = set()
+        # The blocks outside the scope that the latest round affects.
+        self.dependents: dict[Node, Impact] = {}
+        # The latest round's changes outside the scope. Only a fallback plan ends with any.
+        self.outside: list[PlannedChange] = []
+        # The unchanged dependencies whose `create_before_destroy` the apply must store.
+        self._reordered: set[Node] = set()
+        self._written_files = WrittenFiles(root.configuration)
+
+        self._input_dependents: dict[Node, Impact] = {}
+        for source in sorted(inputs):
+            impact = Impact(f"reads {show(source)}, which may have been edited")
+            self._input_dependents |= dict.fromkeys(root.dependents.reach([source]), impact)
+        if request.with_dependents:
+            self.scope = scope.plus(set(filter(_is_block, self._input_dependents)))
+
+        for address in terraform_flags.values(self.flags, "-replace"):
+            if not self.scope.has(parse_target(address, "-replace").text):
+                target = as_targets([parse_target(address).node])
+                raise KilolockError("invalid_request", f"to replace {address}, add {target}")
+
+    @classmethod
+    def select(cls, root: RootModule, variables: Variables, request: Request) -> Self:
+        """Start with the scope that the files and targets of a request select."""
+        orphans = Orphans(root)
+        selection = Selection(root, variables, orphans)
+        scope = selection.select(request.files, request.targets)
+        return cls(root, orphans, scope, request, selection.inputs)
+
+    def cut(self) -> Cut:
+        """Cut to the scope, with the outputs that read it."""
+        if self.orphans.unknown:
+            raise FallbackError(self.orphans.unknown)
+        configuration = self.root.configuration
+        also = self.orphans.providers(self.scope.removed) | self._updated_first()
+        scope = replace(
+            self.scope, also=frozenset(also), sources=self.orphans.sources(self.scope.removed)
+        )
+        outputs = configuration.root("output")
+        chosen = cut(configuration, self.root.statements, scope, self.held, outputs)
+        reordered = (self._reordered & chosen.reads) - self.held
+        return replace(chosen, writes=chosen.writes | reordered, reads=chosen.reads - reordered)
+
+    def targets(self, *, native: bool) -> list[str]:
+        """Return the -target addresses that cover the scope.
+
+        `native` means that Terraform plans a cut, which needs them only to select instances.
+        """
+        scope, configuration = self.scope, self.root.configuration
+        if native and not scope.partial:
+            return []
+        # Terraform updates an output if all that it reads is targeted.
+        nodes = scope.nodes | configuration.closure(filter(is_root_output, scope.nodes))
+        blocks = {node for node in nodes | scope.removed if node.is_object} - scope.partial
+        found = {self._targetable(node) for node in self.root.statements.connected(blocks)}
+        if not found and not scope.targets:
+            raise KilolockError(
+                "invalid_request",
+                "the scope has no resource that -target could name; plan without a scope",
+            )
+        return [*(target.text for target in scope.targets), *sorted(found)]
+
+    def _targetable(self, node: Node) -> str:
+        """Return an address for -target that covers all instances of a block.
+
+        Terraform finds a block in a repeated module only by a key, or with the whole module.
+        """
+        configuration = self.root.configuration
+        for call in map(parent, enclosing(node.module)):
+            if call not in configuration or configuration.repetition(call):
+                return show(call)
+        return show(node)
+
+    def revise(self, last: Round) -> bool:
+        """Check that a plan changes only the scope. Return whether Terraform must plan again.
+
+        A dependency that the plan would change is held in the next round. With -with-dependents,
+        the blocks that read a changed value join the scope.
+        """
+        self.outside = [change for change in last.plan.managed if not self._may_change(change)]
+        self.dependents = self._find_dependents(last)
+        pending = {change.node for change in self.outside}
+        joining = set(self.dependents) if self._request.with_dependents else set()
+        if last.cut and pending:
+            joining &= pending  # the others may be affected only by blocks about to be held
+            if not joining:
+                self._hold(last.cut, pending)
+                return True
+        self.scope = self.scope.plus(joining)
+        self.held -= joining
+        return bool(joining) or self._add_reordered(last)
+
+    def _add_reordered(self, last: Round) -> bool:
+        """Let the slice write the dependencies that inherit a new `create_before_destroy`.
+
+        Return whether there are any, since a wider slice takes another round.
+        """
+        if not (last.cut and self._request.will_apply):
+            return False
+        reordered = (last.plan.state.with_other_create_order() & last.cut.reads) - self.held
+        self._reordered |= reordered
+        return bool(reordered)
+
+    def notices(self, last: Round) -> list[str]:
+        """Return the summary, and the blocks that the plan leaves out."""
+        return list(report.notices(self, last, of_files=bool(self._request.files)))
+
+    def failure_notices(self) -> list[str]:
+        """Name a refused lock, or the held dependencies, whose old values may be the cause."""
+        if not self.held:
+            return explain_refused_lock(self.root, self.flags)
+        return [f"the plan fails without its dependencies' changes; {self.needs_change(self.held)}"]
+
+    def objection(self, last: Round) -> Objection | None:
+        """Object to changes outside the scope, and to leaving dependents broken."""
+        return report.find_objection(self, last, allow_incomplete=self._request.allow_incomplete)
+
+    def verify(self, last: Round) -> bool:
+        """Return whether the plan agrees with the full plan inside the scope."""
+        return report.verify(self, last)
+
+    def _may_change(self, change: PlannedChange) -> bool:
+        """Return whether a change is in the scope. A moved orphan counts at either address."""
+        if self.scope.has(change.address):
+            return True
+        if change.moved_from and change.node not in self.root.configuration:
+            return self.scope.has(change.moved_from)
+        return False
+
+    def _hold(self, last: Cut, pending: set[Node]) -> None:
+        """Keep dependencies with a pending change at their stored values in the next round.
+
+        The scratch copy gives each `ignore_changes = all`, and the cut drops those that only an
+        output needs. That cannot stop a creation, a deletion, a move or an import. If the scope
+        needs such a dependency, or one that changes although it is held, this raises
+        `invalid_request` with the targets to add.
+        """
+        configuration = self.root.configuration
+        needed = last.needed | configuration.closure(self.scope.nodes)
+        needed = self.root.statements.connected(needed | self.scope.removed)
+        stuck = pending & (self.held | self._updated_first() | self.scope.partial)
+        stuck |= {change.node for change in self.outside if not _can_be_held(change)} & needed
+        if stuck:
+            self.stuck = stuck
+            raise KilolockError("invalid_request", self.needs_change(stuck))
+        self.held |= pending
+
+    def needs_change(self, nodes: set[Node]) -> str:
+        """Return a message with the targets to add. A module is added whole, never in part."""
+        configuration = self.root.configuration
+        wanted = [
+            Node(node.module.partition(".")[0]) if node.module and node in configuration else node
+            for node in nodes
+        ]
+        return f"the scope needs a change of {names(nodes)}, too; add {as_targets(wanted)}"
+
+    def _updated_first(self) -> set[Node]:
+        """Return the blocks that must stop using a removed object before it is destroyed."""
+        found = self.orphans.dependents(self.scope.removed, created_first=True)
+        return {node for node in found if node in self.root.configuration}
+
+    def _find_dependents(self, last: Round) -> dict[Node, Impact]:
+        """Return the blocks outside the scope that a plan may change or break."""
+        changes = [
+            change
+            for change in last.plan.changes
+            if not change.is_managed or self._may_change(change)
+        ]
+        impacts = self._find_affected(last, changes) | self._find_broken(changes)
+        inside = self._covered_blocks()
+        return {
+            node: impact
+            for node, impact in impacts.items()
+            if _is_block(node) and node not in inside and node in self.root.configuration
+        }
+
+    def _find_affected(self, last: Round, changes: list[PlannedChange]) -> dict[Node, Impact]:
+        """Return the items that read a changed value or file, unless the plan accounts for them."""
+        dependents = self.root.dependents
+        plan = last.plan
+        scope = self.scope
+        evaluated = last.cut.keep if last.cut and not scope.partial else plan.evaluated
+        refreshed = {node: plan.state.refreshed(node) for node in scope.nodes}
+        impacts = self._input_dependents | find_impacts(dependents, changes, evaluated, refreshed)
+
+        planned = last.cut.keep if last.cut else set(scope.nodes)
+        file_users = self._written_files.users(planned, plan.state)
+        indirect_users = dependents.reach(node for node in file_users if node.kind != "resource")
+        impact = Impact("reads a file that was written during the plan")
+        impacts |= dict.fromkeys((*file_users, *indirect_users), impact)
+
+        # Terraform has planned these in full, and found nothing to do outside the scope.
+        settled = evaluated - self.held - scope.partial - {change.node for change in self.outside}
+        return {node: impact for node, impact in impacts.items() if node not in settled}
+
+    def _find_broken(self, changes: list[PlannedChange]) -> dict[Node, Impact]:
+        """Return the blocks that need a destroyed object, or whose replacement is triggered."""
+        impacts = find_broken(self.root.certain_dependents, changes)
+        # Only the state knows the dependents of an orphan.
+        for node in {change.node for change in changes if change.destroys}:
+            impact = Impact(f"still uses {show(node)}, which is destroyed", breaks=True)
+            stored_at = self.root.statements.earlier([node]) & self.scope.removed
+            impacts |= dict.fromkeys(self.orphans.dependents(stored_at), impact)
+        return impacts
+
+    def _covered_blocks(self) -> frozenset[Node]:
+        """Return the blocks of the scope that cannot have an affected instance outside it."""
+        scope = self.scope
+        has_single_target = len(scope.targets) == 1 and scope.nodes <= scope.partial
+        is_module_instance = has_single_target and not scope.targets[0].node.key
+        # Inside one instance of a module, a reference never leads to another instance.
+        return scope.nodes if is_module_instance else scope.nodes - scope.partial
+
+
+def _is_block(node: Node) -> bool:
+    """Return whether a node has a result of its own in a plan, unlike a local value."""
+    return node.is_object or is_root_output(node) or node.kind == "check"
+
+
+def _can_be_held(change: PlannedChange) -> bool:
+    """Return whether `ignore_changes = all` may suppress a change."""
+    updates_or_replaces = change.actions == ("update",) or len(change.actions) > 1
+    return updates_or_replaces and not (change.moved_from or change.is_import or change.is_tainted)

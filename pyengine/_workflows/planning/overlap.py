@@ -1,0 +1,109 @@
+"""Notice that a plan would undo an apply which ended after this command began.
+
+The user could not know that apply's result, so the checkout probably lacks its change. The rule is
+in sql/functions/plans/overlapping_changes.sql.
+
+The rule compares objects, and not attributes or commits. So it also stops a newer checkout that
+changes the same object again. Plain Terraform records no run, so its apply ends with its last
+write.
+"""
+
+import time
+from collections import defaultdict
+from collections.abc import Iterable
+from typing import Any, Final
+
+from pyengine._workflows.configuration.addresses import is_root_output
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.terraform.plan import Plan
+from pyengine._workflows.text import cell, shorten
+from pyengine.errors import KilolockError
+
+_LONGEST_DELAY: Final = 2  # seconds
+
+
+def name_overlap(root: RootModule, plan: Plan) -> str | None:
+    """Name the overlapping runs that have changed objects which a plan changes again."""
+    objects = _changed_objects(root, plan)
+    if not objects:
+        return None
+    try:
+        sent_at = time.monotonic()
+        rows = _read_overlap(root, objects)
+        # A request that was retried during an outage has arrived with an outdated duration.
+        if not rows and time.monotonic() - sent_at > _LONGEST_DELAY:
+            rows = _read_overlap(root, objects)
+    except KilolockError as exc:
+        if exc.code == "server_too_old":
+            root.reporter.notice(
+                "the server is too old to check whether this apply undoes another one"
+            )
+        elif exc.code != "state_not_found":
+            raise
+        return None
+    if not rows:
+        return None
+    return (
+        f"{name_changes(rows)} in a run that ended after this one began; this apply could undo"
+        " that. Update the checkout and apply again"
+    )
+
+
+def name_changes(rows: Iterable[dict[str, Any]]) -> str:
+    """Say who changed what, from rows of kl.overlapping_changes or kl.changes_since_review."""
+    by_run = defaultdict(list)
+    for row in rows:
+        by_run[_name_run(row), row["is_certain"]].append(row["address"])
+
+    phrases = []
+    for (run, is_certain), addresses in by_run.items():
+        names = shorten(addresses)
+        if is_certain:
+            phrases.append(f"{run} changed {names}")
+        else:
+            phrases.append(f"{run} may have changed {names} (the history is encrypted or pruned)")
+    return shorten(phrases, 3)
+
+
+def _read_overlap(root: RootModule, objects: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    invocation = root.invocation
+    rows = root.state.call(
+        "overlapping_changes",
+        elapsed=f"{time.monotonic() - invocation.began_at:.3f} seconds",
+        invocation=invocation.id,
+        objects=objects,
+        slice=root.state.slice_name,
+    )
+    return list(rows)
+
+
+def _changed_objects(root: RootModule, plan: Plan) -> list[dict[str, Any]]:
+    """Return the objects in which a plan could undo something.
+
+    A mere move or import undoes nothing. Nor does an output that follows the plan's resources,
+    although unrelated applies often share one.
+    """
+    changes = [change for change in plan.managed if change.actions != ("no-op",)]
+    resources = {change.node for change in changes}
+    configuration = root.configuration
+    for change in plan.changes:
+        if is_root_output(change.node) and change.actions != ("no-op",):
+            inputs = configuration.closure([change.node]) if change.node in configuration else ()
+            if resources.isdisjoint(inputs):
+                changes.append(change)
+    return [
+        {
+            "address": change.address,
+            "deposed": change.deposed or None,
+            "moved_from": change.moved_from,
+        }
+        for change in changes
+    ]
+
+
+def _name_run(row: dict[str, Any]) -> str:
+    """Describe a version with the columns of `kl history`."""
+    details = [f"v{row['version_no']}", row["source"], cell(row["created_at"])]
+    if row["run_id"]:
+        details.append(f"run {row['run_id']}")
+    return f"{row['actor']} ({', '.join(details)})"

@@ -1,0 +1,60 @@
+"""The strategy of `kl plan` and `kl apply` without a scope.
+
+Terraform plans the real directory once, with the user's flags. Most methods therefore do nothing.
+They exist so that plain and scoped plans share one planner, with its checks and records.
+"""
+
+from typing import Final
+
+from pyengine._workflows.configuration.addresses import Node
+from pyengine._workflows.configuration.cut import Cut
+from pyengine._workflows.configuration.items import FallbackError
+from pyengine._workflows.planning.lock_access import explain_refused_lock
+from pyengine._workflows.planning.request import FULL_BY_CHOICE, Request
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.rounds import Round
+from pyengine._workflows.planning.verdict import Objection
+from pyengine._workflows.terraform import flags as terraform_flags
+
+_GENERATE: Final = "-generate-config-out"
+
+
+class PlainScope:
+    """The `planner.Strategy` that accepts Terraform's own plan."""
+
+    def __init__(self, root: RootModule, request: Request) -> None:
+        """Keep the flags as they are, even those that narrow the plan."""
+        self._root = root
+        self.flags = list(request.flags)
+        self.held: set[Node] = set()
+
+    def cut(self) -> Cut:
+        """Raise FallbackError: nothing is cut."""
+        raise FallbackError(FULL_BY_CHOICE)
+
+    def targets(self, *, native: bool) -> list[str]:  # noqa: ARG002
+        """Add no -target flags."""
+        return []
+
+    def revise(self, last: Round) -> bool:  # noqa: ARG002
+        """Return False: the first plan is final."""
+        return False
+
+    def notices(self, last: Round) -> list[str]:  # noqa: ARG002
+        """Name the file of -generate-config-out, since kl turns Terraform's own hints off."""
+        names = terraform_flags.values(self.flags, _GENERATE)
+        if names and (self._root.directory / names[-1]).exists():
+            return [f"the generated configuration is in {names[-1]}; review it before you apply"]
+        return []
+
+    def failure_notices(self) -> list[str]:
+        """Explain a refused lock. Other errors are Terraform's own."""
+        return explain_refused_lock(self._root, self.flags)
+
+    def objection(self, last: Round) -> Objection | None:  # noqa: ARG002
+        """Return None: nothing is left out."""
+        return None
+
+    def verify(self, last: Round) -> bool:  # noqa: ARG002
+        """Return True: this is the full plan."""
+        return True

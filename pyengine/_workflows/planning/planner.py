@@ -1,0 +1,154 @@
+"""The one planner of `kl plan` and `kl apply`, with or without a scope.
+
+1. A strategy chooses the first scope (`plain`, `named`, `changed`).
+2. Terraform plans the cut configuration over a slice, or else the real directory (`rounds`).
+3. The strategy reads the plan. If it widens the scope or holds a dependency, Terraform plans again.
+
+A mistake in kl's analysis ends in an error or in the fallback, never in a different plan.
+"""
+
+import os
+import re
+from collections.abc import Sequence
+from typing import Final, Protocol
+
+from pyengine._workflows.configuration.addresses import Node
+from pyengine._workflows.configuration.cut import Cut, find_encryption
+from pyengine._workflows.configuration.items import FallbackError
+from pyengine._workflows.planning.request import FULL_BY_CHOICE
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.rounds import (
+    Progress,
+    Round,
+    plan_cut,
+    plan_directory,
+    plan_plain,
+)
+from pyengine._workflows.planning.state_client import bookkeeping
+from pyengine._workflows.planning.verdict import Objection
+from pyengine._workflows.terraform import flags as terraform_flags
+from pyengine.errors import KilolockError
+
+_PROTOCOLS: Final = ("state-engine", "http")
+_VERSION_LINE: Final = re.compile(rb'(?m)^\{.*"type":"version".*\n')
+
+
+class Strategy(Protocol):
+    """Chooses the scope of a plan, widens it between rounds, and reports on the result."""
+
+    flags: list[str]  # for Terraform
+    held: set[Node]  # dependencies that must not change
+
+    def cut(self) -> Cut:
+        """Return the cut for the next round. Raises FallbackError."""
+        ...
+
+    def targets(self, *, native: bool) -> Sequence[str]:
+        """Return the addresses for Terraform's -target. `native` is true for a plan of a cut."""
+        ...
+
+    def revise(self, last: Round) -> bool:
+        """Adjust the scope to the result of a round. Return whether Terraform must plan again."""
+        ...
+
+    def notices(self, last: Round) -> list[str]:
+        """Return the lines to print after the final plan."""
+        ...
+
+    def failure_notices(self) -> list[str]:
+        """Return the lines to print after Terraform's errors."""
+        ...
+
+    def objection(self, last: Round) -> Objection | None:
+        """Return why the final plan must not be saved or applied as it is."""
+        ...
+
+    def verify(self, last: Round) -> bool:
+        """Run the full plan and print the differences. Return whether the plans agree."""
+        ...
+
+
+class Planner:
+    """Runs the rounds of one plan. Each round lets Terraform plan the current scope."""
+
+    def __init__(self, root: RootModule, *, quiet: bool = False, is_plain: bool = False) -> None:
+        """Decide whether a cut can be used. Raises `invalid_configuration` for a bad protocol.
+
+        With `is_plain` (see `Request`), Terraform plans the real directory with the given flags.
+        """
+        self.root, self._quiet, self._is_plain = root, quiet, is_plain
+        self._has_printed = False
+        # The reason for planning the real directory instead of a cut. Once it is set, it applies to
+        # all later rounds.
+        self.fallback = FULL_BY_CHOICE if is_plain else _find_fallback_reason(root)
+
+    def plan(self, strategy: Strategy) -> Round:
+        """Return the final round. Raises PlanFailedError."""
+        if not self._quiet and terraform_flags.values(strategy.flags, "-lock-timeout"):
+            self.root.report_locks()  # the plan may have to wait for them
+        last = self._round(strategy, is_again=False)
+        while strategy.revise(last):
+            with bookkeeping(self.root.reporter, "delete the slice of the previous round"):
+                self.root.runs.end(last.run)
+            last = self._round(strategy, is_again=True)
+        return last
+
+    def _round(self, strategy: Strategy, *, is_again: bool) -> Round:
+        """Plan the strategy's cut, or fall back to the real directory."""
+        progress: Progress = None if self._quiet else self._report_progress
+
+        def flags(*, native: bool) -> list[str]:
+            return strategy.flags + [f"-target={each}" for each in strategy.targets(native=native)]
+
+        if self._is_plain:
+            return plan_plain(self.root, strategy.flags, progress)
+        if self.fallback is None:
+            try:
+                cut = strategy.cut()
+                how = "without the dependencies' changes" if strategy.held else "with a wider scope"
+                self._announce(f"planning again {how}" if is_again else "running a scoped plan")
+                return plan_cut(self.root, cut, strategy.held, flags(native=True), progress)
+            except FallbackError as reason:
+                self.fallback = str(reason)
+        strategy.held.clear()  # the real files stay as they are
+        args = flags(native=False)
+        what = "planning with -target" if args != strategy.flags else "planning all blocks"
+        if self.fallback != FULL_BY_CHOICE:
+            self._announce(f"{what}, because {self.fallback}")
+        return plan_directory(self.root, args, progress)
+
+    def _announce(self, message: str) -> None:
+        if not self._quiet:
+            self.root.reporter.notice(message)
+
+    def _report_progress(self, lines: bytes) -> None:
+        """With -json, all rounds are one stream, which has one version."""
+        self.root.reporter.output(_VERSION_LINE.sub(b"", lines) if self._has_printed else lines)
+        self._has_printed = self._has_printed or bool(lines)
+
+
+def _find_fallback_reason(root: RootModule) -> str | None:
+    """Return why no scope of this root module can be planned on a cut, or None."""
+    protocol = root.settings.protocol
+    setting = "KL_PROTOCOL" if os.environ.get("KL_PROTOCOL") else "protocol in .kl.toml"
+    if protocol not in _PROTOCOLS:
+        raise KilolockError(
+            "invalid_configuration", f"invalid {setting} {protocol!r}: use state-engine or http"
+        )
+    if protocol == "http":
+        return f"{setting} is http"
+    if root.state.slice_name not in ("", "rest") or root.state.has_slice_token:
+        return f"the backend address is the slice {root.state.slice_name}"
+    if root.state.slice_name == "rest" and (output := _find_foreign_output(root)):
+        return f"{output} belongs to another slice"
+    return find_encryption(root.configuration)
+
+
+def _find_foreign_output(root: RootModule) -> str | None:
+    """Return an output that the slice of a plan would overwrite although `rest` does not own it."""
+    declared = {f"output.{node.name}" for node in root.configuration.root("output")}
+    foreign: set[str] = set()
+    for row in root.state.call("list_slices"):
+        if row["permanent"] and row["slice"] != "rest":
+            foreign.update(row["writes"] + row["made"])
+    return min(declared & foreign, default=None)

@@ -1,0 +1,48 @@
+"""Run the stored policies on the plan of one root module.
+
+Policies need the output of `show -json`, which starts the providers again. So kl runs that command
+only if the plan changes an object, and the server has a policy.
+"""
+
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import replace
+
+from pyengine._workflows.configuration.cut import find_encryption
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.policies.checking import check_plans, require_known, stored_policies
+from pyengine._workflows.policies.plans import StatePlan, read_plan, removal_plan
+from pyengine._workflows.policies.report import Report
+from pyengine._workflows.terraform.plan import Plan
+
+
+def check_plan(
+    root: RootModule,
+    plan: Plan,
+    show: Callable[[], bytes],
+    ignored: Collection[str],
+    other_plans: Sequence[StatePlan] = (),
+) -> Report:
+    """Return the violations that a plan adds. `show` returns the plan as JSON."""
+    own = prepare_plan(root, plan, show)
+    return (
+        check_plans(root.invocation, root.settings, [own, *other_plans], ignored)
+        if own
+        else Report()
+    )
+
+
+def prepare_plan(
+    root: RootModule, plan: Plan, show: Callable[[], bytes], secrets: Sequence[object] = ()
+) -> StatePlan | None:
+    """Return a plan in the form that policies need, or None if there is nothing to check."""
+    if not (plan.managed and stored_policies(root.invocation, root.settings)):
+        return None
+    if find_encryption(root.configuration):  # the server must learn none of its values
+        return replace(removal_plan([], root.state.name, root.state.slice_name), is_encrypted=True)
+    return read_plan(show(), root.state.name, root.state.slice_name, secrets=secrets)
+
+
+def require_known_names(root: RootModule, ignored: Collection[str]) -> None:
+    """Raise `invalid_request` if the user ignores a policy that does not exist."""
+    if ignored:
+        require_known(ignored, stored_policies(root.invocation, root.settings))

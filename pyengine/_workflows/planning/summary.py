@@ -1,0 +1,365 @@
+"""Plans in Markdown, for a pull request. They have attribute values only with -values.
+
+A summary has, in this order: the title, the totals, the callouts, the table of root modules, other
+notices, and the changes of each root module. Names and messages come from users, so each passes
+through `code` or `_prose`, and can neither format the comment nor mention anyone.
+
+A comment has a size limit. Each part therefore gets a budget in bytes, and ends with "and N more"
+if its lines exceed that budget.
+"""
+
+import re
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from pyengine._workflows.configuration.addresses import node_of
+from pyengine._workflows.configuration.graph import ALL
+from pyengine._workflows.notices import REVERTS_DRIFT, WARNING, Callout, is_warning
+from pyengine._workflows.planning.values.diff import ChangeValues, diff_lines
+from pyengine._workflows.planning.values.fold import ObjectDiff, fold_all
+from pyengine._workflows.terraform.plan import Plan, PlannedChange, name_action
+from pyengine._workflows.text import escaped, shorten
+from pyengine.wording import count
+
+_MOST_BYTES: Final = 31_500  # a comment on Bitbucket takes 32,000 characters
+_NOTICES_BYTES: Final = 4000  # for the notices that belong to no root module
+_LEAST_SECTION_BYTES: Final = 1000
+_TABLE_OVERHEAD_BYTES: Final = 100  # for a table's headings and its "and N more"
+# The wording of each action's total, after a plan and after an apply.
+_TOTALS: Final = {
+    "delete": ("to destroy", "destroyed"),
+    "create": ("to add", "added"),
+    "update": ("to change", "changed"),
+    "import": ("to import", "imported"),
+    "move": ("to move", "moved"),
+    "forget": ("to forget", "forgotten"),
+    "invoke": ("to invoke", "invoked"),
+}
+# A word that Markdown would format, or turn into a link or a mention.
+_MARKUP: Final = re.compile(
+    r"[][`*<>&~@#$\\!%^{]|(?<![^\W_])_|_(?![^\W_])|://|:[\w+-]+:|www\.|gh-\d", re.IGNORECASE
+)
+_MOST_BACKTICKS: Final = 20  # GitHub does not recognize a very long fence
+
+
+class ChangeRecord(Struct, frozen=True, omit_defaults=True):
+    """A planned change without its values, which may be secret."""
+
+    address: str
+    # Terraform's actions, such as ("delete", "create"). An action's invocation has ("invoke",).
+    actions: tuple[str, ...]
+    # The names of the attributes that an update changes.
+    attributes: tuple[str, ...] = ()
+    # The attributes that force a replacement, and "replace_triggered_by" if that does.
+    forced_by: tuple[str, ...] = ()
+    # The key of a deposed object, or "" for the current one.
+    deposed: str = ""
+    moved_from: str | None = None
+    is_import: bool = False
+    is_tainted: bool = False
+
+    @property
+    def kind(self) -> str:
+        """Return "resource", "data", "output" or "action"."""
+        return node_of(self.address).kind
+
+    @property
+    def changes_object(self) -> bool:
+        """Return whether this counts in Terraform's totals."""
+        return self.kind not in ("data", "output")
+
+    @property
+    def destroys(self) -> bool:
+        """Return whether an object is destroyed, also as part of a replacement."""
+        return self.changes_object and "delete" in self.actions
+
+    @property
+    def action(self) -> str:
+        """Return a description such as "move and update"."""
+        return name_action(self.actions, is_move=bool(self.moved_from), is_import=self.is_import)
+
+    def details(self, quote: Callable[[str], str] = str) -> str:
+        """Return the attributes, or why the object is replaced."""
+
+        def names(attributes: Iterable[str]) -> str:
+            return shorten([quote(name) for name in attributes if name != ALL])
+
+        parts = [names(self.attributes)]
+        if forcing := names(self.forced_by):
+            parts.append(f"forced by {forcing}")
+        if self.moved_from:
+            parts.append(f"from {quote(self.moved_from)}")
+        if self.is_tainted:
+            parts.append("it is tainted")
+        if self.deposed:
+            parts.append(f"the deposed object {quote(self.deposed)}")
+        return "; ".join(filter(None, parts))
+
+
+def records_of(plan: Plan) -> list[ChangeRecord]:
+    """Return the changes of a plan, destructive ones first."""
+    found = [
+        ChangeRecord(
+            change.address,
+            change.actions,
+            tuple(sorted(change.updated)),
+            _causes_of_replacement(change),
+            change.deposed,
+            change.moved_from,
+            change.is_import,
+            change.is_tainted,
+        )
+        for change in plan.changes
+        if _is_shown(change)
+    ]
+    found += [ChangeRecord(address, ("invoke",)) for address in plan.invocations]
+    return sorted(found, key=lambda change: (not change.destroys, change.address))
+
+
+def addresses_in(changes: Sequence[ChangeRecord]) -> list[str]:
+    """Return the new and the former addresses of some changes."""
+    former = [change.moved_from for change in changes if change.moved_from]
+    return [change.address for change in changes] + former
+
+
+def _is_shown(change: PlannedChange) -> bool:
+    """Like Terraform, omit ephemeral resources, and the data sources that -destroy drops."""
+    if change.node.kind == "data":
+        return change.actions == ("read",)
+    return change.node.kind != "ephemeral"
+
+
+def _causes_of_replacement(change: PlannedChange) -> tuple[str, ...]:
+    causes = sorted(change.forced_by)
+    if change.is_triggered:
+        causes.append("replace_triggered_by")
+    return tuple(causes)
+
+
+def totals(changes: Iterable[ChangeRecord], *, is_applied: bool = False) -> str:
+    """Count as Terraform does, destruction first: "1 to destroy, 2 to add"."""
+    found = Counter[str]()
+    for change in changes:
+        if not change.changes_object:
+            continue
+        found.update(change.actions)
+        found.update({"import": int(change.is_import), "move": int(bool(change.moved_from))})
+    parts = [
+        f"{found[key]:,} {applied if is_applied else planned}"
+        for key, (planned, applied) in _TOTALS.items()
+        if found[key]
+    ]
+    return ", ".join(parts) or "no resource changes"
+
+
+def describe(changes: Sequence[ChangeRecord]) -> str:
+    """Count the objects by action, and the outputs: "1 to replace, 2 outputs"."""
+    # Destructive actions sort first.
+    objects = sorted(
+        (not change.destroys, change.action) for change in changes if change.changes_object
+    )
+    parts = [f"{number:,} to {action}" for (_, action), number in Counter(objects).items()]
+    if outputs := sum(change.kind == "output" for change in changes):
+        parts.append(count(outputs, "output"))
+    return ", ".join(parts) or "no resource changes"
+
+
+@dataclass(frozen=True)
+class Section:
+    """The notices and changes of one root module."""
+
+    # The root module's name, or "" if it is the only one.
+    name: str
+    notices: Sequence[str]
+    changes: Sequence[ChangeRecord]
+    diffs: Sequence[ObjectDiff] = ()
+
+
+def diffs_of(
+    changes: Iterable[ChangeRecord],
+    values: Iterable[ChangeValues],
+    masked_addresses: Mapping[str, str],
+) -> list[ObjectDiff]:
+    """Return the diff of each change that has values to show."""
+    by_object = {(entry.address, entry.deposed): entry for entry in values}
+    diffs = []
+    for change in changes:
+        entry = by_object.get((change.address, change.deposed))
+        if entry is None:
+            continue
+        lines = diff_lines(entry, change.forced_by)
+        if not lines and change.actions == ("update",):
+            lines = [
+                "    # only a sensitivity, a type, an empty value or an order of secrets changes"
+            ]
+        if lines:
+            address = escaped(masked_addresses.get(change.address, change.address))
+            heading = f"# {change.action} {address}" + (" (deposed)" if change.deposed else "")
+            diffs.append(ObjectDiff([heading, *lines], is_removal=entry.after is None))
+    return diffs
+
+
+def section_of(
+    name: str,
+    notices: Sequence[str],
+    changes: Sequence[ChangeRecord],
+    values: Iterable[ChangeValues],
+    masked_addresses: Mapping[str, str],
+) -> Section:
+    """Return a root module's part of a summary, with secret instance keys masked."""
+    masked = [
+        replace(
+            change,
+            address=masked_addresses.get(change.address, change.address),
+            moved_from=masked_addresses.get(change.moved_from or "", change.moved_from),
+        )
+        for change in changes
+    ]
+    for address, masked_address in masked_addresses.items():
+        notices = [notice.replace(address, masked_address) for notice in notices]
+    return Section(name, notices, masked, diffs_of(changes, values, masked_addresses))
+
+
+def as_markdown(
+    title: str,
+    headline: str,
+    sections: Sequence[Section],
+    results: Sequence[tuple[str, str, str]] = (),
+    notices: Sequence[str] = (),
+    callouts: Sequence[Callout] = (),
+) -> str:
+    """Return as much as fits into a comment.
+
+    `results` has the name, result and details of each root. The warnings among all notices form a
+    callout, which follows the given ones. Those of reverted drift form another, which comes first.
+    """
+    reverts, warnings = _warnings_of([*sections, Section("", notices, ())])
+    callouts = [callout for callout in (reverts, *callouts, warnings) if callout.entries]
+    counts = [count(len(callout.entries), callout.noun) for callout in callouts]
+    lines = [f"### {'; '.join([title, *counts])}", "", f"**{headline}**"]
+
+    # The callouts may take a third of the comment, and the table half of the remainder.
+    for callout in callouts:
+        lines += _callout(callout, _MOST_BYTES // 3 // len(callouts))
+    rows = [_result_row(*result, callouts) for result in results]
+    lines += _table(("Root", "Result", "Details"), rows, (_MOST_BYTES - _size(lines)) // 2)
+    lines += _bullets(notices, _NOTICES_BYTES)
+
+    sections = [section for section in sections if section.changes or not section.name]
+    lines += _sections(sections, _MOST_BYTES - _size(lines))
+    return "\n".join([*lines, ""])
+
+
+def code(text: str) -> str:
+    """Return any string as inline code."""
+    if text.count("`") > _MOST_BACKTICKS:
+        text = text.replace("`", "\\x60")
+    # The fence must be longer than any run of backticks inside, and must not touch one.
+    fence = "`" * (text.count("`") + 1)
+    space = " " if "`" in text else ""
+    return f"{fence}{space}{escaped(text) or ' '}{space}{fence}"
+
+
+def _warnings_of(sections: Iterable[Section]) -> tuple[Callout, Callout]:
+    """Return the warnings of reverted drift, and all others."""
+    entries = []
+    for section in sections:
+        warnings = filter(is_warning, section.notices)
+        entries += [(section.name, warning.removeprefix(WARNING)) for warning in warnings]
+    reverts = [(name, text) for name, text in entries if text.startswith(REVERTS_DRIFT)]
+    others = [(name, text) for name, text in entries if not text.startswith(REVERTS_DRIFT)]
+    return Callout("drift warning", reverts), Callout("warning", others)
+
+
+def _callout(callout: Callout, budget: int) -> list[str]:
+    bullets = []
+    for name, message in callout.entries:
+        prefix = f"{code(name)}: " if name else ""
+        bullets.append(f"> - {prefix}{_prose(message[:1000])}")
+    heading = f"> \N{WARNING SIGN} **{count(len(bullets), callout.noun)}**"
+    return ["", heading, ">", *_fitting(bullets, budget, "> - and {:,} more in the log")]
+
+
+def _result_row(name: str, result: str, detail: str, callouts: Iterable[Callout]) -> str:
+    for callout in callouts:
+        if number := sum(root == name for root, _ in callout.entries):
+            result += f", **{count(number, callout.noun)}**"
+    return _row(code(name), result, _prose(detail[:300]))
+
+
+def _sections(sections: Sequence[Section], budget: int) -> list[str]:
+    """Render sections with equal shares. Earlier ones also get the bytes that later ones spare."""
+    share = max(budget // max(len(sections), 1), _LEAST_SECTION_BYTES)
+    sizes = [_size(_section(section, share)) for section in sections]
+    tables = []
+    ending: list[str] = []
+    for number, section in enumerate(sections):
+        if budget < min(sizes[number], _LEAST_SECTION_BYTES):
+            rest = count(len(sections) - number, "more root module")
+            ending += ["", f"The changes of {rest} are in the log."]
+            break
+        guaranteed = min(share, budget)
+        spare = budget - sum(sizes[number + 1 :])
+        added = _section(section, max(guaranteed, spare))
+        tables.append(added)
+        budget -= _size(added)
+
+    # Values get only what the tables leave.
+    folds, omitted = fold_all([section.diffs for section in sections[: len(tables)]], budget)
+    if omitted:
+        ending += [
+            "",
+            f"**The values of {count(omitted, 'change')} do not fit here; see the log.**",
+        ]
+    lines = []
+    for table, fold in zip(tables, folds, strict=True):
+        lines += table + fold
+    return lines + ending
+
+
+def _section(section: Section, budget: int) -> list[str]:
+    lines = ["", f"#### {code(section.name)}"] if section.name else []
+    lines += _bullets(section.notices, budget // 2)
+    rows = [
+        _row(change.action, code(change.address), change.details(code))
+        for change in section.changes
+    ]
+    return lines + _table(("Action", "Address", "Details"), rows, budget - _size(lines))
+
+
+def _table(headings: Sequence[str], rows: Sequence[str], budget: int) -> list[str]:
+    shown = _fitting(rows, budget - _TABLE_OVERHEAD_BYTES, "| | and {:,} more | |")
+    return ["", _row(*headings), "|---|---|---|", *shown] if rows else []
+
+
+def _bullets(notices: Sequence[str], budget: int) -> list[str]:
+    """List the notices except for warnings, which are in a callout."""
+    bullets = [f"- {_prose(notice[:1000])}" for notice in notices if not is_warning(notice)]
+    return ["", *_fitting(bullets, budget, "- and {:,} more")] if bullets else []
+
+
+def _row(*cells: str) -> str:
+    return "| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |"
+
+
+def _prose(text: str) -> str:
+    """Set only those words as code that would otherwise be markup."""
+    return " ".join(code(word) if _MARKUP.search(word) else escaped(word) for word in text.split())
+
+
+def _fitting(lines: Sequence[str], budget: int, more: str) -> list[str]:
+    """Return the lines within the budget, then the template `more` with the number of the rest."""
+    for number, line in enumerate(lines):
+        budget -= _size([line])
+        if budget < 0:
+            return [*lines[:number], more.format(len(lines) - number)]
+    return list(lines)
+
+
+def _size(lines: Sequence[str]) -> int:
+    return sum(len(line.encode()) + 1 for line in lines)

@@ -1,0 +1,190 @@
+"""The table of guards, and the verdict that their checks add up to.
+
+A *guard* is one reason to refuse a plan, and its *objection* says what is wrong. `RULES` says what
+each guard does at each *entrance*, that is, in each way of making, checking or applying a plan.
+guards.py selects the guards by this table, and has their checks.
+
+The guards run beside Terraform, and not in the database, for two reasons. Most need the checkout,
+the plan file or the user's answer, which the server does not have. And a guard must stop an apply
+before it starts: when Terraform saves, the infrastructure has changed, so rejecting that write
+would only lose the record of it. Plain Terraform therefore bypasses all guards.
+
+To add a guard, add a member of `Guard` and its rule here, its check in guards.py, and its row in
+docs/plan-rules.md.
+"""
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass
+from enum import Enum, StrEnum, auto
+from typing import Final
+
+from pyengine._workflows.conflicts.links import OVERRIDE as IGNORE_OTHER_STATES
+from pyengine._workflows.policies.report import OVERRIDE as IGNORE_POLICY
+
+
+class Entrance(Enum):
+    """A way in which a plan comes to be judged. The value is its position in `Rule.effects`."""
+
+    PROMPT = 0
+    # With -auto-approve or a review file.
+    UNATTENDED = 1
+    SAVED_PLAN = 2
+    CHECK = 3
+    # This includes the plan for a review file, whose apply plans again.
+    PLAN = 4
+    PLAN_TO_SAVE = 5
+
+
+class Effect(Enum):
+    """What a guard does about a plan that fails its check."""
+
+    STOPS = auto()
+    # The user must answer yes, even if the plan has no changes.
+    ASKS = auto()
+    # A notice names the problem.
+    WARNS = auto()
+    # The check does not run.
+    OFF = auto()
+
+
+class Guard(Enum):
+    """A reason to refuse a plan. The value completes a sentence that starts with "The plan"."""
+
+    OTHER_INPUTS = "would have another state, or other files or variables, than the review"
+    STILL_READ = "would destroy a root that another one reads"
+    OUTSIDE_SCOPE = "needs a change outside its scope"
+    INCOMPLETE = "may break dependents outside its scope"
+    REMOVED_BLOCK = "destroys a resource whose block is gone"
+    LOCKED_BLOCK = "is empty, but leaves out a block that another run is changing"
+    WRONG_ACCOUNT = "finds none of a provider's objects, as in the wrong account"
+    OVERLAP = "could undo an apply that ended after this one began"
+    UNREVIEWED = "goes beyond the review"
+    PENDING_IMPORT = "destroys an object that a later root may import (until that is previewed)"
+    CONFLICT = "conflicts with another state"
+    MOVED_HERE = "destroys an object that was moved here from another state"
+    IN_USE = "destroys an object that another state uses"
+    LOOKED_UP = "destroys an object that a data source outside the run looks up"
+    POLICY = "has not passed a mandatory policy"
+
+
+class Mode(StrEnum):
+    """A kind of request that has guards of its own. The value has the arguments that select it."""
+
+    FILES = "-f"
+    TARGETS = "-target"
+    # This includes -recursive, which plans every root module as with -changed.
+    CHANGED = "-changed"
+    RECURSIVE = "-recursive"
+    REVIEW = "-recursive FILE"
+    DESTROY = "-recursive -destroy"
+
+
+@dataclass(frozen=True)
+class Rule:
+    """One row of the table of guards."""
+
+    # With a prompt, without one, for a saved plan, in `kl check`, in `kl plan`, and with its -out.
+    effects: tuple[Effect, Effect, Effect, Effect, Effect, Effect]
+    # The flag that overrides the guard. One that takes a name overrides only a part of it, so the
+    # check itself must respect that flag.
+    override: str | None = None
+    # The guard exists only in these modes. Without any, it applies to every plan.
+    only_with: tuple[Mode, ...] = ()
+
+    def effect_at(self, entrance: Entrance) -> Effect:
+        """Return what the guard does at an entrance."""
+        return self.effects[entrance.value]
+
+
+STOPS, ASKS, WARNS, OFF = Effect.STOPS, Effect.ASKS, Effect.WARNS, Effect.OFF
+
+RULES: Final[Mapping[Guard, Rule]] = {
+    Guard.OTHER_INPUTS: Rule((OFF, STOPS, OFF, OFF, OFF, OFF), None, (Mode.REVIEW,)),
+    Guard.STILL_READ: Rule(
+        (STOPS, STOPS, OFF, OFF, WARNS, OFF), IGNORE_OTHER_STATES, (Mode.DESTROY,)
+    ),
+    Guard.OUTSIDE_SCOPE: Rule(
+        (STOPS, STOPS, OFF, OFF, WARNS, STOPS), None, (Mode.FILES, Mode.TARGETS)
+    ),
+    Guard.INCOMPLETE: Rule(
+        (STOPS, STOPS, OFF, OFF, WARNS, STOPS), "-allow-incomplete", (Mode.FILES, Mode.TARGETS)
+    ),
+    Guard.REMOVED_BLOCK: Rule(
+        (ASKS, STOPS, OFF, OFF, WARNS, STOPS), "-allow-removed", (Mode.CHANGED,)
+    ),
+    Guard.LOCKED_BLOCK: Rule((ASKS, STOPS, OFF, OFF, WARNS, STOPS), None, (Mode.CHANGED,)),
+    Guard.WRONG_ACCOUNT: Rule(
+        (ASKS, STOPS, OFF, OFF, WARNS, STOPS), "-accept-deletions", (Mode.CHANGED, Mode.RECURSIVE)
+    ),
+    Guard.OVERLAP: Rule((ASKS, STOPS, OFF, OFF, OFF, OFF), None, (Mode.CHANGED,)),
+    Guard.UNREVIEWED: Rule((OFF, STOPS, OFF, OFF, OFF, OFF), None, (Mode.REVIEW,)),
+    Guard.PENDING_IMPORT: Rule(
+        (STOPS, STOPS, OFF, OFF, OFF, OFF), IGNORE_OTHER_STATES, (Mode.RECURSIVE,)
+    ),
+    Guard.CONFLICT: Rule((WARNS, STOPS, STOPS, STOPS, WARNS, WARNS), IGNORE_OTHER_STATES),
+    # Plain Terraform never records that a move is complete. In `kl check`, an old move would
+    # therefore block a rightful removal.
+    Guard.MOVED_HERE: Rule((WARNS, STOPS, STOPS, WARNS, WARNS, WARNS), IGNORE_OTHER_STATES),
+    Guard.IN_USE: Rule((WARNS, WARNS, WARNS, WARNS, WARNS, WARNS)),
+    Guard.LOOKED_UP: Rule(
+        (WARNS, STOPS, OFF, OFF, WARNS, OFF), IGNORE_OTHER_STATES, (Mode.DESTROY,)
+    ),
+    Guard.POLICY: Rule((STOPS, STOPS, STOPS, STOPS, STOPS, STOPS), IGNORE_POLICY),
+}
+
+# These guards judge the plan's links to other states. The plan's own notices name every link.
+_OF_LINKS: Final = (Guard.CONFLICT, Guard.MOVED_HERE, Guard.IN_USE, Guard.LOOKED_UP)
+
+# Returns what is wrong with the plan, or None.
+Check = Callable[[], str | None]
+
+
+@dataclass(frozen=True)
+class Objection:
+    """What one guard has against a plan."""
+
+    guard: Guard
+    reason: str
+
+
+@dataclass(frozen=True)
+class Verdict:
+    """The objections to a plan, by their effect."""
+
+    # Why the plan must not be applied, or None if it may be.
+    refusal: Objection | None = None
+    questions: Sequence[Objection] = ()
+    warnings: Sequence[Objection] = ()
+
+    @property
+    def unreported_warnings(self) -> list[Objection]:
+        """Return the warnings that the plan's own notices do not have."""
+        return [warning for warning in self.warnings if warning.guard not in _OF_LINKS]
+
+
+def weigh(
+    entrance: Entrance, checks: Mapping[Guard, Check], overrides: Collection[str] = ()
+) -> Verdict:
+    """Run the checks in their order, until one stops the plan. Only `guards.judge` calls this.
+
+    A check may start Terraform, so it runs only if its result matters. `overrides` has the given
+    flags, each with its value if it takes one.
+    """
+    questions: list[Objection] = []
+    warnings: list[Objection] = []
+    for guard, check in checks.items():
+        rule = RULES[guard]
+        effect = rule.effect_at(entrance)
+        if effect is OFF or rule.override in overrides:
+            continue
+        reason = check()
+        if reason is None:
+            continue
+        objection = Objection(guard, reason)
+        if effect is STOPS:
+            return Verdict(objection, questions, warnings)
+        if effect is ASKS:
+            questions.append(objection)
+        else:
+            warnings.append(objection)
+    return Verdict(None, questions, warnings)

@@ -1,0 +1,119 @@
+"""Compose the webhook's message about a refresh.
+
+A run posts only if it has news: a finding or a failure that no webhook was told of. So a schedule
+does not announce the same thing again and again. Each message also says which states are covered.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import Final
+
+from pyengine._workflows.client import ServerClient
+from pyengine._workflows.client.webhook import literal, post
+from pyengine._workflows.refreshing.coverage import LastRefresh, count_covered, group_uncovered
+from pyengine._workflows.refreshing.failures import find_new_failures, mark_announced
+from pyengine._workflows.refreshing.news import News, find_news, mark_findings_announced
+from pyengine._workflows.refreshing.summary import RefreshOutcome
+from pyengine._workflows.reporter import Reporter
+from pyengine.errors import KilolockError
+from pyengine.refresh.providers import Session
+from pyengine.settings import Settings
+from pyengine.state_url import server_of, shown_server
+from pyengine.wording import ago, count, listed, seconds_since
+
+# Well below the 40,000 characters at which Slack truncates; other services take less.
+_MESSAGE_BYTES: Final = 16_000
+_MOST_NAMED: Final = 5
+_MOST_FINDINGS: Final = 10  # of one state
+_OLD_SECONDS: Final = 25 * 3600  # a daily schedule may run a little late
+
+
+def announce(
+    reporter: Reporter,
+    webhook: str,
+    outcomes: Sequence[RefreshOutcome],
+    settings: Callable[[], Settings],
+    *,
+    dry_run: bool,
+) -> None:
+    """Post new findings and new failures, if there are any. Raises `webhook_failed`."""
+    failures = find_new_failures(outcomes)
+    news = find_news(reporter, outcomes, dry_run=dry_run)
+    if not failures and not news:
+        return
+    failed = [outcome.summary.state for outcome in failures]
+    ending = [*_describe_coverage(outcomes), *_link(outcomes, settings)]
+    post(webhook, compose(failed, news, ending), "The next run will try again")
+    if not dry_run:
+        mark_announced(reporter, failures)
+        for of_state in news:
+            mark_findings_announced(reporter, of_state)
+
+
+def compose(failed: Sequence[str], news: Sequence[News], ending: Sequence[str]) -> str:
+    """Return the message, failures first. It has no errors, because they may quote secrets."""
+    lines = []
+    if failed:
+        lines.append(f"Could not refresh {_names(failed)}; the log of this job says why")
+    if news:
+        room = _MESSAGE_BYTES - len("\n".join([*lines, *ending]).encode())
+        lines.append(f"Changes outside Terraform in {count(len(news), 'state')}")
+        for shown, of_state in enumerate(news):
+            text = "\n".join(_describe_findings(of_state))
+            room -= len(text.encode()) + 1
+            if room < 0:
+                lines.append(f"... and {count(len(news) - shown, 'more state')}; see kl drift")
+                break
+            lines.append(text)
+    return "\n".join([*lines, *ending])
+
+
+def _describe_findings(news: News) -> Iterator[str]:
+    """Yield a line for each of a state's first findings, and count the others."""
+    start = f"- {literal(news.outcome.summary.state)}:"
+    named = [finding for finding in news.findings if not finding.is_inherited]
+    for finding in named[:_MOST_FINDINGS]:
+        deposed = finding.deposed and f"(deposed {finding.deposed})"
+        words = filter(None, (finding.address, deposed, finding.change))
+        yield " ".join([start, *map(literal, words)])
+    if len(named) > _MOST_FINDINGS:
+        yield f"{start} {count(len(named) - _MOST_FINDINGS, 'more finding')}"
+    if inherited := len(news.findings) - len(named):
+        yield f"{start} {count(inherited, 'older finding')} from before its first refresh"
+
+
+def _link(outcomes: Sequence[RefreshOutcome], settings: Callable[[], Settings]) -> list[str]:
+    """Return the address of the drift page on each server of the job."""
+    servers = {outcome.target.server for outcome in outcomes if outcome.target}
+    if "" in servers:
+        own = settings()
+        is_remote = own.state_url is not None and own.transport == "http"
+        default = server_of(own.state_url or "") if is_remote else f"http://{own.listen_addr}"
+        servers = servers - {""} | {own.public_url or default}
+    return [f"Details: {shown_server(server)}/ui/drift" for server in sorted(servers)]
+
+
+def _describe_coverage(outcomes: Sequence[RefreshOutcome]) -> list[str]:
+    """Return lines about all states of the job's servers, not only those of this command."""
+
+    async def read(client: ServerClient) -> list[LastRefresh]:
+        return await Session(client).call(list[LastRefresh], "last_refreshes")
+
+    servers = {target.server: target for outcome in outcomes if (target := outcome.target)}
+    try:
+        states = [state for target in servers.values() for state in target.use(read)]
+    except KilolockError:
+        states = []
+    if not states:
+        return ["Cannot tell which states are covered; see kl drift"]
+
+    lines = [count_covered(states)]
+    times = [state.refreshed_at for state in states if state.objects and state.refreshed_at]
+    if times and seconds_since(min(times)) > _OLD_SECONDS:
+        lines[0] += f"; the oldest results are from a refresh {ago(min(times))}"
+    for reason, names in group_uncovered(states).items():
+        lines.append(f"Not covered ({reason}): {_names(names)}")
+    return lines
+
+
+def _names(names: Sequence[str]) -> str:
+    return listed(list(map(literal, names)), _MOST_NAMED)

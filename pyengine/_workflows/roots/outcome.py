@@ -1,0 +1,189 @@
+"""The result of one root module in a run of `-recursive`.
+
+The root's process sends a `RootOutcome` to the main process, which creates one itself for a root
+that needs no process. The decisions for later roots, the report and the review file all use it.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import Enum
+from typing import Any
+
+from msgspec import UNSET, Struct, UnsetType
+
+from pyengine._workflows.configuration.addresses import Node
+from pyengine._workflows.notices import is_warning
+from pyengine._workflows.planning.summary import ChangeRecord
+from pyengine._workflows.planning.values.diff import ChangeValues
+from pyengine._workflows.policies.plans import StatePlan
+from pyengine._workflows.policies.report import Report
+from pyengine._workflows.roots.reviewing.effects import Effects
+from pyengine._workflows.roots.reviewing.lookup_matching import Lookup
+from pyengine._workflows.roots.root import DiscoveredRoot
+from pyengine._workflows.text import shorten
+
+
+class Status(Enum):
+    """The result of a root, in the order of the final table."""
+
+    # Its plan has changes, which were not applied.
+    CHANGED = "changes"
+    APPLIED = "applied"
+    FAILED = "failed"
+    # kl refused its plan, for example because of a change that was not reviewed.
+    STOPPED = "stopped"
+    # It may change more than its plan shows, usually because an upstream root must be applied
+    # first.
+    INCOMPLETE = "incomplete"
+    # An upstream root is unfinished, the run was cut short, or the user declined the plan.
+    NOT_RUN = "not run"
+    # Terraform planned it, and found no changes. With -destroy, an empty state is enough.
+    UNCHANGED = "unchanged"
+    # kl knew without Terraform that there is nothing to do.
+    SKIPPED = "skipped"
+
+    @property
+    def is_failure(self) -> bool:
+        """Return whether the root itself is the cause of exit status 1."""
+        return self in (Status.FAILED, Status.STOPPED)
+
+    @property
+    def is_unfinished(self) -> bool:
+        """Return whether readers cannot know what the root's outputs will be."""
+        return self.is_failure or self in (Status.INCOMPLETE, Status.NOT_RUN)
+
+
+@dataclass(frozen=True)
+class Output:
+    """The planned value of an output."""
+
+    # The type in JSON and the value, as the plan file has them. This is None if the output is
+    # removed or null, and a msgpack extension if it is entirely unknown.
+    typed: Any = field(repr=False)
+    is_sensitive: bool
+
+
+class BoundInput(Struct, frozen=True, omit_defaults=True):
+    """An input as a review file has it (reviewing/bound_inputs.py)."""
+
+    digest: str
+    # The apply may have another value.
+    is_free: bool = False
+    # For a secret, the number of its values that are not empty. The apply must not have fewer.
+    filled: int = 0
+
+
+@dataclass
+class RootOutcome:
+    """The result of one root. Its changes, notices and details have no unmasked values."""
+
+    status: Status
+    # The explanation beside the status in the final table.
+    detail: str = ""
+    # The kind of its plan, or None if it has none: "full" for all blocks, "partial" for only some,
+    # or "preview" for a plan against the planned outputs of upstream roots, which is never applied.
+    plan: str | None = None
+    changes: list[ChangeRecord] = field(default_factory=list)
+    # An apply must store a setting such as `create_before_destroy`, even without changes.
+    has_outdated_settings: bool = False
+    # With -values: the masked values of its changes, the attributes that they do not bind, and the
+    # outputs that may pass on a secret.
+    values: list[ChangeValues] = field(default_factory=list)
+    unbound_attributes: list[str] = field(default_factory=list)
+    secret_outputs: set[str] = field(default_factory=set)
+    # For a review file with values: the inputs that it binds, by name.
+    inputs: dict[str, BoundInput] = field(default_factory=dict)
+    # For each address with a secret key, the form that a summary shows.
+    masked_addresses: dict[str, str] = field(default_factory=dict)
+    notices: list[str] = field(default_factory=list)
+    # The outputs that change.
+    outputs: dict[str, Output] = field(default_factory=dict)
+    # If the root is incomplete, the outputs that will be as planned all the same.
+    certain_outputs: set[str] = field(default_factory=set)
+    # The root started too early, and must run again: these remote state blocks, each with its URL,
+    # have unexpectedly read a root that must come first.
+    early_reads: set[tuple[Node, str]] = field(default_factory=set, repr=False)
+    # The objects that its plan changes.
+    effects: Effects | None = None
+    # The names of the roots whose imports must be known before this one destroys objects.
+    awaits: list[str] = field(default_factory=list)
+    # What Terraform printed, if its plan failed.
+    errors: bytes = field(default=b"", repr=False)
+    # Its data sources may look up objects.
+    has_lookups: bool = False
+    # Its apply failed, and had objects to destroy.
+    failed_to_destroy: bool = False
+    # With `skip_unedited`, it would be skipped next time.
+    could_skip: bool = False
+    # Its row in the result of `kl refresh -recursive`.
+    refreshed: Any = None
+    # For a review file: the version of the state before the plan. It is None if there was no
+    # state, and unset if the root has no plan.
+    version_id: str | UnsetType | None = UNSET
+    # The data sources that its plan has read, and those that it has failed to read.
+    lookups: list[Lookup] = field(default_factory=list)
+    failed_lookups: set[Node] = field(default_factory=set)
+    # Why the root is incomplete. `detail` may also describe its changes.
+    incomplete_reason: str = ""
+    # If it is incomplete only through other roots, what happened to the first of that chain.
+    first_cause: str = ""
+    # It has failed, and its apply may have changed objects before that.
+    may_have_changed: bool = False
+    # Its plan, with values, if policies must check it together with the other roots.
+    policy_plan: StatePlan | None = None
+    # The result of the policies for the plan of its apply.
+    policies: Report = field(default_factory=Report)
+
+    @property
+    def changes_objects(self) -> bool:
+        """Return whether its plan changes more than outputs."""
+        return any(change.changes_object for change in self.changes)
+
+    @property
+    def warnings(self) -> list[str]:
+        """Return the notices that a reviewer must not miss."""
+        return list(filter(is_warning, self.notices))
+
+    def is_uncertain(self, used: set[str] | None) -> bool:
+        """Return whether a `used` output may differ from its plan. None stands for all outputs."""
+        return self.status.is_unfinished and (used is None or not used <= self.certain_outputs)
+
+    def mark_incomplete(self, reason: str) -> None:
+        """Say that the root may change in more ways than its plan shows."""
+        if not self.status.is_unfinished:
+            self.detail = f"{self.detail}; {reason}" if self.changes else reason
+            self.status = Status.INCOMPLETE
+            self.incomplete_reason = reason
+
+    def mark_incomplete_after(
+        self, unfinished: Sequence[DiscoveredRoot], outcomes: "Outcomes"
+    ) -> None:
+        """Mark the root as incomplete if there are `unfinished` roots whose outputs it needs."""
+        if unfinished and not self.status.is_unfinished:
+            self.mark_incomplete(name_unfinished(unfinished, outcomes))
+            first = unfinished[0]
+            self.first_cause = outcomes[first].first_cause or name_unfinished([first], outcomes)
+
+
+Outcomes = Mapping[DiscoveredRoot, RootOutcome]
+
+
+def name_unfinished(roots: Iterable[DiscoveredRoot], outcomes: Outcomes) -> str:
+    """Return a phrase such as "network failed, dns was not run", or "" for no roots."""
+    phrases = {
+        Status.FAILED: "failed",
+        Status.STOPPED: "was stopped",
+        Status.INCOMPLETE: "is incomplete",
+        Status.NOT_RUN: "was not run",
+    }
+    found = []
+    has_cause = False  # only the first incomplete root is explained, to keep the phrase short
+    for root in roots:
+        outcome = outcomes[root]
+        phrase = f"{root.name} {phrases[outcome.status]}"
+        if outcome.status is Status.INCOMPLETE and not has_cause:
+            cause = outcome.first_cause or outcome.incomplete_reason or outcome.detail
+            phrase += f", because {cause}"
+            has_cause = True
+        found.append(phrase)
+    return shorten(found)

@@ -1,0 +1,32 @@
+"""Show what a run of many root modules will do, and keep its apply within that review.
+
+roots/running calls these files.
+
+Planning a reader before its upstream roots are applied:
+
+- preview.py plans it on their planned outputs.
+- failures.py tells whether a failed plan only waits for an upstream apply.
+- lookups.py marks a root whose data sources may see an upstream change. lookup_matching.py decides
+  that, from the summary of the upstream plan in effects.py.
+
+Checks across roots:
+
+- shared_objects.py and imports.py find the destroyed objects that other roots still need.
+- destruction.py keeps -destroy from removing a root that is still read.
+- secret_outputs.py follows secrets from root to root, for -values.
+- policies.py runs the policies on the plans of several roots.
+
+Bounding the apply:
+
+- review_file.py writes and reads the file of -out, and digests.py hashes a root's files for it.
+- bounds.py compares a root's files and its new plan with that file, and
+  bound_values.py its values.
+- bound_inputs.py binds unknown values by the inputs that reach them, and inputs.py looks those up.
+- given_variables.py finds the variables of the plan that the apply has forgotten.
+- later_changes.py finds the changes of other runs that the apply would undo.
+
+Output:
+
+- conclusion.py ends a run with the table and the summary, which report.py formats.
+- plan_json.py writes the directory of -plan-json.
+"""

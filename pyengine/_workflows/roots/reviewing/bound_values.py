@@ -1,0 +1,171 @@
+"""Stop the apply of a root whose planned values are not those of its review file.
+
+Only `kl plan -values` writes values into that file. The server compares them, by the rules in
+sql/functions/reviews/unreviewed_values.sql. bound_inputs.py covers those that it cannot compare.
+"""
+
+import json
+from collections.abc import Callable, Iterable
+from typing import Final
+
+from pyengine._workflows.configuration.addresses import node_of
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.summary import ChangeRecord, records_of
+from pyengine._workflows.planning.values.diff import UNKNOWN, Json, contrast
+from pyengine._workflows.planning.values.masking import Bound, PlanValues, Unreviewed, read_values
+from pyengine._workflows.roots.outcome import Status
+from pyengine._workflows.roots.reviewing.bound_inputs import Differences, ReviewInputs, is_variable
+from pyengine._workflows.roots.reviewing.review_file import ReviewedRoot
+from pyengine._workflows.roots.reviewing.secret_outputs import SecretOutputs
+from pyengine._workflows.roots.running.work import RootTask
+from pyengine._workflows.terraform.plan import Plan
+from pyengine._workflows.text import escaped, shorten
+
+_MOST_NAMED: Final = 3
+_MOST_ENTRIES: Final = 10
+_MOST_CHARACTERS: Final = 200
+
+
+def name_other_values(
+    task: RootTask,
+    module: RootModule,
+    plan: Plan,
+    show: Callable[[], bytes],
+    notices: list[str],
+    reviewed: ReviewedRoot | None,
+) -> str | None:
+    """Name the planned values that differ from the reviewed ones. `show` gives the plan's JSON."""
+    if reviewed is None or not (reviewed.values or reviewed.inputs):
+        return None
+    if kept := _find_kept(plan, reviewed):
+        return f"its plan lacks the reviewed removal of {shorten(kept)}; review again"
+    bounds = _bounds_of(reviewed)
+    if not (bounds or reviewed.inputs):
+        return None
+    upstream = SecretOutputs(module, task)
+    planned = read_values(
+        module,
+        plan,
+        show,
+        more_secrets=upstream.of,
+        review_id=task.options.review_id,
+        bounds=bounds,
+    )
+    if planned.omission:
+        return f"its reviewed values cannot be checked, because {planned.omission}; review again"
+
+    present = {values.address for values in planned.changes}
+    missing = [address for address in bounds.keys() - present if node_of(address).kind != "data"]
+    if missing:
+        return f"its plan lacks these reviewed objects: {shorten(sorted(missing))}; review again"
+
+    values, unbound = reviewed.values or [], reviewed.unbound_attributes or []
+    inputs = ReviewInputs(module.configuration, planned, reviewed.changes, values, unbound)
+    # An older file has neither a key nor inputs.
+    differences = inputs.compare(
+        task.options.review_keys.get(task.root, b""), reviewed.inputs or {}
+    )
+    if reason := _name_differences(plan, planned, inputs, differences, reviewed):
+        return escaped(reason)
+    if names := ", ".join(sorted(differences.free)):
+        notices.append(escaped(f"these inputs differ from the review, and are free: {names}"))
+        module.reporter.notice(notices[-1])
+    return None
+
+
+def _name_differences(
+    plan: Plan,
+    planned: PlanValues,
+    inputs: ReviewInputs,
+    differences: Differences,
+    reviewed: ReviewedRoot,
+) -> str | None:
+    """Name the values or the inputs that differ, and the entries that would free them."""
+    descriptions, entries, masked = [], set(), set()
+    for address, found in planned.unreviewed.items():
+        for difference in found:
+            place = node_of(address), difference.path
+            if not difference.is_masked:
+                descriptions.append(_describe(address, difference))
+                entries.add(_entry_for(address, difference))
+                continue
+            masked.add(place)
+            if not inputs.is_excused(*place, differences):
+                descriptions.append(f"{address} has another masked value in {difference.path}")
+                if not inputs.find_causes([place], differences):
+                    entries.add(_entry_for(address, difference))
+
+    # After a complete apply, a data source may well have newer results.
+    causes = inputs.find_causes(masked, differences)
+    other = sorted(name for name in causes if plan.has_changes or is_variable(name))
+    if emptied := shorten(sorted(differences.emptied)):
+        reason = f"these secrets were set in the review, but are empty now: {emptied}"
+        entries = differences.emptied
+    elif descriptions:
+        reason = f"these values were not reviewed: {shorten(descriptions, _MOST_NAMED)}"
+    elif other:
+        reason = f"these inputs differ from the reviewed ones: {shorten(other)}"
+    else:
+        return None
+    if reviewed.result == Status.INCOMPLETE.value:
+        return f"its review was incomplete, and {reason}; review again"
+    listed = json.dumps(
+        [*(reviewed.unbound_attributes or ()), *sorted(entries | causes)[:_MOST_ENTRIES]],
+        ensure_ascii=False,
+    )
+    return (
+        f"{reason}; review again; if a value differs in every job, first set"
+        f" unbound_attributes = {listed} in .kl.toml"
+    )
+
+
+def _find_kept(plan: Plan, reviewed: ReviewedRoot) -> list[str]:
+    """Return the objects that the review removes from the state, and that the plan leaves there."""
+    left_out = _removals(reviewed.changes) - _removals(records_of(plan))
+    return sorted(filter(plan.state.has_instance, left_out))
+
+
+def _removals(changes: Iterable[ChangeRecord]) -> set[str]:
+    current = (change for change in changes if change.changes_object and not change.deposed)
+    return {change.address for change in current if change.actions in (("delete",), ("forget",))}
+
+
+def _bounds_of(reviewed: ReviewedRoot) -> dict[str, Bound]:
+    changes = {change.address: change for change in reviewed.changes if not change.deposed}
+    bounds = {}
+    for values in reviewed.values or ():
+        if values.after:
+            change, before = changes[values.address], values.before or {}
+            causes = {name: before.get(name) for name in (*change.attributes, *change.forced_by)}
+            after = _free_defaults(values.after) if change.kind == "data" else values.after
+            old_digests = {
+                name: text for name, text in values.old_digests.items() if name in causes
+            }
+            unbound = reviewed.unbound_attributes or []
+            bounds[values.address] = Bound(causes, after, unbound, values.digests, old_digests)
+    return bounds
+
+
+def _free_defaults(value: Json) -> Json:
+    """A data source gets the defaults of its unset arguments only when it is read."""
+    if isinstance(value, dict):
+        return {key: _free_defaults(inner) for key, inner in value.items()}
+    if isinstance(value, list):
+        return list(map(_free_defaults, value))
+    return UNKNOWN if value is None else value
+
+
+def _entry_for(address: str, difference: Unreviewed) -> str:
+    """Return the narrowest useful entry of unbound_attributes. A tag is on objects of any type."""
+    path = difference.path.replace("tags_all.", "tags.", 1)
+    is_tag = path.startswith(("tags.", "labels."))
+    return path if is_tag else f"{node_of(address).type}.{path}"
+
+
+def _describe(address: str, difference: Unreviewed) -> str:
+    reviewed, planned = map(_abbreviate, contrast(difference.reviewed, difference.planned))
+    return f"{address} has {difference.path} = {planned} instead of {reviewed}"
+
+
+def _abbreviate(text: str) -> str:
+    return text if len(text) <= _MOST_CHARACTERS else text[:_MOST_CHARACTERS] + "..."

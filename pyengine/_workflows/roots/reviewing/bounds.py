@@ -1,0 +1,150 @@
+"""Stop an unattended apply of a root that goes beyond its review file.
+
+`kl plan -recursive -out` writes that file (review_file.py), and the apply plans each root again.
+Before the new plan is applied, `check_review` checks that the root has the reviewed state and files
+(`find_difference`), and that the plan has only reviewed changes (`name_unreviewed`) and values
+(bound_values.py). Each returns the reason to stop, or None.
+"""
+
+from collections.abc import Iterable
+from functools import partial
+
+from msgspec import UNSET
+
+from pyengine._workflows.configuration.checkout import Checkout
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.rounds import Round, Workplace
+from pyengine._workflows.planning.state_client import StateClient
+from pyengine._workflows.planning.summary import ChangeRecord, records_of
+from pyengine._workflows.roots.outcome import Status
+from pyengine._workflows.roots.reviewing.bound_values import name_other_values
+from pyengine._workflows.roots.reviewing.digests import RootDigest, keyed_digest, unkeyed_digests
+from pyengine._workflows.roots.reviewing.given_variables import name_forgotten
+from pyengine._workflows.roots.reviewing.later_changes import name_later_changes
+from pyengine._workflows.roots.reviewing.review_file import Review, ReviewedRoot, url_of
+from pyengine._workflows.roots.root import DiscoveredRoot
+from pyengine._workflows.roots.running.work import RootTask
+from pyengine._workflows.text import shorten
+from pyengine.module_directory import CONFIGURATION
+
+
+def check_review(task: RootTask, module: RootModule, last: Round, notices: list[str]) -> str | None:
+    """Return why the review file does not cover the plan, or None if nothing is wrong.
+
+    A notice about the differences that the review allows is reported, and added to `notices`.
+    """
+    review, root = task.options.review, task.root
+    assert review is not None
+    show = Workplace(module, last.run, task.request.flags).show
+    compare_values = partial(name_other_values, task, module, last.plan, show, notices)
+    if not last.needs_apply:  # it may be empty because it lacks a reviewed value
+        return compare_values(review.by_name.get(root.name))
+    # An upstream apply, or anyone else, may have written a file since the run began.
+    checkout = task.repository.read_again(root)
+    key = task.options.review_keys.get(root)
+    if difference := find_difference(root, checkout, review, key, has_changes=last.has_changes):
+        return difference
+
+    changes = records_of(last.plan)
+    reviewed = review.by_name[root.name]
+    unreviewed = name_unreviewed(module.state, changes, reviewed)
+    # The plan could undo a colleague's change since the review, even within the reviewed
+    # attributes.
+    if later := name_later_changes(module.state, changes, review, reviewed):
+        return f"{later}; {unreviewed or 'review again'}"
+    return unreviewed or compare_values(reviewed)
+
+
+def find_difference(
+    root: DiscoveredRoot,
+    checkout: Checkout | None,
+    review: Review,
+    key: bytes | None,
+    *,
+    has_changes: bool = False,
+) -> str | None:
+    """Say how a root differs from the one that was reviewed.
+
+    A root needs its variable files only if its review or its new plan has changes.
+    """
+    reviewed = review.by_name.get(root.name)
+    if reviewed is None:
+        return "it is not in the review; review again"
+    if reviewed.state != url_of(root):
+        return "its state address differs from the reviewed one; review again"
+    if reviewed.variables and (forgotten := name_forgotten(root, reviewed.variables)):
+        return forgotten
+    if not reviewed.digest:
+        return "its plan failed in the review; review again"
+
+    digests: Iterable[RootDigest]
+    if review.is_keyed:
+        keyed = keyed_digest(root, checkout, key)
+        if keyed.key_id != reviewed.key_id:
+            return "it was reviewed with another database, whose key kl lacks; review again"
+        digests = [keyed]
+    else:
+        digests = unkeyed_digests(root, checkout)
+
+    candidates = []
+    for current in digests:
+        if current.whole == reviewed.digest:
+            return None
+        candidates.append(current.files)
+    return _explain_files(reviewed, candidates, has_changes=has_changes)
+
+
+def _explain_files(
+    reviewed: ReviewedRoot, candidates: list[dict[str, str]], *, has_changes: bool
+) -> str | None:
+    """Name the files that differ, given their digests in each possible way of hashing."""
+    if reviewed.files is UNSET:  # an older review file has no digests of single files
+        return "its files differ from the reviewed ones; review again"
+
+    # The review's own way of hashing shows the fewest differences.
+    differing = partial(_name_differing, reviewed.files)
+    files = min(candidates, key=lambda candidate: len(differing(candidate)))
+    is_idle = not (has_changes or reviewed.changes)
+    if is_idle and _lacks_only_variables(reviewed.files, files):
+        return None
+    names = differing(files)
+    where = shorten(names, 5) or "its [[root]] table in .kl.toml, or the order of -var-file"
+    reason = f"its files differ from the reviewed ones: {where}; review again"
+    has_new_secret = any(values.digests for values in reviewed.values or ())
+    if has_new_secret and any(name.endswith((".tfvars", ".tfvars.json")) for name in names):
+        reason += "; if a secret differs in every job, first declare its variable sensitive"
+    return reason
+
+
+def _lacks_only_variables(reviewed: dict[str, str], current: dict[str, str]) -> bool:
+    lacks_configuration = any(name.endswith(CONFIGURATION) for name in reviewed.keys() - current)
+    return current.items() < reviewed.items() and not lacks_configuration
+
+
+def _name_differing(reviewed: dict[str, str], current: dict[str, str]) -> list[str]:
+    names = []
+    for name in sorted(reviewed | current):
+        if name not in reviewed:
+            names.append(f"{name} (new)")
+        elif name not in current:
+            names.append(f"{name} (missing)")
+        elif reviewed[name] != current[name]:
+            names.append(name)
+    return names
+
+
+def name_unreviewed(
+    state: StateClient, changes: list[ChangeRecord], reviewed: ReviewedRoot
+) -> str | None:
+    """Name the changes that go beyond a review."""
+    positions = state.call_server("unreviewed_changes", reviewed=reviewed.changes, planned=changes)
+    names = []
+    for change in (changes[position] for position in positions):
+        name = f"{change.action} {change.address}"
+        if details := change.details():
+            name += f" ({details})"
+        names.append(name)
+    if not names:
+        return None
+    cause = "its review was incomplete, and " if reviewed.result == Status.INCOMPLETE.value else ""
+    return f"{cause}these changes were not reviewed: {shorten(names)}; review again"

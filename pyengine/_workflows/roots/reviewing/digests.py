@@ -1,0 +1,170 @@
+"""Hash the inputs of a root module for a review file.
+
+The inputs are its configuration, local modules, variable files and [[root]] table. A job often
+writes a variable file itself, so not every assignment in one is hashed:
+
+- Ephemeral variables may differ between plan and apply, and undeclared ones have no effect.
+- With -values, a secret may differ, too. Only its name counts, and how many of its values are not
+  empty, so an apply that has lost the secret still stops. bound_inputs.py compares its value.
+
+Any other value may be a secret as well, and a plain digest would confirm a guess of it. So a review
+with values has only HMACs, with a key from the server (sql/functions/reviews/review_keys.sql).
+"""
+
+import hashlib
+import hmac
+import os
+import re
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+import msgspec
+from msgspec import Struct
+
+from pyengine._secret_names import PASSWORD, secrecy
+from pyengine._workflows.configuration.addresses import Node
+from pyengine._workflows.configuration.checkout import Checkout
+from pyengine._workflows.configuration.directory import ModuleDirectory
+from pyengine._workflows.configuration.evaluation import Value, assigned_in_file
+from pyengine._workflows.roots.root import DiscoveredRoot
+from pyengine._workflows.roots.skipping.files import VariableFiles, files_digest, short_digests
+
+# An argument that is just a variable, in native or JSON syntax.
+_PASSED_ON: Final = re.compile(rb'(?m)\b(\w+)"?\s*[=:]\s*(?:"\$\{)?var\.([\w-]+)\s*(?:[},#/]|$)')
+
+
+class RootDigest(Struct, frozen=True):
+    """The digests of a root's inputs."""
+
+    # The digest of all inputs, which decides whether the root differs from the reviewed one.
+    whole: str
+    # A short digest of each file, only to name the files that differ.
+    files: dict[str, str]
+    # Identifies the key of these digests, if any, to tell another key from edited files.
+    key_id: str = ""
+
+
+# For a root whose files or key cannot be read. Its plan fails.
+NO_DIGEST: Final = RootDigest("", {})
+
+
+def plain_digest(root: DiscoveredRoot, checkout: Checkout | None) -> RootDigest:
+    """Return the digests for a review without values."""
+    if checkout is None:
+        return NO_DIGEST
+    return _hash_inputs(root, checkout, _hash_assignments(checkout, hide_secrets=False))
+
+
+def keyed_digest(root: DiscoveredRoot, checkout: Checkout | None, key: bytes | None) -> RootDigest:
+    """Return the digests for a review with values."""
+    if checkout is None or key is None:
+        return NO_DIGEST
+    plain = _hash_inputs(root, checkout, _hash_assignments(checkout, hide_secrets=True))
+    # With its name in the HMAC, a file does not reveal that it equals another.
+    files = {
+        name: keyed_hash(key, "file", name, digest)[:8] for name, digest in plain.files.items()
+    }
+    return RootDigest(
+        keyed_hash(key, "root", plain.whole), files, key_id=keyed_hash(key, "key")[:8]
+    )
+
+
+def unkeyed_digests(root: DiscoveredRoot, checkout: Checkout | None) -> Iterator[RootDigest]:
+    """Yield what a review of this checkout would have without -values, or from an older kl."""
+    yield plain_digest(root, checkout)
+    if checkout is None:
+        return
+    yield _hash_inputs(root, checkout, _hash_assignments(checkout, hide_secrets=True))  # 0.9.3
+    yield _hash_inputs(root, checkout, _whole_lasting_files(checkout))  # 0.9.2
+    yield _hash_inputs(root, checkout, checkout.variables.file_digests)  # earlier releases
+
+
+def keyed_hash(key: bytes, *parts: str) -> str:
+    """Return the HMAC of some strings."""
+    return hmac.digest(key, msgspec.msgpack.encode(parts), "sha256").hex()
+
+
+def _hash_inputs(root: DiscoveredRoot, checkout: Checkout, files: VariableFiles) -> RootDigest:
+    variables = [flag for flag in root.flags if flag.startswith("-var=")]
+    after = [os.path.relpath(path, root.directory) for path in root.after]
+    table = b"\0".join(map(os.fsencode, [*variables, "", *after]))
+    whole = hashlib.sha256(files_digest(checkout, files) + table).hexdigest()
+    return RootDigest(whole, short_digests(checkout, files))
+
+
+def _hash_assignments(checkout: Checkout, *, hide_secrets: bool) -> VariableFiles:
+    """Hash each variable file, unless it sets only ephemeral or undeclared variables."""
+    variables = checkout.variables
+    passwords = set()
+    if hide_secrets and variables.assignments:
+        passwords = password_variables(checkout.module(""), variables.texts)
+    files = []
+    for label, digest in variables.file_digests:
+        if digest not in variables.assignments:  # kl cannot parse it
+            files.append((label, digest))
+            continue
+
+        lasting = [
+            (name, _without_secret(checkout, name, text, passwords) if hide_secrets else text)
+            for name, text in sorted(variables.assignments[digest])
+            if _is_lasting(checkout, name)
+        ]
+        if lasting or not variables.assignments[digest]:
+            files.append((label, hashlib.sha256(msgspec.msgpack.encode(lasting)).digest()))
+    return files
+
+
+def _whole_lasting_files(checkout: Checkout) -> VariableFiles:
+    """Return the digests of whole files, except those that set no lasting variable."""
+    files = []
+    for label, digest in checkout.variables.file_digests:
+        names = [name for name, _ in checkout.variables.assignments.get(digest, ())]
+        if not names or any(_is_lasting(checkout, name) for name in names):
+            files.append((label, digest))
+    return files
+
+
+def _is_lasting(checkout: Checkout, name: str) -> bool:
+    """Return whether a variable is declared, and not ephemeral."""
+    if checkout.unreadable:  # that file may declare or override the variable
+        return True
+    variable = Node("", f"var.{name}")
+    return variable in checkout and checkout.fact(variable, "ephemeral") != "true"
+
+
+def password_variables(root: ModuleDirectory, given: Iterable[str]) -> set[str]:
+    """Return the `given` variables that are named like a password, and all that are used as one.
+
+    Many configurations do not mark those, because the provider marks their argument.
+    """
+    names = {name for name in given if secrecy(name) >= PASSWORD}
+    for source in root.sources.values():
+        for argument, variable in _PASSED_ON.findall(source):
+            if secrecy(argument.decode()) >= PASSWORD:
+                names.add(variable.decode())
+    return names
+
+
+def _without_secret(checkout: Checkout, name: str, text: bytes, passwords: set[str]) -> bytes | int:
+    """Return the text of an assignment, or the number that stands for it if it is a secret."""
+    variable = Node("", f"var.{name}")
+    is_sensitive = variable in checkout and checkout.fact(variable, "sensitive") == "true"
+    if not (is_sensitive or name in passwords):
+        return text
+    value = assigned_in_file(text.decode(errors="replace"))
+    return text if is_switch(value) and not is_sensitive else count_filled(value)
+
+
+def is_switch(value: Value) -> bool:
+    """Return whether a value is a Boolean, such as manage_master_user_password."""
+    return value in (True, False, "true", "false")
+
+
+def count_filled(value: Value) -> int:
+    """Count the strings, numbers and Booleans in a value, except blank strings."""
+    if isinstance(value, dict):
+        value = list(value.values())
+    if isinstance(value, list):
+        return sum(map(count_filled, value))
+    is_empty = value is None or (isinstance(value, str) and not value.strip())
+    return 0 if is_empty else 1

@@ -1,0 +1,251 @@
+"""The file of `kl plan -recursive -out`: a bound for the apply, and not a saved plan.
+
+If a root reads the outputs of another, its real plan exists only after that root is applied. So the
+apply plans each root again, and compares that plan with the addresses, actions and attribute names
+in this file. With -values, the file also has the masked values, and binds them.
+
+`review_of` makes a review, and `read_review` loads one. guards.py stops an apply that goes beyond
+it, by the rules in sql/functions/reviews.
+
+The structs are the file's format. A field that older files lack defaults to UNSET, which is not
+encoded, so that the checksums of those files still hold.
+"""
+
+import hashlib
+from collections.abc import Mapping
+from decimal import Decimal
+from functools import cached_property
+from pathlib import Path
+from typing import Final
+
+import msgspec
+from msgspec import UNSET, Struct, UnsetType
+
+from pyengine import textfile
+from pyengine._workflows.planning.request import Request
+from pyengine._workflows.planning.summary import ChangeRecord
+from pyengine._workflows.planning.values.diff import ChangeValues
+from pyengine._workflows.policies.report import Report
+from pyengine._workflows.roots.discovering.repository import Repository
+from pyengine._workflows.roots.outcome import BoundInput, Outcomes
+from pyengine._workflows.roots.reviewing.digests import RootDigest
+from pyengine._workflows.roots.reviewing.given_variables import find_given
+from pyengine._workflows.roots.root import DiscoveredRoot
+from pyengine._workflows.terraform import flags as terraform_flags
+from pyengine._workflows.text import encode_json, shorten
+from pyengine.errors import KilolockError
+from pyengine.state_url import state_path, with_slice
+
+FORMAT: Final = "kilolock-review"
+_VERSION: Final = 1
+# For a file with a bound that releases before 0.9.0 do not check, so that they refuse it.
+_STRICTER_VERSION: Final = 2
+# For a file with values. Its digests need keys, which releases before 0.9.4 do not fetch.
+_KEYED_VERSION: Final = 3
+# For a file that also binds masked values and inputs. Releases before 0.10.2 leave those free.
+_BINDING_VERSION: Final = 4
+
+
+class ReviewedRoot(Struct, frozen=True):
+    """One root of a review."""
+
+    name: str
+    # The URL of its state.
+    state: str
+    # The digest of all its inputs (digests.py).
+    digest: str
+    # The result and the details in the plan's table.
+    result: str
+    detail: str
+    changes: list[ChangeRecord]
+    notices: list[str] = []
+    # The version of the state before the plan, or None if there was no state. It is unset for a
+    # root without a plan, and in the files of release 0.5.2.
+    version_id: str | UnsetType | None = UNSET
+    # A short digest of each file, by its path from the root. Files before 0.7.0 have none.
+    files: dict[str, str] | UnsetType = UNSET
+    # With -values: identifies the key of `digest` and `files`.
+    key_id: str | UnsetType = UNSET
+    # The names of the variables that the apply must set again (given_variables.py), if any.
+    variables: list[str] | UnsetType = UNSET
+    # With -values: the masked values of its changes, and the attributes that they do not bind.
+    values: list[ChangeValues] | UnsetType = UNSET
+    unbound_attributes: list[str] | UnsetType = UNSET
+    # With -values: the inputs that may reach its unknown and masked values (bound_inputs.py).
+    inputs: dict[str, BoundInput] | UnsetType = UNSET
+
+    def removed_addresses(self) -> list[str]:
+        """Return the stored addresses of the objects that leave the state without a replacement."""
+        addresses = []
+        for change in self.changes:
+            is_removal = change.actions in (("delete",), ("forget",))
+            if is_removal and change.changes_object and not change.deposed:
+                addresses.append(change.moved_from or change.address)
+        return addresses
+
+
+class Review(Struct, frozen=True, kw_only=True, dict=True):
+    """The contents of a review file."""
+
+    format: str = FORMAT
+    version: int = _VERSION
+    # Random, because two reviews that differ only in a value would otherwise be equal, and each
+    # would count as an earlier attempt with the other. Files before release 0.7.0 have none.
+    id: str | UnsetType = UNSET
+    # Whether it was planned with -changed.
+    changed: bool
+    # Whether the plans refreshed. A file of release 0.5.2 does not say, and its apply refreshes.
+    refresh: bool | UnsetType = UNSET
+    # Whether it was planned with -destroy. Files before release 0.7.0 never were.
+    destroy: bool | UnsetType = UNSET
+    # The policies that the plan was told to ignore. Its apply ignores them, too.
+    ignored_policies: list[str] | UnsetType = UNSET
+    # The policies that the plans of all roots have passed together.
+    passed_policies: list[str] | UnsetType = UNSET
+    # The plan's -only and -exclude.
+    only: list[str]
+    exclude: list[str]
+    roots: list[ReviewedRoot]
+    # It reveals corruption or a careless edit. It is no signature, so it does not prevent forgery.
+    checksum: str = ""
+
+    @property
+    def is_destroy(self) -> bool:
+        """Return whether its apply destroys the roots."""
+        return self.destroy is True
+
+    @property
+    def is_keyed(self) -> bool:
+        """Return whether its digests need keys from the server."""
+        return self.version >= _KEYED_VERSION
+
+    @cached_property
+    def by_name(self) -> dict[str, ReviewedRoot]:
+        """Return the roots by name."""
+        return {root.name: root for root in self.roots}
+
+    def write(self, path: Path) -> None:
+        """Write the file as indented JSON."""
+        with_checksum = msgspec.structs.replace(self, checksum=self.expected_checksum())
+        path.write_bytes(msgspec.json.format(encode_json(with_checksum), indent=2) + b"\n")
+
+    def expected_checksum(self) -> str:
+        """Hash the content, whatever the layout of the file."""
+        encoder = msgspec.json.Encoder(decimal_format="number", order="deterministic")
+        content = encoder.encode(msgspec.structs.replace(self, checksum=""))
+        return hashlib.sha256(content).hexdigest()
+
+
+def review_of(
+    review_id: str,
+    repository: Repository,
+    outcomes: Outcomes,
+    digests: Mapping[DiscoveredRoot, RootDigest],
+    request: Request,
+    policies: Report,
+) -> Review:
+    """Return the review of a plan. It omits the message of a failure, which may quote a value."""
+    roots = [
+        ReviewedRoot(
+            name=root.name,
+            state=url_of(root),
+            digest=digests[root].whole,
+            result=outcome.status.value,
+            detail="" if outcome.status.is_failure else outcome.detail,
+            changes=outcome.changes,
+            notices=outcome.notices,
+            version_id=outcome.version_id,
+            files=digests[root].files,
+            key_id=digests[root].key_id or UNSET,
+            values=outcome.values or UNSET,
+            unbound_attributes=outcome.unbound_attributes or UNSET,
+            inputs=outcome.inputs or UNSET,
+            variables=(find_given(root) or UNSET) if outcome.changes else UNSET,
+        )
+        for root, outcome in outcomes.items()
+    ]
+    version = _VERSION
+    if request.with_values:
+        version = _BINDING_VERSION
+    elif any(root.variables for root in roots):
+        version = _STRICTER_VERSION
+    return Review(
+        version=version,
+        id=review_id,
+        changed=not request.full,
+        refresh=request.refreshes,
+        ignored_policies=sorted(set(request.ignored_policies)) or UNSET,
+        passed_policies=policies.passed or UNSET,
+        destroy=repository.is_destroy,
+        only=repository.only,
+        exclude=repository.exclude,
+        roots=roots,
+    )
+
+
+def with_flags_of_plan(flags: list[str], review: Review) -> list[str]:
+    """Add the flags that the apply of a review file needs to repeat the reviewed plan.
+
+    A saved plan would have kept them. They come first, so that the apply's own flags win.
+    """
+    inherited = ["-refresh=false"] if review.refresh is False else []
+    for flag in terraform_flags.from_environment("plan"):
+        name = flag.partition("=")[0]
+        if name in ("-var", "-var-file", "-refresh") and flag not in flags:
+            inherited.append(flag)
+    return [*inherited, *flags]
+
+
+def find_missing(review: Review, repository: Repository) -> list[str]:
+    """Return a notice if reviewed changes have no root here. Raises for another repository."""
+    present = {root.name: url_of(root) for root in repository.discovered}
+    is_same_repository = any(
+        reviewed.state and present.get(reviewed.name) == reviewed.state for reviewed in review.roots
+    )
+    if not is_same_repository:
+        raise KilolockError(
+            "invalid_request",
+            "the review file is for another repository or directory: none of its root modules is"
+            f" here with the same state ({shorten(list(review.by_name), 3)})",
+        )
+
+    gone = [
+        reviewed.name
+        for reviewed in review.roots
+        if reviewed.changes and reviewed.name not in present and repository.selects(reviewed.name)
+    ]
+    if not gone:
+        return []
+    return [f"reviewed, but not in this checkout and not applied: {shorten(gone)}; review again"]
+
+
+def read_review(path: Path) -> Review:
+    """Read a review file. Raises `invalid_request` unless it is intact and of a known version."""
+    try:
+        document = msgspec.json.Decoder(float_hook=Decimal).decode(textfile.read_text(path))
+        if not isinstance(document, dict) or document.get("format") != FORMAT:
+            problem = "is not a review file"
+        elif document.get("version") not in range(_VERSION, _BINDING_VERSION + 1):
+            problem = "is from a newer release of kl"
+        else:
+            review = msgspec.convert(document, Review)
+            if review.checksum == review.expected_checksum():
+                return review
+            problem = "was edited or is corrupt"
+    except OSError as exc:
+        problem = f"cannot be read: {exc.strerror}"
+    except KilolockError as exc:
+        problem = f"is not a review file, or is corrupt ({exc.message})"
+    except msgspec.DecodeError:
+        problem = "is not a review file, or is corrupt"
+    raise KilolockError(
+        "invalid_request", f"{path} {problem}; write one with: kl plan -recursive -out FILE"
+    )
+
+
+def url_of(root: DiscoveredRoot) -> str:
+    """Return the URL of a root's state without credentials, or "" if it has none."""
+    if root.address is None:
+        return ""
+    url = root.address.server + state_path(root.address.state)
+    return with_slice(url, root.address.slice) if root.address.slice else url

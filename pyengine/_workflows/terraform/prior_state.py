@@ -1,0 +1,312 @@
+"""The state inside a plan file: objects and data sources as Terraform has just read them.
+
+A plan file has two states. Here, "stored" is the one from the backend, and "fresh" the one after
+the plan's refresh. Their differences are drift, and a stored object without a fresh one is "lost".
+
+If kl cannot read the states in the file, as with an encrypted plan, it uses the output of
+`show -json`, which has less detail (see `from_shown`).
+"""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Set as AbstractSet
+from hashlib import blake2b
+from typing import Any, Final, NamedTuple, Self
+
+import msgspec
+from msgspec import Raw
+
+from pyengine._workflows.configuration.addresses import Node, node_of
+from pyengine._workflows.configuration.graph import ALL
+from pyengine._workflows.terraform.state_blocks import (
+    NO_STATE,
+    Blocks,
+    Instance,
+    Pulled,
+    as_planned,
+    node_and_key,
+    object_key,
+    read_blocks,
+)
+
+_ATTRIBUTES: Final = msgspec.json.Decoder(dict[str, Raw])
+_VALUES: Final = msgspec.json.Decoder(float_hook=str)
+
+
+class _RefreshResult(NamedTuple):
+    """A stored resource instance with its block, and whether the refresh has found it."""
+
+    node: Node
+    instance: Instance
+    is_found: bool
+
+
+class PriorState:
+    """The objects after Terraform's refresh, and as they were stored before it."""
+
+    def __init__(
+        self,
+        fresh: Blocks,
+        stored: Blocks,
+        results: Sequence[_RefreshResult] = (),
+        *,
+        has_types: bool,
+        before_drift: Mapping[str, dict[str, Any]] | None = None,
+    ) -> None:
+        self._fresh, self._stored = fresh, stored
+        self._results = results
+        # This is false for `show -json`, which has less detail than a state document.
+        self._has_types = has_types
+        # From `show -json`: the earlier attributes of each drifted object, by address.
+        self._before_drift = before_drift or {}
+
+    @classmethod
+    def from_documents(cls, fresh: bytes, stored: bytes = NO_STATE) -> Self:
+        """Read the two state documents of a plan file, or a single state."""
+        after, before = read_blocks(fresh), read_blocks(stored)
+        return cls(after, before, _refresh_results(before, after), has_types=True)
+
+    @classmethod
+    def from_shown(cls, shown: dict[str, Any], pulled: Pulled | None = None) -> Self:
+        """Read the output of `show -json`. It lacks the stored state, which `pulled` supplies.
+
+        `pulled` only tells which objects were found or lost. A resource block without drift counts
+        as stored with its fresh values. A data source or a drifted block that has fresh objects
+        counts as not stored: `is_new` is true, and `refreshed` returns ALL.
+        """
+        fresh: Blocks = {}
+        modules = [shown.get("prior_state", {}).get("values", {}).get("root_module", {})]
+        for module in modules:
+            modules += module.get("child_modules", ())
+            for resource in module.get("resources", ()):
+                key = object_key(
+                    module.get("address", ""),
+                    resource.get("index"),
+                    resource.get("deposed_key", ""),
+                )
+                fresh.setdefault(node_of(resource["address"]), {})[key] = Instance(
+                    attributes=Raw(msgspec.json.encode(resource.get("values", {}))),
+                    sensitive_attributes=[resource.get("sensitive_values")],
+                    address=resource["address"],
+                )
+        drifted = {node_of(resource["address"]) for resource in shown.get("resource_drift", ())}
+        # The pulled attributes are encoded differently, so they would all look changed.
+        stored = {node: fresh[node] for node in fresh.keys() - drifted if node.kind != "data"}
+        before = as_planned(pulled, shown) if pulled else {}
+        stored |= {node: before[node] for node in before.keys() - fresh.keys()}
+        before_drift = {
+            resource["address"]: resource["change"]["before"]
+            for resource in shown.get("resource_drift", ())
+            if not resource.get("deposed")
+        }
+        results = _refresh_results(before, fresh)
+        return cls(fresh, stored, results, has_types=False, before_drift=before_drift)
+
+    def without_imports(self, addresses: Iterable[str]) -> Self:
+        """Return the state in which the objects that a plan imports do not count as found.
+
+        Terraform adds them to both states of a plan file, as if they had been stored before.
+        """
+        objects = (node_and_key(address, "") for address in addresses)
+        imported = {id(self._stored.get(node, {}).get(key)) for node, key in objects}
+        results = [result for result in self._results if id(result.instance) not in imported]
+        return type(self)(
+            self._fresh,
+            self._stored,
+            results,
+            has_types=self._has_types,
+            before_drift=self._before_drift,
+        )
+
+    def lost_providers(self, ignored: AbstractSet[Node]) -> set[str]:
+        """Return the provider configurations of whose objects the refresh has found none."""
+        used = {result.instance.provider for result in self._results if result.node not in ignored}
+        return used - self.found_providers(ignored)
+
+    def found_providers(self, ignored: AbstractSet[Node]) -> set[str]:
+        """Return the provider configurations of which the refresh has found an object."""
+        return {
+            instance.provider
+            for node, instance, is_found in self._results
+            if is_found and node not in ignored
+        }
+
+    def resources(self) -> set[Node]:
+        """Return the resource blocks that had objects before the refresh."""
+        blocks = set(self._stored)
+        if not self.has_stored_values:
+            blocks.update(self._fresh)  # `from_shown` has the drifted blocks only there
+        return {node for node in blocks if node.kind == "resource"}
+
+    def has(self, node: Node) -> bool:
+        """Return whether a block has objects after the refresh."""
+        return node in self._fresh
+
+    def has_instance(self, address: str) -> bool:
+        """Return whether a resource instance has a current object after the refresh."""
+        node, key = node_and_key(address, "")
+        return key in self._fresh.get(node, {})
+
+    def is_new(self, node: Node) -> bool:
+        """Return whether Terraform has read a block that the state did not have."""
+        return node in self._fresh and node not in self._stored
+
+    def providers(self, node: Node) -> set[str]:
+        """Return the provider addresses of a block's objects. `show -json` has none."""
+        instances = self._fresh.get(node, {})
+        return {instance.provider for instance in instances.values()} - {""}
+
+    def refreshed(self, node: Node) -> set[str]:
+        """Return the attributes of a block that differ from the stored ones, or ALL."""
+        fresh, stored = self._fresh.get(node, {}), self._stored.get(node, {})
+        if fresh.keys() != stored.keys():
+            return {ALL}
+        found = set()
+        for key in fresh:
+            if fresh[key].attributes != stored[key].attributes:
+                new, old = (_ATTRIBUTES.decode(side[key].attributes) for side in (fresh, stored))
+                found |= {name for name in new | old if new.get(name) != old.get(name)}
+        return found
+
+    def drifted(self, node: Node) -> set[str]:
+        """Return `refreshed` without the attributes that differ only as null and empty do."""
+        names = self.refreshed(node)
+        if not names or ALL in names:
+            return names
+        found: set[str] = set()
+        for key, fresh in self._fresh[node].items():
+            new = _VALUES.decode(fresh.attributes)
+            old = _VALUES.decode(self._stored[node][key].attributes)
+            found.update(name for name in names if _plain(new.get(name)) != _plain(old.get(name)))
+        return found
+
+    def with_other_destroy_setting(self) -> set[Node] | None:
+        """Return the blocks whose `destroy` setting differs from the stored one.
+
+        Returns None if the state comes from `show -json`, which omits the setting.
+        """
+        if not self._has_types:
+            return None
+        found = set()
+        for node, instances in self._fresh.items():
+            for key, fresh in instances.items():
+                stored = self._stored.get(node, {}).get(key, fresh)
+                if fresh.skip_destroy != stored.skip_destroy:
+                    found.add(node)
+        return found
+
+    def with_other_create_order(self) -> set[Node]:
+        """Return the blocks whose `create_before_destroy` the plan shows to have changed."""
+        found = set()
+        for node in self.resources():
+            for key, fresh in self._fresh.get(node, {}).items():
+                stored = self._stored.get(node, {}).get(key, fresh)
+                if bool(fresh.create_before_destroy) != bool(stored.create_before_destroy):
+                    found.add(node)
+        return found
+
+    def stored_with(self, *, create_before_destroy: bool) -> set[Node]:
+        """Return the blocks with a current object that is stored with this setting."""
+        return {
+            node
+            for node, instance, _ in self._results
+            if not instance.deposed
+            and bool(instance.create_before_destroy) == create_before_destroy
+        }
+
+    def never_destroyed(self) -> set[Node]:
+        """Return the blocks that are stored with `destroy = false`."""
+        return {node for node, instance, _ in self._results if instance.skip_destroy}
+
+    def digest(self, node: Node, attribute: str) -> bytes:
+        """Return a hash of one attribute, or of ALL, in all instances of a block."""
+        values = []
+        for key, instance in sorted(self._fresh.get(node, {}).items()):
+            sensitive = sorted(map(repr, instance.sensitive_attributes or ()))
+            # For ALL, or any other name that is not an attribute, the whole object counts.
+            value = _ATTRIBUTES.decode(instance.attributes).get(attribute, instance.attributes)
+            values.append((key, sensitive, value))
+        return blake2b(msgspec.json.encode(values), digest_size=16).digest()
+
+    def values(self, node: Node) -> Iterator[dict[str, Any]]:
+        """Yield the attributes of each instance of a block. Fractions are strings."""
+        for instance in self._fresh.get(node, {}).values():
+            yield _VALUES.decode(instance.attributes)
+
+    def former_values(self, node: Node) -> Iterator[dict[str, Any]]:
+        """Like `values`, but as they were stored before the refresh."""
+        for instance in self._stored.get(node, {}).values():
+            yield _VALUES.decode(instance.attributes)
+
+    @property
+    def has_stored_values(self) -> bool:
+        """Return whether the stored values of drifted objects are known. `show -json` has none."""
+        return self._has_types
+
+    def stored_values(self, address: str) -> dict[str, Any] | None:
+        """Return the attributes of an object before the refresh, or None if it is not stored."""
+        node, key = node_and_key(address, "")
+        instance = self._stored.get(node, {}).get(key)
+        return _VALUES.decode(instance.attributes) if instance else None
+
+    def unrefreshed_values(self, address: str) -> dict[str, Any] | None:
+        """Return the earlier attributes of an object that the refresh has changed or lost."""
+        if not self.has_stored_values:
+            return self._before_drift.get(address)
+        node, key = node_and_key(address, "")
+        fresh, stored = (side.get(node, {}).get(key) for side in (self._fresh, self._stored))
+        if fresh and stored and fresh.attributes == stored.attributes:
+            return None
+        return self.stored_values(address)
+
+    def stored_dependencies(self, address: str, deposed: str) -> set[Node]:
+        """Return the blocks on which an object depended, even indirectly, at its last apply."""
+        node, key = node_and_key(address, deposed)
+        instance = self._stored.get(node, {}).get(key, Instance())
+        return set(map(node_of, instance.dependencies or ()))
+
+    def was_sensitive(self, node: Node) -> bool:
+        """Return whether a stored object of a block has a sensitive attribute."""
+        return any(
+            instance.sensitive_attributes for instance in self._stored.get(node, {}).values()
+        )
+
+    def lost_objects(self) -> Iterator[tuple[Node, dict[str, Any]]]:
+        """Yield the block and the stored attributes of each object that the refresh has lost."""
+        for node, instance, is_found in self._results:
+            if not is_found:
+                yield node, _VALUES.decode(instance.attributes)
+
+    def instances(self, node: Node) -> Iterator[tuple[str, dict[str, Any]]]:
+        """Yield the address and the attributes of each instance of a data source."""
+        instances = self._fresh.get(node, {}).values()
+        for instance, values in zip(instances, self.values(node), strict=True):
+            yield instance.address, values
+
+    def dynamic_attributes(self, node: Node) -> set[str]:
+        """Return the attributes of a block that may be of any type."""
+        found = set()
+        for values in self.values(node):
+            for name, value in values.items():
+                is_stored_with_type = isinstance(value, dict) and value.keys() == {"value", "type"}
+                may_hide_type = isinstance(value, dict | list) and not self._has_types
+                if is_stored_with_type or may_hide_type:
+                    found.add(name)
+        return found
+
+
+def _plain(value: object) -> object:
+    """Return a value in which everything empty is null. Providers do not tell the two apart."""
+    if isinstance(value, dict):
+        return {key: _plain(inner) for key, inner in value.items()} or None
+    if isinstance(value, list):
+        return [_plain(inner) for inner in value] or None
+    return None if value == "" else value
+
+
+def _refresh_results(stored: Blocks, fresh: Blocks) -> list[_RefreshResult]:
+    results = []
+    for node, instances in stored.items():
+        if node.kind != "data":
+            for key, instance in instances.items():
+                results.append(_RefreshResult(node, instance, key in fresh.get(node, ())))
+    return results

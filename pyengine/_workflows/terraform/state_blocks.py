@@ -1,0 +1,114 @@
+"""Read the objects of a state document, from a plan file or from `state pull`, by their block."""
+
+import re
+from collections.abc import Mapping
+from typing import Any, Final
+
+import msgspec
+from msgspec import Raw, Struct
+
+from pyengine._workflows.configuration.addresses import Node, node_of, split_instance
+from pyengine._workflows.configuration.provider_graph import ProviderAddress
+
+NO_STATE: Final = b'{"version":4}'
+# A state on one line, or an indented one.
+_PULLED: Final = re.compile(rb'(?ms)^\{"version":\d[^\n]*|^\{\s+"version": ?\d.*?^\}')
+
+
+class Instance(Struct):
+    index_key: int | str | None = None
+    deposed: str = ""
+    attributes: Raw = Raw(b"{}")
+    sensitive_attributes: list[Any] | None = None
+    dependencies: list[str] | None = None
+    skip_destroy: bool = False  # OpenTofu's `lifecycle { destroy = false }`
+    create_before_destroy: bool | None = None
+    provider: str = ""  # OpenTofu has it here if it has a key
+    address: str = ""  # set by kl, for a data source
+
+
+class _Resource(Struct, frozen=True):
+    mode: str
+    type: str
+    name: str
+    instances: list[Instance]
+    module: str = ""
+    provider: str = ""
+
+
+class _StateDocument(Struct, frozen=True):
+    version: int
+    resources: list[_Resource] = []
+
+
+# The objects of each block, by the result of `object_key`.
+Blocks = dict[Node, dict[str, Instance]]
+
+
+class Pulled(Struct, frozen=True):
+    """The stored state, and the provider that each resource is configured with."""
+
+    document: bytes | None
+    providers: Mapping[Node, ProviderAddress]
+
+
+def find_pulled_state(output: bytes) -> bytes | None:
+    """Return the state that `state pull` has printed, without the lines of a wrapper."""
+    found = _PULLED.search(output)
+    return found[0] if found else None
+
+
+def as_planned(pulled: Pulled, shown: dict[str, Any]) -> Blocks:
+    """Return the stored objects with their new addresses and providers, as a plan file has them."""
+    stored = read_blocks(pulled.document or NO_STATE)
+    moves = {}
+    for resource in shown.get("resource_changes", []) + shown.get("resource_drift", []):
+        if previous := resource.get("previous_address"):
+            deposed = resource.get("deposed", "")
+            moves[node_and_key(previous, deposed)] = node_and_key(resource["address"], deposed)
+
+    texts = {instance.provider for block in stored.values() for instance in block.values()}
+    parsed = {text: ProviderAddress.parse(text) for text in texts}
+    # An address such as aws.by["eu"] is left out: the plan does not show the new key.
+    spelled = {
+        address: text
+        for text, address in parsed.items()
+        if address and text.endswith(address.alias)
+    }
+    found: Blocks = {}
+    for old_node, instances in stored.items():
+        for old_key, instance in instances.items():
+            node, key = moves.get((old_node, old_key), (old_node, old_key))
+            if (provider := pulled.providers.get(node)) and provider != parsed[instance.provider]:
+                instance.provider = spelled.get(provider, str(provider))
+            found.setdefault(node, {})[key] = instance
+    return found
+
+
+def node_and_key(address: str, deposed: str) -> tuple[Node, str]:
+    return node_of(address), object_key(*split_instance(address), deposed)
+
+
+def object_key(module: str, index: int | str | None, deposed: str) -> str:
+    """Identify an object within its block."""
+    return repr((module, index, deposed))
+
+
+def read_blocks(document: bytes) -> Blocks:
+    """Group the objects of a state document by their block."""
+    found: Blocks = {}
+    for resource in msgspec.json.decode(document, type=_StateDocument).resources:
+        prefix = "" if resource.mode == "managed" else f"{resource.mode}."
+        node = Node(
+            resource.module and node_of(resource.module).module,
+            f"{prefix}{resource.type}.{resource.name}",
+        )
+        for instance in resource.instances:
+            key = object_key(resource.module, instance.index_key, instance.deposed)
+            instance.provider = instance.provider or resource.provider
+            if prefix:
+                index = msgspec.json.encode([instance.index_key]).decode()
+                address = f"{resource.module}.{node.key}{'' if index == '[null]' else index}"
+                instance.address = address.removeprefix(".")
+            found.setdefault(node, {})[key] = instance
+    return found
