@@ -140,7 +140,7 @@ def apply(
             )
         return _apply_saved(ctx, plans[0], ignore_policy)
 
-    request = request_of(ctx, names, scope, will_apply=True)
+    request = request_of(ctx, names, scope)
     return _apply_unsaved(ctx, request, auto_approve=auto_approve)
 
 

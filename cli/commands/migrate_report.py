@@ -17,7 +17,7 @@ from cli.output import print_json, print_notice, print_table
 from pyengine._workflows.migration.batch import Batch
 from pyengine._workflows.migration.copies import Copy, probably_abandoned
 from pyengine._workflows.migration.importing import Importer
-from pyengine._workflows.migration.remarks import Cause
+from pyengine._workflows.migration.remarks import Topic
 from pyengine._workflows.migration.store import split_name, state_url
 from pyengine._workflows.migration.transfer import TransferResult
 from pyengine._workflows.text import escaped, shorten
@@ -136,9 +136,9 @@ def read_incomplete_notice(ctx: click.Context, batch: Batch) -> str | None:
 
 def _warn_of_missing_history(results: list[TransferResult]) -> None:
     """Name all of it, also from earlier runs: the source may be deleted after this one."""
-    lacking = [result for result in results if Cause.MISSING_HISTORY in result.remarks]
+    lacking = [result for result in results if Topic.MISSING_HISTORY in result.remarks]
     for result in lacking:
-        detail = result.remarks[Cause.MISSING_HISTORY]
+        detail = result.remarks[Topic.MISSING_HISTORY]
         print_notice(escaped(f"warning: the history of {result.state} is incomplete: {detail}"))
     if lacking:
         print_notice(

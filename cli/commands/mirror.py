@@ -17,7 +17,7 @@ from pyengine._workflows.migration.failures import announce_failure
 from pyengine._workflows.migration.importing import Importer
 from pyengine._workflows.migration.mirroring import update_mirror
 from pyengine._workflows.migration.opening import open_source
-from pyengine._workflows.migration.remarks import Cause, Remark
+from pyengine._workflows.migration.remarks import Remark, Topic
 from pyengine._workflows.migration.transfer import TransferResult
 from pyengine._workflows.reporter import Reporter
 from pyengine._workflows.text import escaped
@@ -26,7 +26,7 @@ from pyengine.wording import count
 
 _QUERY: Final = "select account, type, count(*) from inventory group by 1, 2 order by 3 desc"
 # These remarks are about files that have no state.
-_OF_FILES: Final = (Cause.NOT_IMPORTED, Cause.NOT_LISTED, Cause.NOT_RECOGNIZED, Cause.BACKUP)
+_OF_FILES: Final = (Topic.NOT_IMPORTED, Topic.NOT_LISTED, Topic.NOT_RECOGNIZED, Topic.BACKUP)
 
 
 class _Hints(Reporter):
@@ -140,7 +140,7 @@ def _print_remarks(remarks: list[Remark]) -> None:
         groups[remark.cause, remark.detail].append(subject)
     for (cause, detail), subjects in sorted(groups.items()):
         line = f"{cause}: {', '.join(sorted(subjects))}: {detail}"
-        print_notice(detail if cause == Cause.COPY else line)
+        print_notice(detail if cause == Topic.COPY else line)
 
 
 def _print_next_steps(ctx: click.Context, source: str) -> None:

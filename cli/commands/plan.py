@@ -81,9 +81,7 @@ def scope_options(function: F) -> F:
     )(function)
 
 
-def request_of(
-    ctx: click.Context, more_files: Sequence[str], scope: dict[str, Any], *, will_apply: bool
-) -> Request:
+def request_of(ctx: click.Context, more_files: Sequence[str], scope: dict[str, Any]) -> Request:
     """Build a request from the values of `scope_options`."""
     refuse_other_state(ctx)
     require_unit_arguments(Path.cwd(), str(ctx.command.name), flags_of(ctx))
@@ -94,9 +92,7 @@ def request_of(
     if not has_scope:
         command = str(ctx.command.name)
         given = [*flags.from_environment(command), *flags_of(ctx)]
-        return Request(
-            command, given, will_apply=will_apply, is_plain=True, ignored_policies=ignored
-        )
+        return Request(command, given, is_plain=True, ignored_policies=ignored)
 
     refuse_unknown_flags(ctx)
     parsed: dict[str, Any] = {
@@ -107,8 +103,7 @@ def request_of(
         "targets": [parse_target(target) for target in scope["targets"]],
         "flags": flags.collect(str(ctx.command.name), flags_of(ctx)),
     }
-    refreshes = flags.is_on(parsed["flags"], "-refresh", default=will_apply)
-    return Request(**scope | parsed, will_apply=will_apply, refreshes=refreshes)
+    return Request(**scope | parsed)
 
 
 def _check_scope_options(ctx: click.Context, scope: dict[str, Any]) -> None:
@@ -222,7 +217,7 @@ def plan(
             ctx, scope, summary, verify=verify, detailed_exitcode=detailed_exitcode
         )
 
-    request = request_of(ctx, more_files, scope, will_apply=bool(out))
+    request = request_of(ctx, more_files, scope)
     if request.is_plain:
         if verify or summary:
             raise click.UsageError("-verify and -summary need -changed, -f or -target", ctx)

@@ -8,7 +8,7 @@ from pyengine._workflows.configuration.addresses import parse_target
 from pyengine._workflows.planning import guards
 from pyengine._workflows.planning.guards import Case, Step, judge, select_guards
 from pyengine._workflows.planning.request import Request
-from pyengine._workflows.planning.verdict import Entrance, Guard
+from pyengine._workflows.planning.verdict import Entrance, Guard, Objection
 
 PLAN = Request("plan", [])
 APPLY = Request("apply", [], will_apply=True, is_approved=True)
@@ -88,3 +88,18 @@ def test_a_missing_fact_is_an_error(invocation):
 def test_a_recursive_request_cannot_be_judged_as_a_single_root(invocation):
     with pytest.raises(ValueError, match="in steps"):
         judge(case_of(invocation, replace(APPLY, **RECURSIVE)))
+
+
+def test_an_objection_that_no_guard_weighs_is_an_error(invocation):
+    objection = Objection(Guard.OUTSIDE_SCOPE, "needs b.tf")
+    with pytest.raises(ValueError, match="would pass over"):
+        judge(case_of(invocation, replace(APPLY, changed=True), objection=objection))
+
+
+@pytest.mark.parametrize(
+    ("flags", "will_apply", "refreshes"),
+    [([], True, True), ([], False, False), (["-refresh=false"], True, False)],
+)
+def test_the_engine_decides_whether_a_plan_refreshes(flags, will_apply, refreshes):
+    request = Request("plan", flags, changed=True).for_one_root("plan", will_apply=will_apply)
+    assert request.refreshes is refreshes

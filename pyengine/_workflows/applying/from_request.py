@@ -8,7 +8,7 @@ An attempt gets a row in kl.apply_runs even if its plan fails, is empty or is re
 
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
@@ -56,7 +56,7 @@ class Attempt:
 
 def plan_and_apply(root: RootModule, request: Request) -> int:
     """Plan and apply a root module without -recursive. Return the exit status."""
-    request = replace(request, command="apply", will_apply=True)
+    request = request.for_one_root("apply", will_apply=True)
     if request.is_plain:
         request = with_lasting_files(root, request)
 

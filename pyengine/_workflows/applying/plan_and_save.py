@@ -1,6 +1,5 @@
 """`kl plan` for one root module: plan a request, judge the plan, and write its files."""
 
-from dataclasses import replace
 from pathlib import Path
 
 from pyengine._workflows.applying import saved_plan
@@ -39,7 +38,7 @@ def plan_and_save(
     Return the exit status as with -detailed-exitcode. The planner may run Terraform in several
     rounds, of which `planned.last` is the result.
     """
-    request = replace(request, command="plan", will_apply=bool(out))
+    request = request.for_one_root("plan", will_apply=bool(out))
     if request.is_plain:
         request = with_lasting_files(root, request)
 

@@ -10,7 +10,7 @@ from contextlib import suppress
 from pyengine._workflows.client import Call
 from pyengine._workflows.client.webhook import literal, post
 from pyengine._workflows.migration.importing import Importer
-from pyengine._workflows.migration.remarks import Cause
+from pyengine._workflows.migration.remarks import Topic
 from pyengine._workflows.reporter import Reporter
 from pyengine.errors import KilolockError
 from pyengine.wording import listed
@@ -41,7 +41,7 @@ def announce_failure(
 
 def _is_known(call: Call, importer: Importer) -> bool:
     """Return whether a failure was announced, and no further state has failed since."""
-    if any(remark.cause == Cause.NOT_UPDATED for remark in importer.news):
+    if any(remark.cause == Topic.NOT_UPDATED for remark in importer.news):
         return False
     try:
         return bool(call("is_mirror_failure_announced", mirror=importer.source))

@@ -22,8 +22,8 @@ from pyengine._workflows.migration.copies import probably_abandoned, read_copies
 from pyengine._workflows.migration.records import Import, read_imports, record_comparisons
 from pyengine._workflows.migration.remarks import (
     LEFT_OUT,
-    Cause,
     Remark,
+    Topic,
     read_remarks,
     replace_remarks,
 )
@@ -35,7 +35,7 @@ from pyengine.errors import KilolockError
 from pyengine.state_url import environment_prefix
 
 # These remarks stay until a run has looked for their cause again.
-_LASTING: Final = (Cause.LOCKED, Cause.MISSING_HISTORY, Cause.COPY, Cause.UNLINKED)
+_LASTING: Final = (Topic.LOCKED, Topic.MISSING_HISTORY, Topic.COPY, Topic.UNLINKED)
 _UNREADABLE: Final = "archived or forbidden, and not named like a state"
 _UNLINKED: Final = (
     "it reads a state that is encrypted or not imported, so the secrets from there are not masked;"
@@ -159,7 +159,7 @@ class Importer:
                 is_still_invalid = await to_thread(batch.store.is_listed_as, key, known.revision)
                 if is_still_invalid:
                     result.invalid_revision = known.revision
-                    result.is_empty = known.cause == Cause.NOT_RECOGNIZED
+                    result.is_empty = known.cause == Topic.NOT_RECOGNIZED
                     raise UnusableError(known.detail)
             await begin(key, result).run(is_new=result.state in removed)
 
@@ -177,12 +177,12 @@ class Importer:
         for result in results:
             if not result.revision and not result.is_missing:
                 continue
-            result.remarks.pop(Cause.COPY, None)
-            result.remarks.pop(Cause.UNLINKED, None)
+            result.remarks.pop(Topic.COPY, None)
+            result.remarks.pop(Topic.UNLINKED, None)
             if result.state in copies:
-                result.remarks[Cause.COPY] = copies[result.state].advice()
+                result.remarks[Topic.COPY] = copies[result.state].advice()
             if result.state in unlinked:
-                result.remarks[Cause.UNLINKED] = _UNLINKED
+                result.remarks[Topic.UNLINKED] = _UNLINKED
 
     def _add_remarks(self, result: TransferResult) -> None:
         """Collect a result's remarks. For a mirror, a new file that is unusable is no problem."""
@@ -191,11 +191,11 @@ class Importer:
         elif result.is_missing:
             advice = "it stays. To delete it, add -delete-missing"
             kept = result.kept_because
-            result.remarks[Cause.LEFT] = f"it stays, because {kept}" if kept else advice
+            result.remarks[Topic.LEFT] = f"it stays, because {kept}" if kept else advice
         elif result.problems and not result.revision:
             is_imported = self._earlier(result.state, result.location) is not None
-            left_out = Cause.NOT_RECOGNIZED if result.is_empty else Cause.NOT_IMPORTED
-            cause = Cause.NOT_UPDATED if is_imported else left_out
+            left_out = Topic.NOT_RECOGNIZED if result.is_empty else Topic.NOT_IMPORTED
+            cause = Topic.NOT_UPDATED if is_imported else left_out
             # The file was not compared, so nothing that was known about it has ended.
             result.remarks = self._lasting_remarks(result) | result.remarks
             if not is_imported and not result.versions:
@@ -230,7 +230,7 @@ class Importer:
             # A file that only -only leaves out may belong to another schedule.
             is_excluded = self.batch.is_excluded(remark.state, key)
             is_gone = self.batch.is_selected(remark.state, key)
-            return is_excluded or is_gone or remark.cause == Cause.NOT_LISTED
+            return is_excluded or is_gone or remark.cause == Topic.NOT_LISTED
 
         return list(filter(is_superseded, self._stored.values()))
 
@@ -247,7 +247,7 @@ class Importer:
             if earlier and name not in earlier:  # a file keeps the name of its first import
                 name = min(earlier)
             if entry.presence is Presence.REFUSED:
-                self._note(name, entry, Cause.NOT_LISTED, entry.problem)
+                self._note(name, entry, Topic.NOT_LISTED, entry.problem)
             elif entry.ignored_as or not batch.is_selected(name, entry.key):
                 self._ignore(name, entry)
             elif earlier and entry.presence is not Presence.PRESENT:
@@ -255,7 +255,7 @@ class Importer:
             elif (is_state := batch.is_state(entry)) is False:
                 batch.ignored["other"] += 1
             elif self.is_mirror and is_state is None:
-                self._note(name, entry, Cause.NOT_RECOGNIZED, _UNREADABLE)
+                self._note(name, entry, Topic.NOT_RECOGNIZED, _UNREADABLE)
             else:
                 files.setdefault(name, []).append(entry)
 
@@ -274,10 +274,10 @@ class Importer:
                     f"{imported[0].key} has its name; use -prefix or -exclude. If the state has"
                     f" moved here, -exclude its old key and run kl delete {name}"
                 )
-                self._note(name, entry, Cause.NOT_IMPORTED, detail)
+                self._note(name, entry, Topic.NOT_IMPORTED, detail)
         return imported or entries
 
-    def _note(self, name: str, entry: Entry, cause: Cause, detail: str) -> None:
+    def _note(self, name: str, entry: Entry, cause: Topic, detail: str) -> None:
         """Add a remark about a file that is not transferred."""
         origin = self._origin(entry)
         self.remarks.append(Remark(escaped(name), origin, cause, escaped(detail), self.source))
@@ -292,17 +292,17 @@ class Importer:
         if batch.is_excluded(name, entry.key):
             self._note_excluded(name, entry)
         elif entry.ignored_as == "backup" and batch.is_selected(name, entry.key):
-            self._note(name, entry, Cause.BACKUP, "left out because of its suffix")
+            self._note(name, entry, Topic.BACKUP, "left out because of its suffix")
 
     def _note_excluded(self, name: str, entry: Entry) -> None:
         """Record that this mirror has given up a state, so that nothing waits for its update."""
         earlier = self._earlier(name, self._origin(entry))
         if earlier is None or earlier.mirror != self.source:
             return
-        self._note(name, entry, Cause.EXCLUDED, "it stays, but the mirror no longer updates it")
+        self._note(name, entry, Topic.EXCLUDED, "it stays, but the mirror no longer updates it")
         for cause in _LASTING:
             remark = self._stored.get((name, earlier.origin, cause))
-            if remark and cause != Cause.LOCKED:
+            if remark and cause != Topic.LOCKED:
                 self.remarks.append(remark)
 
     def _list(self, origins: Collection[str]) -> list[Entry]:
@@ -357,7 +357,7 @@ class Importer:
             f"no state files match below {self.batch.store.url}; name a directory or a key"
             " prefix, and check -only and -exclude"
         )
-        unread = [found.origin for found in self.remarks if found.cause == Cause.NOT_RECOGNIZED]
+        unread = [found.origin for found in self.remarks if found.cause == Topic.NOT_RECOGNIZED]
         if unread:
             message += f". These files are archived or forbidden: {shorten(unread)}"
         if missing:

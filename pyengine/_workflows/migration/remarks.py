@@ -16,7 +16,7 @@ from pyengine._workflows.client import ServerClient
 from pyengine.errors import KilolockError
 
 
-class Cause(StrEnum):
+class Topic(StrEnum):
     """The kinds of remarks, as in kl_internal.finding_causes."""
 
     NOT_IMPORTED = "not imported"
@@ -33,7 +33,7 @@ class Cause(StrEnum):
 
 
 # The causes for which a file that may be a state was not imported.
-LEFT_OUT: Final = (Cause.NOT_IMPORTED, Cause.NOT_RECOGNIZED)
+LEFT_OUT: Final = (Topic.NOT_IMPORTED, Topic.NOT_RECOGNIZED)
 
 
 class Remark(msgspec.Struct, frozen=True):

@@ -16,7 +16,7 @@ import msgspec
 
 from pyengine._workflows.client import decode
 from pyengine._workflows.migration.records import Import
-from pyengine._workflows.migration.remarks import Cause
+from pyengine._workflows.migration.remarks import Topic
 from pyengine._workflows.migration.store import Revision, UnusableError
 from pyengine._workflows.migration.transfer import (
     EmptyStateError,
@@ -76,7 +76,7 @@ class StateImport(Transfer):
         result = self.result
         result.outcome = "deleted"
         result.is_missing = True
-        result.remarks.pop(Cause.LOCKED, None)
+        result.remarks.pop(Topic.LOCKED, None)
         if not delete:
             return
         arguments = {"state": result.state, "origin": result.location, "apply": not self.dry_run}
@@ -184,23 +184,23 @@ class StateImport(Transfer):
 
         missing = [revision for revision in revisions[:-1] if revision.id not in imported]
         if revisions and revisions[-1].hides_history:
-            remarks[Cause.MISSING_HISTORY] = _UNLISTED
+            remarks[Topic.MISSING_HISTORY] = _UNLISTED
         elif missing:
             days = sorted({str(end.written_at.date()) for end in (missing[0], missing[-1])})
             detail = f"{count(len(missing), 'earlier version')} of {' to '.join(days)}"
             if self._reasons:
                 detail += f" ({self._reasons[0]})"
-            if not remarks.get(Cause.MISSING_HISTORY, "").startswith(detail):  # keeps the reason
-                remarks[Cause.MISSING_HISTORY] = detail
-        elif remarks.get(Cause.MISSING_HISTORY) == _UNLISTED:
-            del remarks[Cause.MISSING_HISTORY]
+            if not remarks.get(Topic.MISSING_HISTORY, "").startswith(detail):  # keeps the reason
+                remarks[Topic.MISSING_HISTORY] = detail
+        elif remarks.get(Topic.MISSING_HISTORY) == _UNLISTED:
+            del remarks[Topic.MISSING_HISTORY]
         # Otherwise an earlier remark stays: versions that have since expired are still missing.
 
     def _note_lock(self, lock: str | None) -> None:
         if lock is None:
-            self.result.remarks.pop(Cause.LOCKED, None)
+            self.result.remarks.pop(Topic.LOCKED, None)
             return
-        self.result.remarks[Cause.LOCKED] = lock
+        self.result.remarks[Topic.LOCKED] = lock
         if not self.is_mirror:
             raise failed(f"locked ({lock}); wait until Terraform has finished, and import again")
 

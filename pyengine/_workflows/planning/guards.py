@@ -104,6 +104,10 @@ def judge(case: Case) -> Verdict:
         if guard not in CHECKS:
             raise ValueError(f"{case.entrance} has no check for {guard}")
         checks[guard] = partial(CHECKS[guard], case)
+
+    objection = getattr(case, "objection", None)
+    if objection and objection.guard not in checks:
+        raise ValueError(f"{case.entrance} would pass over the objection of {objection.guard}")
     return weigh(case.entrance, checks, _overrides_of(case))
 
 
@@ -143,6 +147,8 @@ def _modes_of(request: Request) -> set[Mode]:
 
 
 # With -recursive, a guard is judged right after each root's plan, unless it is listed here.
+# Nobody is asked at these steps: BEFORE_PLAN can only stop a root, AFTER_ROOT can only warn, and
+# AFTER_RUN only sets the exit status, because the run's report names links and policies.
 _STEPS_OF_APPLY: Final = {Guard.OTHER_INPUTS: Step.BEFORE_PLAN, Guard.STILL_READ: Step.BEFORE_PLAN}
 _STEPS_OF_PLAN: Final = {
     Guard.STILL_READ: Step.AFTER_ROOT,

@@ -55,7 +55,7 @@ class Inventory(Struct, frozen=True):
 def take(
     root: RootModule, scope: Iterable[Node] | None = None, saved_plan: Path | None = None
 ) -> Inventory | None:
-    """Return the inventory, or print a notice and return None if it cannot be read.
+    """Return the inventory, or report a notice and return None if it cannot be read.
 
     For a scoped plan, pass the planned blocks as `scope`. Only the modules that contain them then
     get a version, because the installed version of another module may not have been applied yet.

@@ -18,7 +18,7 @@ from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.planning.request import FULL_BY_CHOICE
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import (
-    Progress,
+    OnProgress,
     Round,
     plan_cut,
     plan_directory,
@@ -52,11 +52,11 @@ class Strategy(Protocol):
         ...
 
     def notices(self, last: Round) -> list[str]:
-        """Return the lines to print after the final plan."""
+        """Return the notices that follow the final plan."""
         ...
 
     def failure_notices(self) -> list[str]:
-        """Return the lines to print after Terraform's errors."""
+        """Return the notices that follow Terraform's errors."""
         ...
 
     def objection(self, last: Round) -> Objection | None:
@@ -64,7 +64,7 @@ class Strategy(Protocol):
         ...
 
     def verify(self, last: Round) -> bool:
-        """Run the full plan and print the differences. Return whether the plans agree."""
+        """Run the full plan and report the differences. Return whether the plans agree."""
         ...
 
 
@@ -77,7 +77,7 @@ class Planner:
         With `is_plain` (see `Request`), Terraform plans the real directory with the given flags.
         """
         self.root, self._quiet, self._is_plain = root, quiet, is_plain
-        self._has_printed = False
+        self._has_reported = False
         # The reason for planning the real directory instead of a cut. Once it is set, it applies to
         # all later rounds.
         self.fallback = FULL_BY_CHOICE if is_plain else _find_fallback_reason(root)
@@ -95,7 +95,7 @@ class Planner:
 
     def _round(self, strategy: Strategy, *, is_again: bool) -> Round:
         """Plan the strategy's cut, or fall back to the real directory."""
-        progress: Progress = None if self._quiet else self._report_progress
+        progress: OnProgress = None if self._quiet else self._report_progress
 
         def flags(*, native: bool) -> list[str]:
             return strategy.flags + [f"-target={each}" for each in strategy.targets(native=native)]
@@ -123,8 +123,8 @@ class Planner:
 
     def _report_progress(self, lines: bytes) -> None:
         """With -json, all rounds are one stream, which has one version."""
-        self.root.reporter.output(_VERSION_LINE.sub(b"", lines) if self._has_printed else lines)
-        self._has_printed = self._has_printed or bool(lines)
+        self.root.reporter.output(_VERSION_LINE.sub(b"", lines) if self._has_reported else lines)
+        self._has_reported = self._has_reported or bool(lines)
 
 
 def _find_fallback_reason(root: RootModule) -> str | None:

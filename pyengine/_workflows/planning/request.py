@@ -5,8 +5,8 @@ and `targets` name the blocks, and `is_plain` leaves the choice to Terraform.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
-from typing import Final
+from dataclasses import dataclass, replace
+from typing import Final, Self
 
 from pyengine._workflows.configuration.addresses import Node, Target
 from pyengine._workflows.terraform import flags as terraform_flags
@@ -61,6 +61,13 @@ class Request:
     with_values: bool = False
     # The policies whose violations stop nothing.
     ignored_policies: Sequence[str] = ()
+
+    def for_one_root(self, command: str, *, will_apply: bool) -> Self:
+        """Return the request with the fields that follow from its command, without -recursive."""
+        refreshes = terraform_flags.is_on(self.flags, "-refresh", default=will_apply)
+        return replace(
+            self, command=command, will_apply=will_apply, refreshes=refreshes and not self.is_plain
+        )
 
     @property
     def plan_flags(self) -> list[str]:

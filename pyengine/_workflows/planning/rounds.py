@@ -56,7 +56,7 @@ FALLBACK: Final = "full-trunk-fallback"
 CHANGES: Final = 2
 
 # Receives Terraform's progress lines while it runs.
-Progress = Callable[[bytes], None] | None
+OnProgress = Callable[[bytes], None] | None
 
 
 class PlanFailedError(Exception):
@@ -96,7 +96,7 @@ class Round:
 
 
 def plan_directory(
-    root: RootModule, flags: Sequence[str], progress: Progress = None, *, relayed: bool = True
+    root: RootModule, flags: Sequence[str], progress: OnProgress = None, *, relayed: bool = True
 ) -> Round:
     """Plan the real directory against its own backend address. Raises PlanFailedError."""
     workplace = Workplace(root, root.runs.new(), flags, relayed=relayed)
@@ -105,7 +105,7 @@ def plan_directory(
     return replace(last, outdated=find_outdated(root, last.plan, root.state.slice_name, flags))
 
 
-def plan_plain(root: RootModule, flags: Sequence[str], progress: Progress) -> Round:
+def plan_plain(root: RootModule, flags: Sequence[str], progress: OnProgress) -> Round:
     """Plan the real directory in the user's terminal. Raises PlanFailedError."""
     # With -json, Terraform neither prompts nor wraps lines, and reports errors on standard output.
     in_foreground = not terraform_flags.is_on(flags, "-json")
@@ -115,7 +115,7 @@ def plan_plain(root: RootModule, flags: Sequence[str], progress: Progress) -> Ro
 
 
 def plan_cut(
-    root: RootModule, cut: Cut, held: AbstractSet[Node], flags: Sequence[str], progress: Progress
+    root: RootModule, cut: Cut, held: AbstractSet[Node], flags: Sequence[str], progress: OnProgress
 ) -> Round:
     """Plan a cut configuration over a slice. Raises FallbackError and PlanFailedError.
 
@@ -131,7 +131,7 @@ def plan_cut(
         return replace(last, outdated=outdated, cut=cut)
 
 
-def _plan_until_files_agree(workplace: "Workplace", scratch: Scratch, progress: Progress) -> None:
+def _plan_until_files_agree(workplace: "Workplace", scratch: Scratch, progress: OnProgress) -> None:
     """Plan in the scratch directory, and once more if the plan may have missed a new file.
 
     The program of an `external` data source runs in the real directory (`scratch.redirected`). It
@@ -200,7 +200,7 @@ class Workplace:
         self._code: int | None = None
         self._output = b""
 
-    def plan(self, progress: Progress = None) -> None:
+    def plan(self, progress: OnProgress = None) -> None:
         """Run `terraform plan`. Raises PlanFailedError."""
         out = str(self.run.plan) if self._scratch else self._root.path_for_terraform(self.run.plan)
         args = ["plan", f"-out={out}", *self._flags, "-detailed-exitcode"]
@@ -220,7 +220,7 @@ class Workplace:
             raise PlanFailedError(self._output, printed)
 
     def _run_plan(
-        self, args: Sequence[str], attach: Mapping[str, str], progress: Progress
+        self, args: Sequence[str], attach: Mapping[str, str], progress: OnProgress
     ) -> tuple[int | None, bytes]:
         """Return the exit code, or None for a failure, and the output."""
         self.run.plan.unlink(missing_ok=True)

@@ -9,8 +9,9 @@ the plan file or the user's answer, which the server does not have. And a guard 
 before it starts: when Terraform saves, the infrastructure has changed, so rejecting that write
 would only lose the record of it. Plain Terraform therefore bypasses all guards.
 
-To add a guard, add a member of `Guard` and its rule here, its check in guards.py, and its row in
-docs/plan-rules.md.
+To add a guard, add a member of `Guard` and its rule here, its check in guards.py, its row in
+docs/plan-rules.md, and its place and its test in tests/cli/test_guard_selection.py. A flag that
+overrides it belongs in cli/commands/apply.py.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence

@@ -13,7 +13,7 @@ from pyengine._workflows.roots.discovering.repository import Repository
 from pyengine._workflows.roots.discovering.servers import StateHead
 from pyengine._workflows.roots.outcome import RootOutcome, Status
 from pyengine._workflows.roots.root import DiscoveredRoot
-from pyengine._workflows.roots.running.jobs import Jobs, Work
+from pyengine._workflows.roots.running.jobs import Jobs, RootWork
 from pyengine._workflows.roots.running.opening import open_root
 from pyengine._workflows.roots.running.scheduler import run_roots
 from pyengine.refresh.result import Options, Result
@@ -73,7 +73,7 @@ def refresh_roots(
         status = Status.FAILED if result.has_failed else Status.UNCHANGED
         return RootOutcome(status, refreshed=result)
 
-    def decide(root: DiscoveredRoot) -> RootOutcome | Work:
+    def decide(root: DiscoveredRoot) -> RootOutcome | RootWork:
         if root in encrypted:
             return RootOutcome(Status.SKIPPED)
         if root not in mirrored and not repository.heads[root].version_no:

@@ -61,13 +61,13 @@ def _require_no_remarks(backend: OldBackend, candidate: Candidate) -> None:
     match = candidate.match
     for remark in backend.imports.remarks:
         is_own = remark.origin == match.origin
-        if is_own and remark.cause == remarks.Cause.LOCKED:
+        if is_own and remark.cause == remarks.Topic.LOCKED:
             reason = f"{remark.state} was locked at its last import ({remark.detail})"
             raise CannotSwitchError(reason, Cause.OUTDATED)
-        if is_own and remark.cause in (remarks.Cause.NOT_UPDATED, remarks.Cause.EXCLUDED):
+        if is_own and remark.cause in (remarks.Topic.NOT_UPDATED, remarks.Topic.EXCLUDED):
             reason = f"the last import did not update {remark.state} ({remark.detail})"
             raise CannotSwitchError(reason, Cause.OUTDATED)
-        if is_own and remark.cause == remarks.Cause.LEFT:
+        if is_own and remark.cause == remarks.Topic.LEFT:
             # The import has missed any destroy, so an apply would create the objects again.
             reason = (
                 f"{remark.state} has left the source; if its objects were destroyed, run"
@@ -78,7 +78,7 @@ def _require_no_remarks(backend: OldBackend, candidate: Candidate) -> None:
         if remark.cause in remarks.LEFT_OUT and match.has_workspace_at(remark.origin):
             reason = f"the last import left out {remark.origin}"
             raise CannotSwitchError(reason, Cause.NOT_IMPORTED)
-        if remark.cause == remarks.Cause.NOT_LISTED and _hides_workspaces(remark, candidate):
+        if remark.cause == remarks.Topic.NOT_LISTED and _hides_workspaces(remark, candidate):
             reason = (
                 f"it may have workspaces in {remark.origin}, which the mirror could not list;"
                 f" run kl migrate from {remark.source}"

@@ -3,6 +3,7 @@
 In the main process:
 
     decisions.py         the way of one root through a run; start here
+    opening.py           finds the roots; a root's process enters its directory through it
     progress.py          the stages of a root, and when its turn has come
     planned_outputs.py   which planned outputs of other roots it reads
     skips.py             whether it can still be skipped at its turn
@@ -15,7 +16,6 @@ In the main process:
 In a root's own process:
 
     work.py              the task that the process gets, and the steps around its plan or apply
-    opening.py           finds the roots, and enters a root's directory and environment
     environment.py       the variables with which `-root` and `kl env` select one root
     initialization.py    runs `init` if necessary
     plugin_cache.py      lets those `init` commands share providers

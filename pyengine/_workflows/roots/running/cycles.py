@@ -33,7 +33,7 @@ class Cycles:
     progress: Progress
     is_apply: bool
 
-    def judge(self, root: DiscoveredRoot) -> None:
+    def conclude(self, root: DiscoveredRoot) -> None:
         """Judge the cycle of a root, if there is one and it has ended with this root."""
         cycle = self.order.cycles[root]
         if len(cycle) == 1:

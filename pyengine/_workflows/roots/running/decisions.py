@@ -12,7 +12,7 @@ the `Repository`. This happens to `app`:
 4. In an apply, `_decide_apply` does not run `app` if `network` is unfinished, and stops it if its
    files differ from a review file. It skips `app` if the receipt still matches. Otherwise `app` is
    planned on the outputs that are now stored, and applied.
-5. For a plan or an apply, `decide` returns `Work`: a function that the scheduler calls in a child
+5. For a plan or an apply, `decide` returns `RootWork`, which the scheduler calls in a child
    process. There `RootTask.run` enters the directory and runs `init` if necessary, and `RootPlan`
    or `RootApply` does the rest. With -changed, an empty plan stores a new receipt.
 6. The scheduler puts the `RootOutcome` into `outcomes`, and calls `reconsider`. Ordinarily the
@@ -36,7 +36,7 @@ from pyengine._workflows.roots.root import DiscoveredRoot
 from pyengine._workflows.roots.running.apply_root import RootApply
 from pyengine._workflows.roots.running.cases import EndedRoot, RootAtTurn
 from pyengine._workflows.roots.running.cycles import Cycles
-from pyengine._workflows.roots.running.jobs import Work
+from pyengine._workflows.roots.running.jobs import RootWork
 from pyengine._workflows.roots.running.plan_root import RootPlan
 from pyengine._workflows.roots.running.planned_outputs import (
     find_preview_sources,
@@ -69,7 +69,7 @@ class Decisions:
         )
         self._cycles = Cycles(repository, self.order, self._progress, self._is_apply)
 
-    def decide(self, root: DiscoveredRoot) -> RootOutcome | Work | None:
+    def decide(self, root: DiscoveredRoot) -> RootOutcome | RootWork | None:
         """Return a root's work, its outcome if it needs no work, or None if it must wait."""
         if self._request.is_destroy and not self._is_apply:
             return self._decide_destroy_plan(root)
@@ -91,11 +91,11 @@ class Decisions:
             self._warn_of_readers(root)
             return
         self._progress.note_end(root)
-        self._cycles.judge(root)
+        self._cycles.conclude(root)
 
     def _decide_plan(
         self, root: DiscoveredRoot, request: Request, outcomes: Outcomes
-    ) -> RootOutcome | Work:
+    ) -> RootOutcome | RootWork:
         """Return the work that plans or previews a root, or the outcome of its skip."""
         sources = find_preview_sources(root, self.repository, self.order, outcomes)
         task = self._task(root, request, sources, outcomes)
@@ -108,7 +108,7 @@ class Decisions:
         outcome.mark_incomplete_after(unfinished, outcomes)
         return outcome
 
-    def _decide_apply(self, root: DiscoveredRoot) -> RootOutcome | Work:
+    def _decide_apply(self, root: DiscoveredRoot) -> RootOutcome | RootWork:
         """Return the work that applies a root, or the outcome that says why there is none."""
         if unfinished := self._unfinished_before(root):
             return RootOutcome(Status.NOT_RUN, name_unfinished(unfinished, self.outcomes))
@@ -142,7 +142,7 @@ class Decisions:
         refusal = judge(case).refusal
         return RootOutcome(Status.STOPPED, refusal.reason) if refusal else empty
 
-    def _decide_destroy_plan(self, root: DiscoveredRoot) -> RootOutcome | Work:
+    def _decide_destroy_plan(self, root: DiscoveredRoot) -> RootOutcome | RootWork:
         """Return the work that plans a root's destruction, unless its state is empty.
 
         A root is destroyed before its upstream roots change, so it needs no preview, and need not

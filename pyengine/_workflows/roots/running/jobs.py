@@ -34,7 +34,7 @@ from pyengine._workflows.text import escaped
 from pyengine.errors import KilolockError
 
 # Runs in the child process.
-Work = Callable[[], RootOutcome]
+RootWork = Callable[[], RootOutcome]
 
 INTERRUPTED: Final = "it was interrupted"
 
@@ -126,7 +126,7 @@ class Jobs:
                 signal.signal(number, handler)
             witness.close()
 
-    def start(self, root: DiscoveredRoot, title: str, work: Work) -> None:
+    def start(self, root: DiscoveredRoot, title: str, work: RootWork) -> None:
         """Start a process for a root."""
         ours, theirs = Pipe()
         output = tempfile.TemporaryFile()  # noqa: SIM115 - closed when the job ends
@@ -249,7 +249,7 @@ class _JobReporter(Reporter):
         return bool(self._pipe.recv())
 
 
-def _serve(invocation: Invocation, work: Work, pipe: Connection, output: IO[bytes]) -> NoReturn:
+def _serve(invocation: Invocation, work: RootWork, pipe: Connection, output: IO[bytes]) -> NoReturn:
     """Do the work in the child process, then exit."""
     try:
         for number in STOP_SIGNALS:

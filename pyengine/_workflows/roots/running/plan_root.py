@@ -105,7 +105,7 @@ class RootPlan:
             if task.options.verify and not planned.strategy.verify(planned.last):
                 return conclude_failure(task, module, "the plan differs from the unscoped plan")
         except PlanFailedError as exc:
-            # The planner has printed its own errors, but not those of the second plan of -verify.
+            # The planner has reported its own errors, but not those of the second plan of -verify.
             self.task.reporter.output(exc.output if planned else b"")
             if reason := self._explain_failure(exc.output, None):
                 self.task.reporter.notice(f"{reason}, so none of its changes can be reviewed yet")

@@ -8,10 +8,10 @@ from collections.abc import Callable, Mapping, Sequence
 
 from pyengine._workflows.roots.outcome import Outcomes, RootOutcome, Status
 from pyengine._workflows.roots.root import DiscoveredRoot
-from pyengine._workflows.roots.running.jobs import Jobs, Work
+from pyengine._workflows.roots.running.jobs import Jobs, RootWork
 
 # Returns the outcome of a root that needs no process, the work for one, or None if it must wait.
-Decide = Callable[[DiscoveredRoot], RootOutcome | Work | None]
+Decide = Callable[[DiscoveredRoot], RootOutcome | RootWork | None]
 
 
 def run_roots(
