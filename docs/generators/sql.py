@@ -13,14 +13,14 @@ PAGE = Path(__file__).parents[1] / "sql.md"
 BEGIN = "<!-- The rest of this page is written by `make docs`, from the comments in sql/. -->\n"
 
 _FUNCTIONS = """
-    select
+    select distinct on (p.proname collate "C")
         p.proname || '('
             || array_to_string(coalesce(p.proargnames[:p.pronargs], '{}'), ', ') || ')',
         obj_description(p.oid, 'pg_proc')
     from pg_proc as p
     where p.pronamespace = 'kl'::regnamespace
         and has_function_privilege('kl_analyst', p.oid, 'execute') = %s
-    order by p.proname collate "C"
+    order by p.proname collate "C", p.proargtypes::oid[]  -- of overloads, the one that takes text
 """
 
 

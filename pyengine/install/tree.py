@@ -37,6 +37,8 @@ class Statement(Struct, frozen=True):
     file: str
     line: int
     mentions: frozenset[str]
+    # A function's name with the types of its parameters, which tells overloads apart.
+    signature: str | None = None
 
     def __str__(self) -> str:
         return f"{self.name} ({self.file}:{self.line})"
@@ -99,11 +101,12 @@ def order(functions: Mapping[str, str]) -> list[Statement]:
     """
     files = functions.keys() - {ROLES, GRANTS}
     statements = [each for file in sorted(files) for each in _parse(file, functions[file])]
-    creators: dict[str, dict[str, int]] = {}  # by name and kind: a view may share a function's name
+    # By name, and then by signature: a view may share the name of a function.
+    creators: dict[str, dict[str | None, int]] = {}
     for number, statement in enumerate(statements):
         if statement.kind != "comment":
-            kinds = creators.setdefault(statement.name, {})
-            first = statements[kinds.setdefault(statement.kind, number)]
+            namesakes = creators.setdefault(statement.name, {})
+            first = statements[namesakes.setdefault(statement.signature, number)]
             if first is not statement:
                 raise _invalid(f"two files create the same object: {first}, {statement}")
     needs = {
@@ -158,7 +161,19 @@ def _statements(file: str, text: str) -> Iterator[Statement]:
             mentions |= {name}
         elif isinstance(raw.stmt, pglast.ast.ViewStmt):
             mentions = frozenset(_mentions(raw.stmt.query))
-        yield Statement(kind, name, code, file, line, mentions)
+        signature = f"{name}({_parameter_types(raw.stmt)})" if kind == "function" else None
+        yield Statement(kind, name, code, file, line, mentions, signature)
+
+
+def _parameter_types(function: Any) -> str:  # noqa: ANN401
+    from pglast.enums import FunctionParameterMode as Mode
+    from pglast.stream import RawStream
+
+    return ", ".join(
+        RawStream()(parameter.argType)
+        for parameter in function.parameters or ()
+        if parameter.mode not in (Mode.FUNC_PARAM_OUT, Mode.FUNC_PARAM_TABLE)
+    )
 
 
 def _mentions(node: Any) -> Iterator[str]:  # noqa: ANN401

@@ -1,7 +1,7 @@
 -- Create or replace all functions and views, and drop those that have no statement any more. Only
 -- the installer (pyengine/install) calls this.
--- p_statements: [{kind, name, text}], in dependency order. Users' views on top of ours survive. If
--- one uses an object that must be dropped, nothing is changed, and the error names it.
+-- p_statements: [{kind, name, signature, text}], in dependency order. Users' views on top of ours
+-- survive. If one uses an object that must be dropped, nothing is changed, and the error names it.
 create or replace function kl_internal.deploy_objects(p_statements json)
 returns void
 language plpgsql volatile
@@ -14,24 +14,32 @@ declare
     v_dependents text;
 begin
     for v_statement in
-        select s.kind, s.name, s.text
-        from json_to_recordset(p_statements) as s (kind text, name text, text text)
+        select s.kind, s.name, s.text, s.signature, array_agg(s.signature) over (
+            partition by s.name
+        ) as signatures
+        from rows from (
+            json_to_recordset(p_statements) as (kind text, name text, signature text, text text)
+        ) with ordinality as s (kind, name, signature, text, no)
+        order by s.no
     loop
         begin
             execute v_statement.text;
         exception when invalid_function_definition or invalid_table_definition then
             -- The old function returns another type, or the old view has a column that is gone.
-            perform kl_internal.set_aside(v_statement.kind, v_statement.name, 0);
+            perform kl_internal.set_aside(
+                v_statement.kind, v_statement.name,
+                array_remove(v_statement.signatures, v_statement.signature)
+            );
             execute v_statement.text;
         end;
         -- If the parameters changed, the old function still exists as an overload.
         -- This test uses an index, whereas set_aside reads all functions.
-        if (
+        if v_statement.kind = 'function' and (
             select count(*) > 1
             from pg_proc as p
             where p.proname = split_part(v_statement.name, '.', 2)::name
         ) then
-            perform kl_internal.set_aside(v_statement.kind, v_statement.name, 1);
+            perform kl_internal.set_aside('function', v_statement.name, v_statement.signatures);
         end if;
     end loop;
     perform kl_internal.inherit_grants();
@@ -71,8 +79,8 @@ end;
 $$;
 
 -- Rename an object that create or replace cannot change, so that its name is free.
--- p_keep: how many of the newest objects of that name stay.
-create or replace function kl_internal.set_aside(p_kind text, p_name text, p_keep integer)
+-- p_keep: the signatures of the functions of that name that stay.
+create or replace function kl_internal.set_aside(p_kind text, p_name text, p_keep text[])
 returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
@@ -86,8 +94,10 @@ begin
         )
         from kl_internal.deployed_objects as o
         where o.kind = p_kind and o.schema || '.' || o.name = p_name
-        order by o.id desc
-        offset p_keep
+            and not exists (
+                select from unnest(p_keep) as kept (signature)
+                where to_regprocedure(kept.signature)::oid = o.id
+            )
     loop
         execute v_statement;
     end loop;
