@@ -11,6 +11,7 @@ from cli.terminal import Terminal
 from pyengine._workflows.client import Work
 from pyengine._workflows.client.connections import TerminatedError
 from pyengine._workflows.invocation import Invocation
+from pyengine.errors import KilolockError
 
 T = TypeVar("T")
 
@@ -49,3 +50,17 @@ def use(ctx: click.Context, work: Work[T], **options: bool) -> T:
 def use_delegated(ctx: click.Context, work: Work[T]) -> T:
     """Do what `use` does, in a process that must still fork."""
     return invocation_of(ctx).connections.use_delegated(settings_of(ctx), work)
+
+
+def read_incomplete_notices(ctx: click.Context, **arguments: str) -> list[str]:
+    """Return a line for each reason why queries cannot fully see some states."""
+    # A server before 0.11 has all of them in one line, and an older one may have none.
+    for function in ("incomplete_notices", "incomplete_notice"):
+        try:
+            found: list[str] | str | None = call(ctx, function, **arguments)
+        except KilolockError as exc:
+            if exc.code != "server_too_old":
+                raise
+        else:
+            return [found] if isinstance(found, str) else found or []
+    return []

@@ -105,23 +105,24 @@ create table kl_internal.change_backlog (
 -- The resource objects that each version wrote or removed. Only a cache: see
 -- functions/cache/index_changes.sql. The visible ID is its only value.
 create table kl_internal.change_index (
-    state_id      uuid not null,
-    version_no    bigint not null,
-    created_at    timestamptz not null,
-    old_id        bigint,
-    new_id        bigint,
-    state_name    text not null,
-    address       text not null,
-    deposed       text,
-    type          text not null,
+    state_id           uuid not null,
+    version_no         bigint not null,
+    created_at         timestamptz not null,
+    old_id             bigint,
+    new_id             bigint,
+    state_name         text not null,
+    address            text not null,
+    deposed            text,
+    type               text not null,
     -- null if kl.resource_changes does not list the row
-    change        text,
-    action        text,
+    change             text,
+    action             text,
     -- the version wrote this content of a managed object
-    is_inventory  boolean not null,
-    is_global     boolean not null,
-    hidden_cause  text,
-    resource_id   text
+    is_inventory       boolean not null,
+    is_global          boolean not null,
+    hidden_cause       text,
+    resource_id        text,
+    hidden_attributes  jsonb
 );
 create index change_index_created_at_idx on kl_internal.change_index (created_at);
 create index change_index_hidden_idx on kl_internal.change_index (state_id) where hidden_cause is
@@ -129,6 +130,30 @@ create index change_index_hidden_idx on kl_internal.change_index (state_id) wher
 create index change_index_resource_id_idx on kl_internal.change_index (resource_id);
 create index change_index_state_name_idx on kl_internal.change_index (state_name);
 create index change_index_version_idx on kl_internal.change_index (state_id, version_no);
+
+-- The outputs that any refresh has seen a terraform_remote_state block give.
+create table kl_internal.checkout_reads (
+    state_id        uuid not null,
+    config_address  text not null,
+    -- null: it may give any
+    outputs         text[],
+    constraint checkout_reads_pkey primary key (state_id, config_address),
+    constraint checkout_reads_state_id_fkey foreign key (state_id) references
+        kl_internal.states(id) on delete cascade
+);
+
+-- What the last refresh saw in the root module of a state or slice. The columns are those of
+-- kl_internal.inventories. See functions/refresh/record_checkout.sql.
+create table kl_internal.checkouts (
+    state_id     uuid not null,
+    slice        text not null,
+    modules      jsonb not null,
+    providers    jsonb not null,
+    recorded_at  timestamptz not null default clock_timestamp(),
+    constraint checkouts_pkey primary key (state_id, slice),
+    constraint checkouts_state_id_fkey foreign key (state_id) references kl_internal.states(id) on
+        delete cascade
+);
 
 -- The claims of a state's objects are indexed up to the highest of these versions. Only a cache.
 create table kl_internal.claimed_versions (
@@ -149,6 +174,16 @@ create table kl_internal.claims (
 );
 create index claims_argument_idx on kl_internal.claims (argument);
 create index claims_object_idx on kl_internal.claims (state_id, id);
+
+-- See functions/inventory/computed_attributes.sql. With this migration, the installer also corrects
+-- the stored updates.
+create table kl_internal.computed_attributes (
+    type    text not null,
+    -- of the provider, under the Terraform registry's name
+    source  text not null,
+    block   jsonb not null,
+    constraint computed_attributes_pkey primary key (type, source)
+);
 
 -- The lists of an instance as they were written: dependencies (configuration addresses) and
 -- OpenTofu's depends_on (instance addresses). config_paths: what both name, without instance keys.
@@ -509,6 +544,7 @@ create table kl_internal.predecessors (
     relation          text not null,
     -- only for a move
     previous_address  text,
+    is_found          boolean not null default false,
     constraint predecessors_pkey primary key (state_id, id)
 );
 create index predecessors_previous_idx on kl_internal.predecessors (previous_id);
@@ -686,6 +722,8 @@ create table kl_internal.resource_cache (
     tags_status            text,
     -- See functions/inventory/properties_of.sql.
     properties             jsonb,
+    -- See kl_internal.contents. The installer invalidates the cached rows.
+    hidden_attributes      jsonb,
     constraint resource_cache_pkey primary key (state_id, id)
 );
 create index resource_cache_arn_idx on kl_internal.resource_cache (arn) where arn is not null;
@@ -956,6 +994,8 @@ create table kl_internal.state_versions (
     imported           boolean not null default false,
     -- When a mirror's refresh really ran, if an import has since moved its created_at back.
     refreshed_at       timestamptz,
+    -- See functions/inventory/unknown_ages.sql, with which the installer fills both columns.
+    follows_unknown    boolean not null default false,
     constraint state_versions_pkey primary key (state_id, version_no),
     constraint state_versions_source_check check (source = any (array['http_backend', 'import',
         'apply', 'refresh', 'remove', 'move', 'rollback', 'edit'])) not valid,

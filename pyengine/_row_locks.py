@@ -24,6 +24,7 @@ LOCK_THE_STATE: Final = frozenset(
         "narrow_slice",
         "preview_edit",
         "record_apply_result",
+        "record_checkout",
         "record_destroyed",
         "record_finding",
         "record_inventory",

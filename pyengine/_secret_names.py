@@ -6,7 +6,9 @@ from typing import Final
 
 from pyengine._sql_directory import SQL_DIRECTORY
 
-# The thresholds of kl_internal.secrecy.
+# The levels of kl_internal.secrecy.
+IDENTIFIER: Final = -1
+NEUTRAL: Final = 0
 POSSIBLE: Final = 1
 SECRET: Final = 3
 PASSWORD: Final = 4
@@ -24,10 +26,10 @@ def secrecy(name: str) -> int:
     if _ends_with(name, "address"):
         return POSSIBLE
     if _ends_with(name, "identifier"):
-        return -1
+        return IDENTIFIER
     if _ends_with(name, "mention") or _ends_with(name, "key"):
         return POSSIBLE
-    return -1 if _ends_with(name, "label") else 0
+    return IDENTIFIER if _ends_with(name, "label") else NEUTRAL
 
 
 def is_locator(name: str) -> bool:

@@ -1,15 +1,18 @@
 """Prepare the SQL that a user wrote, as a query or a policy, and explain its errors and gaps."""
 
 import re
+from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any, Final
 
+import msgspec
 import pglast
 import psycopg
 from pglast import ast
 
 from pyengine import db
+from pyengine._statement_reads import find_reads
 from pyengine.errors import BY_SQLSTATE, KilolockError
 
 EXPLAIN: Final = re.compile(r"(\s|--[^\n]*\n|/\*.*?\*/)*explain\b", re.IGNORECASE | re.DOTALL)
@@ -17,6 +20,14 @@ _LONGEST_PARSED: Final = 10_000  # characters; the parser could run out of stack
 _START: Final = "select * from ("
 _INCOMPLETE: Final = "01KL1"  # the SQLSTATE of a warning that a result leaves something out
 _MOST_WARNINGS: Final = 10
+_MOST_STATES: Final = 10
+
+
+class _Omission(msgspec.Struct):
+    """The detail of a warning about one state. Those of one cause become one line."""
+
+    state: str
+    cause: str
 
 
 def require_storable(text: str) -> None:
@@ -65,12 +76,18 @@ def _rescans_view(plan: dict[str, Any]) -> bool:
 def collecting_warnings(conn: db.Connection) -> Iterator[list[str]]:
     """Yield a list that receives the warnings of functions that leave something out."""
     warnings: list[str] = []
+    omitted: dict[str, set[str]] = defaultdict(set)
 
     def collect(notice: psycopg.errors.Diagnostic) -> None:
+        if notice.sqlstate != _INCOMPLETE:
+            return
+        if omission := _read_omission(notice):
+            omitted[omission.cause].add(omission.state)
+            return
         message = notice.message_primary or ""
         if len(warnings) >= _MOST_WARNINGS and message not in warnings:
             message = "further warnings are not shown"
-        if notice.sqlstate == _INCOMPLETE and message not in warnings:
+        if message not in warnings:
             warnings.append(message)
 
     conn.add_notice_handler(collect)
@@ -79,20 +96,34 @@ def collecting_warnings(conn: db.Connection) -> Iterator[list[str]]:
     finally:
         conn.remove_notice_handler(collect)
 
+    for cause, states in sorted(omitted.items()):
+        named = ", ".join(sorted(states)[:_MOST_STATES])
+        more = f" and {len(states) - _MOST_STATES} more" if len(states) > _MOST_STATES else ""
+        warnings.append(f"the result leaves out {named}{more} ({cause})")
 
-async def find_gaps(conn: db.Connection, environment: str | None = None) -> list[str]:
-    """Return a warning if the transaction has read views from which something is hidden.
 
-    This must be its last statement. A failure is a warning, too, because the result is still good.
-    """
+def _read_omission(notice: psycopg.errors.Diagnostic) -> _Omission | None:
     try:
-        cursor = await conn.execute("select kl.query_notice(%s)", (environment,))
-    except psycopg.errors.UndefinedFunction:  # the database has an earlier release
-        return []
+        return msgspec.json.decode(notice.message_detail or "", type=_Omission)
+    except msgspec.DecodeError:
+        return None
+
+
+async def find_gaps(conn: db.Connection, text: str, environment: str | None = None) -> list[str]:
+    """Return the reasons why the result of the statement `text` may be incomplete.
+
+    This must end its transaction. A failure is a warning, too, because the result is still good.
+    """
+    statements = _parse(text)
+    reads = msgspec.json.encode(find_reads(statements[0].stmt)).decode() if statements else None
+    try:
+        cursor = await conn.execute("select kl.query_notices(%s, %s)", (environment, reads))
+    except psycopg.errors.UndefinedFunction:
+        return ["could not check whether the result is complete: the database needs kld migrate"]
     except psycopg.Error as exc:
         reason = exc.diag.message_primary or "the connection was lost"
         return [f"could not check whether the result is complete: {reason}"]
-    return [notice for (notice,) in await cursor.fetchall() if notice]
+    return [notice for (notice,) in await cursor.fetchall()]
 
 
 def cut_end(text: str) -> str:
@@ -128,13 +159,20 @@ def describe_error(exc: psycopg.Error, text: str) -> KilolockError:
     return KilolockError("query_failed", message, details, sqlstate=exc.sqlstate)
 
 
-def find_reason(text: str) -> str | None:
-    """Return why a statement is refused. None: it is a query, or it cannot be parsed."""
+def _parse(text: str) -> Any:  # noqa: ANN401 - the nodes of pglast
+    """Return the statements of a text, or None if it cannot be parsed."""
     if len(text) > _LONGEST_PARSED:
         return None
     try:
-        statements = pglast.parse_sql(text)
-    except pglast.parser.ParseError:
+        return pglast.parse_sql(text)
+    except (pglast.parser.ParseError, RecursionError):
+        return None
+
+
+def find_reason(text: str) -> str | None:
+    """Return why a statement is refused. None: it is a query, or it cannot be parsed."""
+    statements = _parse(text)
+    if statements is None:
         return None
     if len(statements) != 1:
         return f"there are {len(statements)} statements"

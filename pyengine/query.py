@@ -108,7 +108,7 @@ class QueryDoor:
             except psycopg.Error as exc:
                 raise _statements.describe_error(exc, text) from exc
             if not _statements.EXPLAIN.match(text):
-                warnings += await _statements.find_gaps(conn)
+                warnings += await _statements.find_gaps(conn, text)
         return msgspec.structs.replace(answer, warnings=warnings)
 
     @asynccontextmanager

@@ -39,6 +39,7 @@ REPORTS: Final = frozenset(
         "find_resources",
         "health_checks",
         "incomplete_notice",
+        "incomplete_notices",
         "inventory_at",
         "inventory_gaps",
         "holders_of",

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import click
 
-from cli.calls import call
+from cli.calls import call, read_incomplete_notices
 from cli.options import TEXT, Command, format_of, shared_options
 from cli.output import print_json, print_notice, print_table
 from pyengine._workflows.configuration.addresses import node_of
@@ -37,14 +37,14 @@ def find(ctx: click.Context, text: str, *, partial: bool) -> None:
     if not text.strip():
         raise click.UsageError("TEXT is empty", ctx)
     found = call(ctx, "locate_resources", text=text, partial=partial)
-    notice = _find_notice(ctx)
+    notices = read_incomplete_notices(ctx)
     if not found:
         raise click.ClickException(
             "no resource matches; check the spelling, or try a part of the ID. Masked values are"
-            " not searched" + (f", and {escaped(notice)}" if notice else "")
+            " not searched" + "".join(f"\nwarning: {escaped(line)}" for line in notices)
         )
 
-    if notice:
+    for notice in notices:
         print_notice(f"warning: {notice}")
     found.sort(key=lambda row: (row["state"], row["path"]))
     exact = (row for row in found if row["exact"])
@@ -62,17 +62,6 @@ def find(ctx: click.Context, text: str, *, partial: bool) -> None:
     if users:
         click.echo()
         print_table(("used in state", "address", "attribute"), sorted(users), optional=())
-
-
-def _find_notice(ctx: click.Context) -> str | None:
-    """Return the line about the states that the search cannot fully see."""
-    try:
-        notice: str | None = call(ctx, "incomplete_notice")
-    except KilolockError as exc:
-        if exc.code != "server_too_old":
-            raise
-        return None
-    return notice
 
 
 def _add_users(ctx: click.Context, found: list[dict[str, Any]]) -> None:

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 import click
 
-from cli.calls import call
+from cli.calls import read_incomplete_notices
 from cli.commands.migrate_options import server_url
 from cli.options import format_of
 from cli.output import print_json, print_notice, print_table
@@ -74,7 +74,8 @@ def print_import(
     `reads` has the rows of kl.external_state_reads, and `copies` the states that duplicate another.
     """
     batch = importer.batch
-    incomplete = read_incomplete_notice(ctx, batch)
+    gaps = read_gaps(ctx, batch)
+    incomplete = "\n".join(gaps) or None
     usable_outcomes = ("imported", "unchanged", "advanced")
     names = [result.state for result in results if result.outcome in usable_outcomes]
     server = server_url(ctx) or "https://SERVER"
@@ -117,21 +118,20 @@ def print_import(
     _warn_of_missing_history(results)
     for error in importer.errors:
         print_notice(error)
-    if incomplete:
-        print_notice(f"warning: {escaped(incomplete)}")
+    for line in gaps:
+        print_notice(f"warning: {escaped(line)}")
     return exit_status
 
 
-def read_incomplete_notice(ctx: click.Context, batch: Batch) -> str | None:
-    """Return the line about the states of the import's environment that queries cannot see."""
+def read_gaps(ctx: click.Context, batch: Batch) -> list[str]:
+    """Return the lines about the states of the import's environment that queries cannot see."""
     environment = environment_prefix(f"{batch.prefixes[-1]}state").rstrip("/")
     try:
-        notice: str | None = call(ctx, "incomplete_notice", environment=environment)
+        return read_incomplete_notices(ctx, environment=environment)
     except KilolockError as exc:
-        if exc.code not in ("server_too_old", "environment_not_found"):
+        if exc.code != "environment_not_found":
             raise
-        return None
-    return notice
+        return []
 
 
 def _warn_of_missing_history(results: list[TransferResult]) -> None:

@@ -9,7 +9,7 @@ import click
 
 from cli.calls import call, invocation_of, use
 from cli.commands.migrate_options import batch_of, import_options, server_url
-from cli.commands.migrate_report import print_totals, read_incomplete_notice
+from cli.commands.migrate_report import print_totals, read_gaps
 from cli.options import TEXT, Command, format_of, settings_of, shared_options
 from cli.output import print_notice
 from pyengine._workflows.migration.batch import Batch
@@ -120,9 +120,10 @@ def _print_report(ctx: click.Context, importer: Importer, results: list[Transfer
         print_notice(error)
 
     has_news = importer.is_first or news or any(result.versions for result in results)
-    incomplete = read_incomplete_notice(ctx, batch) if has_news or is_json else None
-    if incomplete and has_news:
-        print_notice(f"warning: {escaped(incomplete)}")
+    gaps = read_gaps(ctx, batch) if has_news or is_json else []
+    for line in gaps if has_news else ():
+        print_notice(f"warning: {escaped(line)}")
+    incomplete = "\n".join(gaps) or None
     status = print_totals(
         ctx, batch, results, news=news, ignored=dict(batch.ignored), incomplete=incomplete
     )

@@ -97,7 +97,7 @@ async def find_gaps(door: QueryDoor, statement: str, environment: str) -> list[s
                 f"prepare policy as {_statements.cut_end(statement)}".encode(), prepare=True
             )
             sees_plans = await db.fetch_value(conn, _HAS_READ_PLANNED_VIEW)
-        warnings = await _statements.find_gaps(conn, environment)
+        warnings = await _statements.find_gaps(conn, statement, environment)
     if not sees_plans:
         warnings.append(
             "this policy cannot stop any plan, because it reads neither planned_resources nor"

@@ -1,6 +1,7 @@
-"""The catalog: the shapes of the common providers, which every database gets for masking.
+"""The catalog: what every database gets from the schemas of the common providers.
 
-`make catalog` writes the file with _generate_catalog.py.
+Their shapes serve masking. Their computed attributes tell an edit from what a provider reports.
+`make catalog` writes both files with _generate_catalog.py.
 """
 
 import gzip
@@ -13,6 +14,17 @@ from pyengine.install import tree
 def path() -> Path:
     """Return the catalog's file: the argument of kl.import_provider_schemas, compressed."""
     return tree.directory() / "catalog.json.gz"
+
+
+def computed_path() -> Path:
+    """Return the file with the rows of kl_internal.computed_attributes, compressed."""
+    return tree.directory() / "catalog_computed.json.gz"
+
+
+async def install_computed(conn: db.Connection) -> None:
+    """Replace the computed attributes with those of this release."""
+    types = gzip.decompress(computed_path().read_bytes()).decode()
+    await conn.execute("select kl_internal.replace_computed_attributes(%s)", (types,))
 
 
 async def install(conn: db.Connection) -> None:

@@ -18,6 +18,7 @@ import msgspec
 
 from pyengine._shapes import Shape, TypeShapes, read_shapes
 from pyengine.install import _catalog
+from pyengine.install._computed_flags import read_computed
 from pyengine.provider.discovery import os_arch
 
 # The newest release of each major version, newest first.
@@ -99,12 +100,18 @@ def main(downloads: Path) -> None:
     """Write the catalog. The same releases give the same contents."""
     builtin = _schemas({"resource": {"terraform_data": {"any": {}}}})
     types = [each for each in read_shapes(builtin, "terraform") if each.mode == "managed"]
+    documents = []
     for name, versions in RELEASES.items():
         for version in versions:
             print(name, version, flush=True)
-            types += read_shapes(_schemas_of_release(name, version, downloads), name)
-    encoded = msgspec.json.encode(join(types), order="sorted")
-    _catalog.path().write_bytes(gzip.compress(encoded, mtime=0))
+            documents.append(_schemas_of_release(name, version, downloads))
+            types += read_shapes(documents[-1], name)
+    _write(_catalog.path(), join(types))
+    _write(_catalog.computed_path(), read_computed(documents))
+
+
+def _write(path: Path, types: object) -> None:
+    path.write_bytes(gzip.compress(msgspec.json.encode(types, order="sorted"), mtime=0))
 
 
 def join(types: Iterable[TypeShapes]) -> list[TypeShapes]:

@@ -116,6 +116,9 @@ async def _install(conn: db.Connection, sql: SqlTree, statements: list[Statement
         " where (d.checksum, d.release) <> (excluded.checksum, excluded.release)",
         (tree.checksum(sql.functions), sql.release),
     )
+    is_new_release = bool(applied or deployed.rowcount)
+    if is_new_release:  # before any history is recorded
+        await _catalog.install_computed(conn)
     if is_format_1:
         await format_1.copy_versions(conn)
     elif "0009_masking" in applied and "0001_schemas" not in applied:
@@ -135,22 +138,25 @@ async def _install(conn: db.Connection, sql: SqlTree, statements: list[Statement
         await _upgrade_history(conn, applied)
     if has_states and "0040_findings" in applied and not is_format_1:
         await conn.execute("select kl_internal.split_stored_drift()")
-    if applied or deployed.rowcount:  # this release may mask differently, or know other owners
-        await conn.execute(
-            "delete from kl_internal.claims; delete from kl_internal.claimed_versions"
-        )
-        await _catalog.install(conn)
-        if has_states and "0036_type_shapes" in applied:
-            await conn.execute("select kl_internal.flag_stored_untraced()")
-            await conn.execute(  # also for the types that the catalog lacks
-                "select kl_internal.follow_schemas(null, array_agg(distinct block.type))"
-                " from kl_internal.blocks as block"
-            )
-        await conn.execute(
-            "select kl_internal.invalidate_states(array(select s.id from kl_internal.states as s))"
-        )
+    if is_new_release:  # it may mask differently, or know other owners
+        await _renew_derived(conn, gains_shapes=has_states and "0036_type_shapes" in applied)
     created = [statement for statement in statements if statement.kind != "comment"]
     return Outcome(applied, len(created), advice, tuple(w for (w,) in await warnings.fetchall()))
+
+
+async def _renew_derived(conn: db.Connection, *, gains_shapes: bool) -> None:
+    """Install the catalog's shapes, and discard what an earlier release has derived from states."""
+    await conn.execute("delete from kl_internal.claims; delete from kl_internal.claimed_versions")
+    await _catalog.install(conn)
+    if gains_shapes:
+        await conn.execute("select kl_internal.flag_stored_untraced()")
+        await conn.execute(  # also for the types that the catalog lacks
+            "select kl_internal.follow_schemas(null, array_agg(distinct block.type))"
+            " from kl_internal.blocks as block"
+        )
+    await conn.execute(
+        "select kl_internal.invalidate_states(array(select s.id from kl_internal.states as s))"
+    )
 
 
 async def _upgrade_history(conn: db.Connection, applied: tuple[str, ...]) -> None:
@@ -159,8 +165,10 @@ async def _upgrade_history(conn: db.Connection, applied: tuple[str, ...]) -> Non
         await conn.execute(
             "select kl_internal.record_stored_predecessors(), kl_internal.mark_stored_namesakes()"
         )
-    elif "0042_properties" in applied:
-        await conn.execute("select kl_internal.correct_stored_updates()")
+    elif "0043_unknowns" in applied:
+        await conn.execute(
+            "select kl_internal.record_stored_unknown_ages(), kl_internal.correct_stored_updates()"
+        )
 
 
 async def _apply_migrations(conn: db.Connection, sql: SqlTree) -> tuple[str, ...]:

@@ -58,7 +58,9 @@ class Reader:
         """
         seconds = share * self._request.app.ctx.settings.query_seconds
         if seconds != self._seconds:
-            await db.apply_settings(self._conn, {"statement_timeout": f"{seconds:g}s"})
+            # A page about one version must fail without it (history/queried_version.sql).
+            settings = {"statement_timeout": f"{seconds:g}s", "kl.exact_versions": "on"}
+            await db.apply_settings(self._conn, settings)
             self._seconds = seconds
         cursor = self._conn.cursor(row_factory=namedtuple_row)
         set_json_loads(load_json, cursor)
@@ -109,9 +111,9 @@ class Reader:
         return _statements.collecting_warnings(self._conn)
 
     async def find_gaps(self, *, history: bool = False) -> list[str]:
-        """Return a warning if queries cannot fully see some of the caller's states."""
-        found = await self.row("select kl.incomplete_notice(%(history)s) as line", history=history)
-        return [found.line] if found.line else []
+        """Return a warning for each reason why queries cannot fully see the caller's states."""
+        query = "select kl.incomplete_notices(%(history)s) as line"
+        return [row.line for row in await self.rows(query, history=history)]
 
     async def state(self, name: str | None) -> Any:  # noqa: ANN401 - the columns of _STATE
         """Return a state with its current version. Raises `state_not_found` or `forbidden`."""

@@ -19,7 +19,7 @@ declare
         'state_id', 'state_status', 'version_author', 'version_no',
         'blast_radius_across_states', 'locate_resources', 'unqualified_name',
         'object_users', 'unsearched_states', 'last_refreshes', 'incomplete_notice', 'query_notice',
-        'inventory_at', 'inventory_gaps', 'list_findings',
+        'incomplete_notices', 'query_notices', 'inventory_at', 'inventory_gaps', 'list_findings',
         'begin_check', 'list_policies', 'policy_rows', 'run_policy', 'unchecked_values',
         'drift_history', 'known_path', 'list_current_drift'  -- names of format 1
     ];

@@ -33,6 +33,7 @@ VIEW = {
     "require_query", "resource_at", "resource_timeline", "resources_at", "state_history",
     "state_id", "state_status", "version_author", "version_no", "blast_radius_across_states",
     "locate_resources", "object_users", "unsearched_states", "list_policies", "incomplete_notice",
+    "incomplete_notices",
 }  # fmt: skip
 SLICE = {
     "begin_scoped_apply", "force_unlock", "list_resources", "list_slices", "lock_state",
@@ -40,7 +41,7 @@ SLICE = {
     "unconfigured_resources", "unlock_state", "open_drift", "pending_moves", "settle_moves",
     "record_inventory", "changes_since_review", "current_version_id", "record_apply_result",
     "overlapping_changes", "plan_conflicts", "same_objects", "drift_origins", "secret_outputs",
-    "drift_news", "reverted_drift",
+    "drift_news", "reverted_drift", "record_checkout",
 }  # fmt: skip
 PUBLIC = ("/healthz", "/readyz", "/versionz", "/v1/openapi.json", "/v1/token", "/ui/sign-in")
 BY_TYPE = {

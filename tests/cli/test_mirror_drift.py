@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import subprocess
 from pathlib import Path
 from uuid import uuid4
@@ -283,6 +284,38 @@ def test_each_workspace_is_refreshed_with_its_provider_block(mirror, plugins):
     assert list(Path("app").rglob("terraform.tfstate*")) == []
     assert sorted(path.name for path in Path("app").iterdir()) == [".terraform", "main.tf"]
     assert f"no state from s3://{mirror.prefix}/new.tfstate" in report
+
+
+def test_a_refresh_records_what_the_checkout_says(mirror, plugins):
+    reader = """
+        data "terraform_remote_state" "net" { backend = "local" }
+        module "service" { source = "./service" }
+        output "vpc" { value = data.terraform_remote_state.net.outputs.vpc }
+    """
+    root(mirror, "app", '"x"', reader)
+    write({"app/service/main.tf": ""})
+    mirror.save(f"{mirror.prefix}/app.tfstate", state(1, widget("a")))
+    mirror.run("source")
+
+    def recorded(columns, view):
+        return mirror.server.rows(
+            f"select {columns} from {view} where state_id in"
+            " (select state_id from kl.states where state_name ^@ %(prefix)s)",
+            prefix=mirror.prefix,
+        )
+
+    refresh_roots(mirror, "-dry-run")
+    assert recorded("source", "kl.module_calls") == [(None,)]
+    refresh_roots(mirror)
+    assert recorded("source, recorded_by", "kl.module_calls") == [("./service", "refresh")]
+    assert recorded("outputs", "kl_internal.checkout_reads") == [(["vpc"],)]
+    # Without a lock file, kl's own init has chosen the version.
+    assert recorded("known, recorded_by", "kl.provider_versions") == [(False, "state")]
+
+    subprocess.run([shutil.which("terraform"), "-chdir=app", "init", "-backend=false"], check=True)
+    refresh_roots(mirror)
+    assert recorded("known, recorded_by", "kl.provider_versions") == [(True, "refresh")]
+    assert regions(plugins) == ["x"] * 3
 
 
 def test_no_root_is_forked_from_a_client_of_the_database(mirror, plugins, tmp_path):

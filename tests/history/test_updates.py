@@ -129,3 +129,28 @@ def test_an_element_that_is_no_drift_can_be_edited(history):
         default = {"priority": 2147483647, "action": action}
         history.apply([aws("google_compute_security_policy.edge", rule=[default])])
     assert _updates(history) == [(2, "google_compute_security_policy")]
+
+
+@pytest.mark.parametrize(
+    ("address", "before", "after", "is_edit"),
+    [
+        ("aws_iam_policy.a", {"attachment_count": 0}, {"attachment_count": 1}, False),
+        ("aws_iam_policy.a", {"description": "a"}, {"description": "b"}, True),
+        (
+            "aws_instance.a",
+            {"root_block_device": [{"volume_id": "a", "volume_size": 8}]},
+            {"root_block_device": [{"volume_id": "b", "volume_size": 8}]},
+            False,
+        ),
+        (
+            "aws_vpc_security_group_egress_rule.a",
+            {"tags_all": {"team": "a"}},
+            {"tags_all": {"team": "b"}},
+            True,
+        ),
+    ],
+)
+def test_the_catalog_knows_what_only_a_provider_sets(history, address, before, after, is_edit):
+    for attributes in (before, after):
+        history.apply([aws(address, **attributes)])
+    assert history.actions("action") == ([("updated",)] if is_edit else [])

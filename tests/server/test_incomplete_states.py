@@ -18,7 +18,7 @@ NOTICE = (
 )
 VAULT = "vault (encrypted)"
 OLD = "team/old (no schema, 2 objects of acme_widget)"
-BOTH = f"{VAULT}, nor {OLD}"
+BOTH = [VAULT, OLD]
 
 
 @pytest.fixture(scope="module")
@@ -63,13 +63,48 @@ def test_the_view_names_cause_objects_and_remedy(server: Server) -> None:
         ("table resource_changes", BOTH),
         ("table resource_references", BOTH),
         ("select * from search_resources('widget')", BOTH),
-        ("select * from resources_at('team/old')", OLD),
-        ("table outputs", VAULT),
-        ("table check_results", VAULT),
+        ("select * from resources_at('team/old')", [OLD]),
+        ("table outputs", [VAULT]),
+        ("table check_results", [VAULT]),
     ],
 )
-def test_a_query_of_objects_gets_one_line(server: Server, sql: str, hidden: str) -> None:
-    assert warnings_of(server, sql) == [NOTICE.format(hidden)]
+def test_each_cause_gets_a_line(server: Server, sql: str, hidden: list[str]) -> None:
+    assert warnings_of(server, sql) == [NOTICE.format(words) for words in hidden]
+
+
+@pytest.mark.parametrize(
+    "sql",
+    [
+        "select address from inventory",
+        "table remote_state_reads",
+        "select count(*) from resources where attributes ->> 'colour' = 'red'",
+        "select properties #>> '{rule,0,port}', tags, account, region from inventory",
+        "select action, count(*) from resource_changes group by 1",
+        'select address from inventory_history where properties @> \'{"colour": "red"}\'',
+    ],
+)
+def test_hidden_strings_that_a_query_does_not_read_cause_no_warning(server, sql):
+    assert warnings_of(server, sql) == [NOTICE.format(VAULT)]
+
+
+@pytest.mark.parametrize(
+    "sql",
+    [
+        "select resource_id from inventory",
+        "select address from inventory where properties::text like '%large%'",
+        "select to_jsonb(i) from inventory as i",
+        "select changes from resource_changes",
+        "select address from resource_references",
+        "select address from mine",
+    ],
+)
+def test_a_query_that_may_read_hidden_strings_is_warned(server, sql):
+    assert warnings_of(server, sql) == [NOTICE.format(VAULT), NOTICE.format(OLD)]
+
+
+def test_the_view_names_the_hidden_attributes(server):
+    query = "select attributes from incomplete_states order by state_name"
+    assert server.rows(query) == [(["id", "size"],), (None,)]
 
 
 @pytest.mark.parametrize(
@@ -89,7 +124,9 @@ def test_other_queries_get_none(server: Server, sql: str) -> None:
 
 
 def test_the_query_page_shows_the_line(server: Server) -> None:
-    assert BOTH in server.client.post("/ui/ask", data={"sql": "table resources"}).text
+    page = server.client.post("/ui/ask", data={"sql": "table resources"}).text
+    assert NOTICE.format(VAULT) in page
+    assert NOTICE.format(OLD) in page
 
 
 def test_only_a_missing_schema_is_unhealthy(server: Server) -> None:
@@ -108,7 +145,7 @@ def test_a_token_learns_only_of_its_states(server: Server, prefix: str, notice: 
 
 
 def test_the_warning_of_a_past_inventory_comes_first(server: Server) -> None:
-    own, general = warnings_of(server, "select count(*) from inventory_at(now())") or ()
+    own, general = warnings_of(server, "select * from inventory_at(now())") or ()
     assert own.endswith(VAULT)
     assert general == NOTICE.format(OLD)
 

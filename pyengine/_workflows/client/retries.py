@@ -33,7 +33,7 @@ READS: Final = frozenset(
     match_workspaces apply_has_saved changes_since_review current_version_id last_refreshes
     copied_imports list_imports list_policies require_importable plan_conflicts same_objects
     backend_states count_mirror import_findings imported_revisions imports_at
-    is_failure_announced is_mirror_failure_announced refresh_source
+    incomplete_notices is_failure_announced is_mirror_failure_announced refresh_source
     """.split()  # noqa: SIM905 - one name per line would hide the rest of the module
 )
 # Steps of a plan, apply, edit or refresh. A second call changes nothing, or the server refuses it.
@@ -45,7 +45,7 @@ REPEATABLE_WRITES: Final = frozenset(
     create_slice delete_slice drop_receipts finish_refresh finish_scoped_apply narrow_slice
     record_destroyed record_inventory record_receipts record_root record_state_reads renew_refresh
     announce_drift forget_readings lock_state record_comparisons settle_moves unlock_state
-    fill_cache record_finding record_switch
+    fill_cache record_checkout record_finding record_switch
     import_provider_schemas mark_findings_announced
     mark_failure_announced mark_mirror_failure record_failed_refresh
     """.split()  # noqa: SIM905

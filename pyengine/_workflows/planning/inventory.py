@@ -20,6 +20,7 @@ from msgspec import Struct
 from pyengine._workflows import git
 from pyengine._workflows.configuration.addresses import Node, covers, show
 from pyengine._workflows.configuration.data_files import repository_of
+from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.installed import InstalledModule
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.state_client import bookkeeping
@@ -64,7 +65,7 @@ def take(
         top, origin = repository_of(root.directory), git.origin_url(root.directory)
         locked = read_lock_file(root.directory) or {}
         return Inventory(
-            _module_calls(_installed(root, saved_plan), scope),
+            module_calls(_installed(root, saved_plan), scope),
             {source: provider.version for source, provider in locked.items()},
             repository_name(origin) if origin else None,
             (root.directory.relative_to(top) if top else root.directory).as_posix(),
@@ -109,12 +110,18 @@ def _installed(root: RootModule, saved_plan: Path | None) -> list[InstalledModul
         with zipfile.ZipFile(saved_plan) as parts:
             listed = msgspec.json.decode(parts.read("tfconfig/modules.json"))
         return msgspec.convert([each for each in listed if each["Key"]], list[InstalledModule])
-    return [root.configuration.installed[module] for module in root.configuration.modules[1:]]
+    return installed_modules(root.configuration)
 
 
-def _module_calls(
-    modules: Iterable[InstalledModule], scope: Iterable[Node] | None
+def installed_modules(configuration: Configuration) -> list[InstalledModule]:
+    """Return the modules that a configuration calls, as `init` has installed them."""
+    return [configuration.installed[module] for module in configuration.modules[1:]]
+
+
+def module_calls(
+    modules: Iterable[InstalledModule], scope: Iterable[Node] | None = None
 ) -> dict[str, ModuleVersion | None]:
+    """Return the modules by their address. One that has no block in `scope` is None."""
     planned = {Node(node.module) for node in scope or ()}
     calls: dict[str, ModuleVersion | None] = {}
     for module in modules:

@@ -4,6 +4,7 @@ pyengine/refresh reads the objects of one state. This package adds its root modu
 
     one_root.py      refreshes one state with the configuration of its root module
     drift_inputs.py  what that configuration says about drift
+    checkout.py      records its provider versions, module calls and the outputs that it reads
     every_state.py   -all: every state, with the stored provider configurations
     every_root.py    -recursive: every root module below a directory
     root_jobs.py     runs each of those in a process of its own

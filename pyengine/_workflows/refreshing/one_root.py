@@ -22,6 +22,7 @@ from pyengine._workflows.migration.source_check import check_source
 from pyengine._workflows.planning.mirrored_module import MirroredModule
 from pyengine._workflows.planning.provider_blocks import evaluate_blocks
 from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.refreshing.checkout import record_checkout
 from pyengine._workflows.refreshing.drift_inputs import add_drift_inputs
 from pyengine._workflows.reporter import Reporter
 from pyengine._workflows.roots.discovering.mirrored import require_variables
@@ -66,8 +67,10 @@ def refresh_root_module(
         )
     url = StateUrl.read(settings.state_url)
     reporter = invocation.reporter
+    local: MirroredModule | None = None
 
     def read_root(providers: list[str]) -> Root:
+        nonlocal local
         module = RootModule.open(invocation, directory, started_in or directory, given)
         with closing(module.runs):  # the plan has secrets, so it is deleted at once
             blocks = evaluate_blocks(module, providers, flags)
@@ -79,9 +82,12 @@ def refresh_root_module(
     options = replace(options, slice=url.slice)
     connect = use or partial(invocation.connections.use_server, settings)
     find_plugins = partial(SearchPath.from_environment, search_path, directory=directory)
-    return _refresh(
+    result = _refresh(
         reporter, directory, url.state, read_root, find_plugins, options, progress, connect
     )
+    if local and not options.dry_run:
+        record_checkout(reporter, local, connect, url.state, url.slice)
+    return result
 
 
 def refresh_mirrored_module(
@@ -122,9 +128,12 @@ def refresh_mirrored_module(
         search = SearchPath.from_environment(search_path, environ=environ, directory=directory)
         return replace(search, locked=read_lock_file(module.locked_in))
 
-    return _refresh(
+    result = _refresh(
         reporter, directory, state.name, read_root, find_plugins, options, progress, use
     )
+    if module and not options.dry_run:
+        record_checkout(reporter, module, use, state.name, "")
+    return result
 
 
 def _refresh(

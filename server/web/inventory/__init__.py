@@ -18,7 +18,7 @@ _MOST_VALUES: Final = 200  # of one facet
 _MOST_EXPORTED: Final = 200_000
 _EXPORTED: Final = (
     *("state_name", "address", "deposed_key", "type", "resource_id"),
-    *("account", "region", "tags", "first_seen_at", "changed_at"),
+    *("account", "region", "tags", "first_seen_at", "changed_at", "age_known"),
 )
 _ORDER: Final = "order by state_name, address, deposed_key nulls first"
 _READ: Final = (

@@ -9,6 +9,7 @@ declare
     v_query    text;
     v_result   json;
 begin
+    perform set_config('kl.exact_versions', 'on', true);  -- see queried_version.sql
     select f.* into v_function from kl.functions as f where f.name = p_function;
     if not found then
         raise exception using
@@ -59,7 +60,8 @@ comment on function kl.call(text, json) is
 
 p_arguments: the names of the parameters without "p_", such as {"state": "prod"}. A function that
 returns rows gives an array; any other function gives one value. The server offers this at
-/v1/call/FUNCTION. The function runs with the privileges of the caller.
+/v1/call/FUNCTION. The function runs with the privileges of the caller. The result has no warnings,
+so a version that is pruned or before the first is an error here.
 Raises: KL001, and the errors of the called function.';
 
 create or replace view kl.functions as
@@ -84,10 +86,15 @@ where p.pronamespace = 'kl'::regnamespace
     and p.proname <> all (array[
         'exchange_token', 'identity_providers',
         'add_policy', 'begin_check', 'check_scope', 'mask_plans', 'policy_rows', 'run_policy',
-        'unchecked_values', 'query_notice', 'plan_values',
+        'unchecked_values', 'query_notice', 'query_notices', 'plan_values',
         'call', 'commit_delta', 'commit_snapshot', 'missing_objects', 'placed_databases',
         'read_encrypted_page', 'read_state', 'read_state_page', 'write_state', 'migrate_version'
-    ]);
+    ])
+    -- JSON has no times, so an overload that takes one adds nothing.
+    and not (
+        p.proname in ('diff_versions', 'resources_at')
+        and 'timestamptz'::regtype::oid = any (p.proargtypes::oid[])
+    );
 
 comment on view kl.functions is
 'One row for each function that kl.call can call, with its arguments and result type.';

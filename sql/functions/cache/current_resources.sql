@@ -54,7 +54,8 @@ select
     kl_internal.object_region(c.mode, c.type, c.attributes) as region,
     kl_internal.object_tags(c.type, c.attributes) as tags,
     kl_internal.tags_status(c.type, c.attributes) as tags_status,
-    kl_internal.properties_of(c.attributes) as properties
+    kl_internal.properties_of(c.attributes) as properties,
+    c.hidden_attributes
 from kl_internal.contents as c
 where c.closed_no is null and c.mode <> 'output';
 

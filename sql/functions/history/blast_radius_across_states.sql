@@ -68,7 +68,10 @@ begin
         into v_ids, v_sources, v_readers
         from kl.remote_state_sources as r
         where r.reads_state = any (v_names)
-            and (v_hops = 1 and v_output is not null and v_output <> all (r.outputs)) is not true;
+            and (
+                v_hops = 1 and v_output is not null and r.recorded_by = 'apply'
+                and v_output <> all (r.outputs)
+            ) is not true;
         exit when v_ids is null;
         return query
         select d.address, d.config_address, d.type, null::integer, s.short_name, v_hops

@@ -35,39 +35,51 @@ state before the first version. p_from may be later than p_to. p_from, p_to: oth
 kl.version_no. Outputs are objects, too (output.NAME). changes: the attributes that differ,
 [{"path", "old", "new"}], with secrets masked. other_changes: the same for other fields, such as
 status and provider; old and new are missing if they may hold a secret. changed_parts: all fields
-that differ. A single row "encrypted" means that the client encrypted one of the versions.
+that differ. A single row "encrypted" means that the client encrypted one of the versions. A state
+is empty before its first version; for an unknown version, see kl.resources_at.
 Raises: KL001, KL101, KL102, KL201, KL202, KL206.';
 
--- The numbers of two versions to compare, and of the saves in between to leave out. Raises: KL202.
+-- The numbers of two versions to compare, and of the saves in between to leave out. No row if one
+-- of them is unknown (queried_version.sql). Raises: KL202.
 create or replace function kl_internal.find_two_versions(
-    p_state     kl_internal.states,
-    p_from      text,
-    p_to        text,
-    out from_no bigint,
-    out to_no   bigint,
-    out others  int8multirange
+    p_state kl_internal.states,
+    p_from  text,
+    p_to    text
 )
-language plpgsql stable
+returns table (from_no bigint, to_no bigint, others int8multirange)
+language plpgsql stable rows 1
 set search_path = pg_catalog, pg_temp
 as $$
 declare
     v_saves int8multirange;
 begin
-    to_no := kl_internal.find_version(p_state, p_to);
+    to_no := kl_internal.queried_version(p_state, p_to);
     others := '{}';
-    if p_from in ('previous', '@run') then
+    if to_no is null then
+        return;
+    elsif p_from in ('previous', '@run') then
         v_saves := kl_internal.saves_of_run(p_state.id, case p_from
             when '@run' then to_no
             else kl_internal.last_change(p_state.id, to_no)
         end);
-        from_no := lower(v_saves) - 1;
+        from_no := coalesce(lower(v_saves) - 1, 0);
         others := int8multirange(range_merge(v_saves)) - v_saves;
-        perform kl_internal.require_contents(p_state, unnest(array[s.from_no, s.to_no]))
-        from kl_internal.own_spans(from_no, to_no, others) as s;
+        if exists (
+            select
+            from kl_internal.own_spans(from_no, to_no, others) as span
+            cross join unnest(array[span.from_no, span.to_no]) as compared (no)
+            where not kl_internal.knows_version(p_state, compared.no)
+        ) then
+            return;
+        end if;
     elsif p_from <> 'v0' then
-        from_no := kl_internal.find_version(p_state, p_from);
+        from_no := kl_internal.queried_version(p_state, p_from);
+    else
+        from_no := 0;
     end if;
-    from_no := coalesce(from_no, 0);
+    if from_no is not null then
+        return next;
+    end if;
 end;
 $$;
 

@@ -18,7 +18,7 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
     v_state kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:view');
-    v_no    bigint := kl_internal.find_clear_version(v_state, p_version);
+    v_no    bigint := kl_internal.queried_clear_version(v_state, p_version);
 begin
     return query
     select
@@ -35,7 +35,8 @@ comment on function kl.resources_at(text, text) is
 'List the resources of a state as they were at a version, with secrets masked.
 
 path sorts them in document order. create_version_no: the version that wrote this content of the
-object. p_version: as for kl.version_no.
+object. p_version: as for kl.version_no. A state is empty before its first version. If that time is
+unknown or encrypted, or the version is pruned, it has no rows, and a warning has SQLSTATE 01KL1.
 Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL202, KL206.';
 
 create or replace function kl.resource_at(
@@ -61,7 +62,7 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
     v_state kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:view');
-    v_no    bigint := kl_internal.find_clear_version(v_state, p_version);
+    v_no    bigint := kl_internal.queried_clear_version(v_state, p_version);
     v_paths kl_internal.paths := kl_internal.paths(
         kl_internal.range_below(kl_internal.find_path(v_state, p_address))
     );
@@ -72,6 +73,7 @@ begin
         c.opened_no, c.serial, c.created_at, c.actor, c.attributes, c.path
     from kl_internal.objects_at(v_state.id, v_no, v_paths) as o
     cross join lateral kl_internal.content_of(o.state_id, o.id) as c
+    where v_no is not null
     order by c.path collate "C";
 end;
 $$;
@@ -80,5 +82,5 @@ comment on function kl.resource_at(text, text, text) is
 'Show one resource as it was at a version of its state, with secrets masked.
 
 Without a key, p_address means all instances. No row: the resource did not exist at that version.
-p_version: as for kl.version_no.
+p_version: as for kl.resources_at.
 Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL202, KL203, KL206.';

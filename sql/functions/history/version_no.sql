@@ -3,7 +3,12 @@ returns bigint
 language sql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
-    select kl_internal.find_version(kl_internal.find_state(p_state, 'state:view'), p_version);
+    select case
+        when p_version <> 'previous' and kl_internal.read_time(p_version) is null
+            then kl_internal.find_version(state, p_version)
+        else nullif(kl_internal.queried_version(state, p_version), 0)
+    end
+    from kl_internal.find_state(p_state, 'state:view') as state;
 $$;
 
 comment on function kl.version_no(text, text) is
@@ -12,11 +17,30 @@ comment on function kl.version_no(text, text) is
 p_version: current; previous: the version before the last change, however often Terraform saved
 during it; @N: N versions before the current one; a serial; vN: number N; a version ID, or its first
 eight digits or more; a tag; a timestamp: the version that was current then. previous never reaches
-back past a save of another run, so that a rollback keeps that run''s work.
+back past a save of another run, so that a rollback keeps that run''s work. In a query, that and
+a time give null before the first version, and for a pruned one; see kl.resources_at.
 Raises: KL001, KL101, KL102, KL201, KL202, KL206.';
 
--- Raises: KL001 (several versions match), KL202 (also if it was pruned).
+-- The number of a version whose contents are stored. Raises: KL001, KL202.
 create or replace function kl_internal.find_version(p_state kl_internal.states, p_version text)
+returns bigint
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_no constant bigint := kl_internal.match_version(p_state, p_version);
+begin
+    if v_no = 0 and p_state.version_no > 0 then
+        perform kl_internal.refuse_version(p_state, p_version);
+    end if;
+    perform kl_internal.require_contents(p_state, v_no);
+    return v_no;
+end;
+$$;
+
+-- The number that a reference names. 0 if it reaches back before the first version.
+-- Raises: KL001 (several versions match), KL202.
+create or replace function kl_internal.match_version(p_state kl_internal.states, p_version text)
 returns bigint
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
@@ -27,7 +51,6 @@ begin
     if p_state.version_no = 0 then
         return 0;  -- a slice of a state that is not written yet
     elsif p_version = 'current' then  -- the query below reads the whole history
-        perform kl_internal.require_contents(p_state, p_state.version_no);
         return p_state.version_no;
     end if;
     v_found := array(
@@ -51,14 +74,11 @@ begin
         order by v.version_no desc
     );
     if v_found = '{}' then
-        raise exception using
-            errcode = 'KL202',
-            message = format(
-                'state "%s" has no version %s; use current, previous, @N, a serial, vN, '
-                    'a version id, a tag, or a time such as 2026-12-31 16:00',
-                p_state.name, p_version
-            ),
-            detail = json_build_object('state', p_state.name, 'version', p_version);
+        if p_version ~ '^(previous|@\d{1,18})$' or kl_internal.read_time(p_version) is not null
+        then
+            return 0;
+        end if;
+        perform kl_internal.refuse_version(p_state, p_version);
     elsif cardinality(v_found) > 1 and p_version ~* '^[0-9a-f]{8}(-[0-9a-f-]{0,27})?$'
         and p_version !~ '^\d+$'
     then
@@ -69,8 +89,24 @@ begin
                 '%s versions have an id that starts with %s', cardinality(v_found), p_version
             );
     end if;
-    perform kl_internal.require_contents(p_state, v_found[1]);
     return v_found[1];
+end;
+$$;
+
+create or replace function kl_internal.refuse_version(p_state kl_internal.states, p_version text)
+returns void
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    raise exception using
+        errcode = 'KL202',
+        message = format(
+            'state "%s" has no version %s; use current, previous, @N, a serial, vN, '
+                'a version id, a tag, or a time such as 2026-12-31 16:00',
+            p_state.name, p_version
+        ),
+        detail = json_build_object('state', p_state.name, 'version', p_version);
 end;
 $$;
 

@@ -31,6 +31,9 @@ declare
 begin
     if v_before.id is not null then
         delete from kl_internal.predecessors as link where link.state_id = p_version.state_id;
+        update kl_internal.state_versions as version
+        set follows_unknown = false
+        where version.id = p_version.id;
         perform kl_internal.pair_objects(
             v_before.state_id,
             array(
@@ -118,9 +121,9 @@ begin
 end;
 $$;
 
--- Releases 0.8 and 0.9 took every difference for an update. Their links cannot be recorded anew,
--- because they have the dates of pruned contents. An update stays one if its old content is pruned,
--- or if a scrub may have removed the difference.
+-- Releases 0.8 and 0.9 took every difference for an update, and 0.10 most computed values. Their
+-- links cannot be recorded anew, because they have the dates of pruned contents. An update stays
+-- one if its old content is pruned, or if a scrub may have removed the difference.
 create or replace function kl_internal.correct_stored_updates()
 returns void
 language plpgsql volatile

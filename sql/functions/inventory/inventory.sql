@@ -13,7 +13,9 @@ select
     object.region is null and inferred.region is not null as region_inferred,
     coalesce(link.first_seen_at, version.created_at) as first_seen_at,
     coalesce(link.changed_at, version.created_at) as changed_at,
-    object.properties
+    object.properties,
+    kl_internal.is_age_known(link.first_seen_at, link.is_found, version.follows_unknown)
+        as age_known
 from kl_internal.current_resources as object
 -- These joins cost nothing if their columns are not read.
 left join kl_internal.agreed_locations as agreed
@@ -73,6 +75,9 @@ comment on column kl.inventory.region_inferred is
 'Whether the region comes from the other objects of the provider configuration.';
 comment on column kl.inventory.first_seen_at is
 'When the object first appeared. An edit, a move and a prune keep this time; a replacement does
-not.';
+not. See age_known.';
 comment on column kl.inventory.changed_at is
 'The last edit, move or change of taint. Bookkeeping, such as a provider''s upgrade, keeps it.';
+comment on column kl.inventory.age_known is
+'Whether first_seen_at is when the object was added. If false, the object was found: it is in the
+oldest known version of its state, and may be much older.';

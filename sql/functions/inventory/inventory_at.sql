@@ -8,7 +8,8 @@ as $$
         object.name, object.index_key, object.deposed_key, object.provider, object.config_address,
         object.path, object.resource_id, object.arn, object.attributes, object.account,
         object.region, object.tags, object.tags_status, object.account_inferred,
-        object.region_inferred, object.first_seen_at, object.changed_at, object.properties
+        object.region_inferred, object.first_seen_at, object.changed_at, object.properties,
+        object.age_known
     from kl.inventory_history as object
     where object.valid_from <= p_at and (object.valid_to is null or object.valid_to > p_at)
         and (select count(*) >= 0 from kl.inventory_gaps(p_at));  -- for its warning
@@ -18,7 +19,7 @@ comment on function kl.inventory_at(timestamptz) is
 'List the managed objects of all states as they were at a moment, with the columns of kl.inventory.
 
 A state that did not exist then has no rows. A warning names the states whose version of that time
-is pruned, encrypted, or older than any that was imported; kl.inventory_gaps lists them.
+is pruned, encrypted, or older than any that is stored; kl.inventory_gaps lists them.
 Raises: KL101, KL102.';
 
 create or replace function kl.inventory_gaps(p_at timestamptz)
@@ -28,9 +29,11 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
     v_most_named constant integer := 10;
-    v_names      text[] := '{}';
+    v_causes     text[] := '{}';
+    v_states     text[] := '{}';
+    v_names      text[];
 begin
-    perform set_config('kl.periods_checked', 'on', true);  -- for incomplete_notice.sql
+    perform set_config('kl.periods_checked', 'on', true);  -- for query_notices.sql
     for state_id, state_name, cause in
         select
             newest.state_id, newest.state_name,
@@ -50,25 +53,32 @@ begin
         where oldest.version_no = 1 and oldest.created_at > p_at and oldest.follows_unknown_history
         order by 2
     loop
-        v_names := v_names || format('%s (%s)', state_name, cause);
+        v_causes := v_causes || cause;
+        v_states := v_states || format('%s (%s)', state_name, cause);
         return next;
     end loop;
-    if cardinality(v_names) > v_most_named then
-        v_names := v_names[:v_most_named] || format(
-            'and %s more; see inventory_gaps(TIME)', cardinality(v_names) - v_most_named
-        );
-    end if;
-    if v_names <> '{}' then
+
+    for v_names in
+        select array_agg(gap.words order by gap.no)
+        from unnest(v_causes, v_states) with ordinality as gap (reason, words, no)
+        group by gap.reason
+        order by gap.reason
+    loop
+        if cardinality(v_names) > v_most_named then
+            v_names := v_names[:v_most_named] || format(
+                'and %s more; see inventory_gaps(TIME)', cardinality(v_names) - v_most_named
+            );
+        end if;
         raise warning using errcode = '01KL1', message = format(
             'the inventory at %s leaves out these states: %s',
             date_trunc('second', p_at), array_to_string(v_names, ', ')
         );
-    end if;
+    end loop;
 end;
 $$;
 
 comment on function kl.inventory_gaps(timestamptz) is
-'List the states that kl.inventory_at cannot show for a moment, and name them in a warning.
+'List the states that kl.inventory_at cannot show for a moment, with a warning for each cause.
 
-cause: pruned, encrypted, or unknown history before the oldest imported version.
+cause: pruned, encrypted, or unknown history before the oldest stored version.
 Raises: KL101, KL102.';

@@ -28,7 +28,8 @@ select
         from kl_internal.resource_cache as cached
         where cached.state_id = object.state_id and cached.id = object.id and cached.state_id
             not in (select backlog.state_id from kl_internal.cache_backlog as backlog)
-    ), kl_internal.properties_of(shown.attributes)) as properties
+    ), kl_internal.properties_of(shown.attributes)) as properties,
+    object.age_known
 from kl_internal.object_periods as object
 cross join lateral (
     select (
@@ -81,12 +82,15 @@ comment on column kl.inventory_history.region_inferred is
 'Whether the region comes from the other objects of the provider configuration.';
 comment on column kl.inventory_history.first_seen_at is
 'When the object first appeared. An edit, a move and a prune keep this time; a replacement does
-not.';
+not. See age_known.';
 comment on column kl.inventory_history.changed_at is
 'The last edit, move or change of taint. Bookkeeping, such as a provider''s upgrade, keeps it.';
 comment on column kl.inventory_history.valid_from is 'The start of the period, inclusive.';
 comment on column kl.inventory_history.valid_to is
 'The end of the period, exclusive. Null for the present.';
+comment on column kl.inventory_history.age_known is
+'Whether first_seen_at is when the object was added. If false, the object was found: it is in the
+oldest known version of its state, and may be much older.';
 
 -- The lifetime of each content of a managed object, cut to the known periods of its state, and cut
 -- where the agreed account or region changes. least ignores a null, which here means "no end".
@@ -101,7 +105,9 @@ select
     case when written.is_global then 'global' else agreed.region end as agreed_region,
     coalesce(link.first_seen_at, written.created_at) as first_seen_at,
     coalesce(link.changed_at, written.created_at) as changed_at,
-    period.valid_from, period.valid_to
+    period.valid_from, period.valid_to,
+    kl_internal.is_age_known(link.first_seen_at, link.is_found, opening.follows_unknown)
+        as age_known
 from (
     select indexed.* from kl_internal.indexed_changes as indexed
     union all
@@ -113,6 +119,8 @@ left join kl_internal.objects as object
     on object.state_id = written.state_id and object.id = written.new_id
 left join kl_internal.blocks as block
     on block.state_id = written.state_id and block.digest = object.block
+left join kl_internal.state_versions as opening
+    on opening.state_id = written.state_id and opening.version_no = written.version_no
 left join kl_internal.state_versions as ending
     on ending.state_id = written.state_id and ending.version_no = object.closed_no
 left join kl_internal.predecessors as link

@@ -102,7 +102,9 @@ select
         named.attributes ->> 'function_name', named.attributes ->> 'cluster_name'
     ) as parent,
     coalesce(link.first_seen_at, version.created_at) as first_seen_at,
-    coalesce(link.changed_at, version.created_at) as changed_at
+    coalesce(link.changed_at, version.created_at) as changed_at,
+    not kl_internal.is_age_known(link.first_seen_at, link.is_found, version.follows_unknown)
+        as is_found
 from kl_internal.objects as object
 cross join lateral kl_internal.block_of(object.state_id, object.block) as block
 cross join lateral kl_internal.version_of(object.state_id, object.opened_no) as version

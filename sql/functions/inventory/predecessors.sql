@@ -8,7 +8,8 @@
 -- 3. The last object that had the address: "restored" if it is the same object, which was only
 --    forgotten, or else "successor". A successor within the same run is a replacement.
 --
--- Except for a successor, the content inherits the time at which its object was first seen.
+-- Except for a successor, the content inherits the time at which its object was first seen, and
+-- whether that is its real age (unknown_ages.sql).
 --
 -- Example: v1 has a (ID 1) and b (ID 2). v2 has c (ID 1), and v3 adds b (ID 3). Then c has moved
 -- from a, and was first seen in v1. The new b is the successor of the old b, first seen in v3.
@@ -22,6 +23,7 @@ declare
     v_opened bigint[];
     v_paired bigint := 0;
 begin
+    perform kl_internal.record_unknown_past(p_version);
     if p_version.version_no = 1 then
         return;
     end if;
@@ -64,6 +66,7 @@ begin
         with compared as materialized (
             select
                 closed.id as old_id, opened.id as new_id, closed.first_seen_at, closed.changed_at,
+                closed.is_found,
                 case when closed.id is not null and opened.id is not null then coalesce(
                     kl_internal.relation_in_place(closed, opened, p_version),
                     case when p_version.source = 'rollback'
@@ -80,7 +83,8 @@ begin
             select
                 p_version.state_id, pair.new_id, case when v_is_one_state then pair.old_id end,
                 pair.first_seen_at,
-                case when pair.relation <> 'updated' then pair.changed_at end, pair.relation
+                case when pair.relation <> 'updated' then pair.changed_at end, pair.relation,
+                null, pair.is_found
             from compared as pair
             where pair.relation is not null
         )
@@ -156,7 +160,7 @@ as $$
         select
             side.is_closed, object.id, object.path, object.address, object.kind, object.arn,
             object.unique_id, object.creation_mark, object.first_seen_at, object.changed_at,
-            identity.key,
+            object.is_found, identity.key,
             row_number() over (
                 partition by side.is_closed, object.kind, identity.key
                 order by
@@ -193,7 +197,7 @@ as $$
         p_state_id, move.new_id, case when p_old_state_id = p_state_id then move.id end,
         move.first_seen_at, case when kept.has_same_address then move.changed_at end,
         case when kept.has_same_address then 'bookkeeping' else 'moved' end,
-        case when not kept.has_same_address then move.address end
+        case when not kept.has_same_address then move.address end, move.is_found
     from candidates as move
     cross join lateral (
         select (p_old_state_id, move.address) = (p_state_id, move.new_address)
@@ -219,19 +223,9 @@ declare
     v_earlier int8multirange;
 begin
     with pairs as materialized (
-        select opened.id as new_id, previous.id as old_id, previous.closed_no, (
-            select forgotten.first_seen_at
-            from kl_internal.identities_of(p_version.state_id, array[previous.id]) as forgotten
-            cross join kl_internal.identities_of(p_version.state_id, array[opened.id]) as back
-            where previous.closed_no < p_version.version_no
-                and kl_internal.relation_in_place(forgotten, back, p_version) is not null
-                -- An equal name is no proof, unless the writes cannot have created another object.
-                and (
-                    forgotten.unique_id = back.unique_id
-                    or ending.source in ('remove', 'move') or ending.operation = 'state-rm'
-                    or p_version.source = 'rollback' or p_version.operation = 'state-push'
-                )
-        ) as first_seen_at
+        select
+            opened.id as new_id, previous.id as old_id, previous.closed_no,
+            restored.first_seen_at, restored.is_found
         from unnest(p_opened) as opened (id)
         cross join lateral (
             select past.id, past.closed_no
@@ -255,6 +249,20 @@ begin
             limit 1
         ) as previous
         cross join lateral kl_internal.version_of(p_version.state_id, previous.closed_no) as ending
+        left join lateral (
+            select forgotten.first_seen_at, forgotten.is_found
+            from kl_internal.identities_of(p_version.state_id, array[previous.id]) as forgotten
+            cross join kl_internal.identities_of(p_version.state_id, array[opened.id]) as back
+            where previous.closed_no < p_version.version_no
+                and kl_internal.relation_in_place(forgotten, back, p_version) is not null
+                -- An equal name is no proof, unless the writes cannot have created another object.
+                and (
+                    forgotten.unique_id = back.unique_id
+                    or ending.source in ('remove', 'move') or ending.operation = 'state-rm'
+                    or p_version.source = 'rollback' or p_version.operation = 'state-push'
+                )
+            offset 0  -- reads no identity unless the address was vacant
+        ) as restored on true
         where not exists (
             select
             from kl_internal.links_from(p_version.state_id, previous.id) as link
@@ -262,9 +270,12 @@ begin
         )
     ),
     recorded as (
-        insert into kl_internal.predecessors (state_id, id, previous_id, first_seen_at, relation)
+        insert into kl_internal.predecessors (
+            state_id, id, previous_id, first_seen_at, is_found, relation
+        )
         select
             p_version.state_id, pair.new_id, pair.old_id, pair.first_seen_at,
+            pair.is_found is true,
             case when pair.first_seen_at is null then 'successor' else 'restored' end
         from pairs as pair
     )

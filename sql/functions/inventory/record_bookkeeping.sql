@@ -4,6 +4,7 @@
 --     what differs                                  example
 --     an attribute that only one content has        a new provider adds region
 --     whatever drift would not call changed         tags: null -> {} (drift/compare_values.sql)
+--     what only the provider can set                attachment_count: 0 -> 1
 --     what other objects of the state manage        ingress gains the rule of a rule resource
 --     the ID, with a new version of the schema      "shop" -> "db-ABC"
 --
@@ -44,7 +45,10 @@ begin
     loop
         if (v_pair.kind = v_kind) is not true then
             v_kind := v_pair.kind;
-            v_schema := kl_internal.type_block(p_state_id, v_pair.type, (v_pair.new).provider);
+            v_schema := coalesce(
+                kl_internal.type_block(p_state_id, v_pair.type, (v_pair.new).provider),
+                kl_internal.computed_block(v_pair.type, (v_pair.new).provider)
+            );
             v_shared := kl_internal.shared_arguments_of(v_pair.type);
         end if;
         continue when kl_internal.is_edit(v_pair.old, v_pair.new, v_schema, v_shared);
@@ -55,7 +59,7 @@ begin
 end;
 $$;
 
--- p_schema: the type's schema, if a refresh has cached it. p_shared: its shared arguments.
+-- p_schema: what is known of the type's schema. p_shared: its shared arguments.
 create or replace function kl_internal.is_edit(
     p_old    kl_internal.identities,
     p_new    kl_internal.identities,
@@ -100,8 +104,10 @@ begin
             jsonb_build_object(v_argument, kl_internal.common_part(v_before, v_after)),
             jsonb_build_object(v_argument, kl_internal.common_part(v_after, v_before))
         into v_before, v_after;
-        continue when kl_internal.value_change(v_before, v_after, p_schema)
-            is distinct from 'changed';
+        continue when kl_internal.value_change(v_before, v_after, case
+            -- These may be computed, but from the default tags in the provider's configuration.
+            when v_argument not in ('tags_all', 'terraform_labels') then p_schema
+        end) is distinct from 'changed';
         continue when p_shared ? v_argument and kl_internal.is_owners_work(
             p_old, p_new, v_argument, v_before, v_after, p_shared -> v_argument
         );

@@ -61,12 +61,12 @@ from (
 cross join lateral kl_internal.version_of(series.state_id, lower(series.versions)) as began
 left join lateral kl_internal.version_of(series.state_id, upper(series.versions)) as ended on true;
 
--- The states whose oldest imported version was not their first, as its serial tells. Most buckets
--- keep few old versions. Of two imports of one source, only the one that begins earlier counts.
+-- The states whose oldest version here was not their first. Of two imports of one source, only the
+-- one that begins earlier counts.
 create or replace view kl_internal.unknown_histories as
 select oldest.state_id, oldest.created_at as known_from
 from kl_internal.state_versions as oldest
-where oldest.version_no = 1 and oldest.imported and oldest.serial > 1 and oldest.state_id not in (
+where kl_internal.begins_midway(oldest) and oldest.state_id not in (
     select case
         when deleted.created_at < repeat.repeated_from then repeat.new_id else repeat.deleted_id
     end

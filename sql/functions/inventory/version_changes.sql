@@ -55,6 +55,7 @@ begin
             when link.relation in ('bookkeeping', 'identical') then null
             when link.relation = 'successor'
                 and (changed.old_id is not null or kl_internal.is_replacement(link)) then 'replaced'
+            when v_version.follows_unknown then 'found'  -- unknown_ages.sql
             else 'added'
         end,
         block.mode = 'managed' and opened.id is not null

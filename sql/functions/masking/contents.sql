@@ -9,7 +9,8 @@
 --    - because an edit would have uncovered them (edited_masks.sql).
 -- 2. The secret of a common resource type, even without its mark (likely_secrets.sql).
 -- 3. Values that are named like a secret, also in JSON strings and texts (named_values.sql).
---    One function judges all names (secrecy.sql).
+--    One function judges all names (secrecy.sql). Also strings that announce a secret
+--    (announced_secrets.sql).
 -- 4. Copies of all these in the same object (masked_attributes.sql, likely_secrets.sql).
 -- 5. If the marks are incomplete, as before Terraform 1.8: the strings that no schema knows
 --    (unknown_strings.sql). Before 0.15: all strings (untraced_secrets.sql).
@@ -22,6 +23,7 @@
 -- compared: the real and the masked attributes, only for kl_internal.value_changes.
 -- hidden_cause: why strings are masked that are not known to be secrets, or null. It is no_schema
 -- (unknown_strings.sql) or old_terraform (untraced_secrets.sql). hidden_paths: those strings.
+-- hidden_attributes: the attributes that have them, or null if any may.
 create or replace view kl_internal.contents as
 select
     o.state_id, o.id, o.opened_no, o.closed_no, o.digest, o.path, o.address, o.index_key, o.deposed,
@@ -32,7 +34,8 @@ select
     jsonb_build_array(
         shown.document -> case b.type when '' then 'value' else 'attributes' end, shown.attributes
     ) as compared,
-    given.marks, shown.hidden_cause, shown.hidden_paths, given.is_unmarked
+    given.marks, shown.hidden_cause, shown.hidden_paths, given.is_unmarked,
+    shown.hidden_attributes
 from kl_internal.objects as o
 join kl_internal.blocks as b on b.state_id = o.state_id and b.digest = o.block
 left join kl_internal.state_versions as v on v.state_id = o.state_id and v.version_no = o.opened_no
@@ -84,7 +87,12 @@ cross join lateral (
             when unmarked.attributes <> unmarked.without_secrets
                 then case when o.untraced then 'old_terraform' else 'no_schema' end
         end as hidden_cause,
-        kl_internal.hidden_paths(unmarked.without_secrets, unmarked.attributes) as hidden_paths
+        kl_internal.hidden_paths(unmarked.without_secrets, unmarked.attributes) as hidden_paths,
+        case when not o.untraced and unmarked.attributes <> unmarked.without_secrets then
+            kl_internal.hidden_attributes(
+                b.mode, b.type, unmarked.without_secrets, unmarked.attributes
+            )
+        end as hidden_attributes
     from (
         select masked.*, case when masked.is_unmarked then kl_internal.mask_unknown(
             masked.without_secrets, o.state_id, given.provider, b.mode, b.type, o.untraced

@@ -307,8 +307,10 @@ as $$
         when m.key = 'config' and jsonb_typeof(m.value -> 'value') = 'object' then jsonb_set(
             m.value, '{value}', kl_internal.mask_values(m.value -> 'value') || (
                 select coalesce(jsonb_object_agg(c.key, case c.key
-                    when 'address' then to_jsonb(regexp_replace(
-                        substring(c.value #>> '{}' from '^[^?#]*'), '//[^/]*@', '//'
+                    when 'address' then to_jsonb(substring(
+                        -- The password goes first, because it may have any of / ? #.
+                        regexp_replace(c.value #>> '{}', '//(?:[^/]*|[^/:]*:(?!\d+/)[^@]*)@', '//')
+                        from '^[^?#]*'
                     ))
                     else c.value
                 end), '{}')

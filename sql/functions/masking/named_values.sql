@@ -4,6 +4,7 @@
 --     {"name": "DB_PASS", "value": "x"}           the value
 --     either of these inside a JSON string        that value, in a string that is still JSON
 --     DB_PASS=x, db_pass: x, pg://app:x@db        the whole string
+--     Bearer x, under any name                    the whole string (announced_secrets.sql)
 --
 -- No schema overrules that: none flags the key of a map, or a field of a computed block.
 
@@ -36,8 +37,8 @@ begin
 end;
 $$;
 
--- False if a JSON text has neither the name of a secret nor a URL with a password. So most objects,
--- and most fields of the others, are not taken apart. Inlined.
+-- False if a JSON text has no name of a secret, no URL with a password, and nothing that announces
+-- a secret. So most objects, and most fields of the others, are not taken apart. Inlined.
 create or replace function kl_internal.may_name_secret(p_text text)
 returns boolean
 language sql immutable parallel safe
@@ -50,6 +51,7 @@ as $$
         -- The name ends, and is no JSON key with null, a Boolean or an empty value.
         || '(?: [^a-z_"] | "[^:] | ":[^\ ] | ":\ (?: [^"[nft] | "[^"] | \[[^]] ) )'
         || '| :\\*/\\*/ [^/:\s"]* : [^@\s"]+ @'
+        || '| bearer[\ \\%+] | private\ key |' || lower(kl_internal.token_prefixes())
     );
 $$;
 
@@ -60,6 +62,7 @@ language sql immutable parallel safe
 as $$
     select lower(p_text collate "C") like any (
         '{%pass%,%pw%,%secret%,%token%,%key%,%string%,%sig%,%dsn%,%hook%,%credential%,%@%}'
+        || '{%bearer%,%gh_\\_%,%\\_pat\\_%,%gl%-%,%gr134%,%xox%,%xapp-%,%xwfp-%}'::text[]
     );
 $$;
 
@@ -168,9 +171,10 @@ as $$
     select jsonb_typeof(p_value) in ('string', 'number') and p_value <> '"(sensitive value)"'
         and kl_internal.has_stem(p_name)
         and kl_internal.secrecy(p_name, p_value #>> '{}') >= case
-            when jsonb_typeof(p_value) = 'number' then 4  -- other numbers are limits and lifetimes
-            when p_is_attribute then 2
-            else 3
+            -- Other numbers are limits and lifetimes.
+            when jsonb_typeof(p_value) = 'number' then kl_internal.level('password')
+            when p_is_attribute then kl_internal.level('probable')
+            else kl_internal.level('secret')
         end;
 $$;
 
@@ -181,13 +185,15 @@ returns boolean
 language plpgsql immutable parallel safe
 as $$
 begin
-    if not kl_internal.has_stem(p_name) or kl_internal.secrecy(p_name, null) < 3 then
+    if not kl_internal.has_stem(p_name)
+        or kl_internal.secrecy(p_name, null) < kl_internal.level('secret')
+    then
         return false;
     end if;
     return lower(p_name) ~ kl_internal.name_ending('plural') or not exists (
         select
         from jsonb_object_keys(p_object) as field (key)
-        where kl_internal.secrecy(field.key, null) <> 0
+        where kl_internal.secrecy(field.key, null) <> kl_internal.level('neutral')
     );
 end;
 $$;
@@ -206,7 +212,7 @@ as $$
                 p_object ->> 'variable_name', p_name
             )
             when p_is_map and jsonb_typeof(field.value) <> 'object'
-                and kl_internal.secrecy(field.key, null) < 2 then p_name
+                and kl_internal.secrecy(field.key, null) < kl_internal.level('probable') then p_name
             else field.key
         end,
         field.value
@@ -242,7 +248,7 @@ begin
         end;
     end if;
     if v_document is null then
-        if kl_internal.assigns_secret(p_text) then
+        if kl_internal.announces_secret(p_text) or kl_internal.assigns_secret(p_text) then
             shown := '"(sensitive value)"';
         end if;
         return;
@@ -262,7 +268,7 @@ language plpgsql immutable parallel safe
 as $$
 declare
     -- Neither a port nor the tag of an image is a password.
-    v_in_url constant text := '://[^/:\s"]*:(?!\d+[/?#,;])([^@\s"]+)@';
+    v_in_url constant text := '://[^/:\s"]*:(?!\d+[/?,;])([^@\s"]+)@';
 begin
     return exists (
         select
@@ -273,11 +279,12 @@ begin
             select nested.name, nested.value from kl_internal.assignments(outermost.value) as nested
         ) as assignment
         where assignment.value <> '' and assignment.name <> 'key'
-            and kl_internal.secrecy(assignment.name, assignment.value) >= 3
+            and kl_internal.secrecy(assignment.name, assignment.value)
+                >= kl_internal.level('secret')
     ) or exists (
         select
         from regexp_matches(p_text, v_in_url, 'g') as url (match)
-        where kl_internal.secrecy('password', url.match[1]) >= 3
+        where kl_internal.secrecy('password', url.match[1]) >= kl_internal.level('secret')
     );
 end;
 $$;
@@ -297,11 +304,16 @@ as $$
             # The value may be on a line after its name.
             (?: \\*["']? (?:[ \t]+\#[^\n]{0,200}\n)? [\s,:]+ \\*["']? value )?
             (?:
-                (?:\\*["'])? \]? [ \t]* (?::=|=>|=) | \\*["'] [ \t]*:
-                | [ \t]*:[ \t] (?![ \t]*\#)  # neither an ARN nor a comment
+                (?:\\*["'])? \]? [ \t]* (?::=|=>|=) [ \t]*
+                | (?: \\*["'] [ \t]*: | [ \t]*:[ \t] (?![ \t]*\#) )  # no ARN, and no comment
+                    # Skip an anchor of YAML: "&db VALUE", or "&db" before a block.
+                    [ \t]* (?:&[\w-]+[ \t]+)? (?! &[a-z_-]+\d?[ \t]*\r?\n | &[\w-]+[ \t]+[^\s\#] )
             )
-            [ \t]* (?:&\w+[ \t]+)?  # an anchor of YAML
-            (?: \\*" ([^"\n]*) | ' ([^'\n]*) | ( [^\s"'\\=;&,] [^\s"';&,]* ) )
+            (?:
+                \\*" ([^"\n]*) | ' ([^'\n]*)
+                # A value may start with ampersands, unlike the empty one in ?password=&user=ann.
+                | ( (?: &+(?![a-z_.-]+\d?=|amp;) )? [^\s"'\\=;&,] [^\s"';&,]* )
+            )
         $pattern$,
         'g'
     ) as assignment (match);

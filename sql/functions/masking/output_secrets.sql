@@ -123,7 +123,10 @@ as $$
                 bool_or(naming.is_named) over () as has_named
             from kl_internal.members(kl_internal.decoded(field.value)) as member
             cross join kl_internal.secrecy(member.key, member.value #>> '{}') as judged (level)
-            cross join lateral (select nullif(judged.level, 0) > 0) as naming (is_named)
+            cross join lateral (
+                select nullif(judged.level, kl_internal.level('neutral'))
+                    >= kl_internal.level('possible')
+            ) as naming (is_named)
         ) as child
     )
     select

@@ -1,15 +1,14 @@
--- The one judge of names. Each caller chooses a threshold:
+-- The one judge of names. It returns a level, and each caller chooses a threshold:
 --
---   -1  an identifier                     secret_arn, username
---    0  the name does not tell            LOG_LEVEL
---    1  possibly a secret                 token_lifetime, creation_token, TOKEN = "$VARIABLE"
---       Enough inside a value that is known to be sensitive.
---    2  named as providers name secrets,  api_key = "$VARIABLE"
---       but the value may be a reference. Enough for an attribute, or a key of its map.
---    3  a secret                          JWT_SECRET = "k3Jd9"
---       Enough everywhere.
---    4  a password                        DB_PASS = "sunshine"
---       People choose those, so they need not look random.
+--   identifier                                    secret_arn, username
+--   neutral     the name does not tell            LOG_LEVEL
+--   possible    it may be a secret                token_lifetime, creation_token, TOKEN = "$VAR"
+--               Enough inside a value that is known to be sensitive.
+--   probable    named as providers name secrets,  api_key = "$VAR"
+--               but the value may be a reference. Enough for an attribute, or a key of its map.
+--   secret      Enough everywhere.                JWT_SECRET = "k3Jd9"
+--   password    People choose those, so they      DB_PASS = "sunshine"
+--               need not look random.
 --
 -- With a null value, only the name counts.
 create or replace function kl_internal.secrecy(p_name text, p_value text)
@@ -23,34 +22,58 @@ declare
     v_level   integer;
 begin
     if v_name ~ kl_internal.name_ending('doubtful') and not v_is_core then
-        return 1;
+        return kl_internal.level('possible');
     elsif v_name ~ kl_internal.name_ending('password', p_has_variants => true) then
-        v_level := 4;
+        v_level := kl_internal.level('password');
     elsif v_is_core or v_name ~ kl_internal.name_ending('secret', p_has_variants => true) then
-        v_level := 3;
+        v_level := kl_internal.level('secret');
     elsif v_name ~ kl_internal.name_ending('address') then
         -- Only a URL or USER:PASSWORD grants access.
-        return case when p_value ~ '^(?!arn:)[\w.+-]+:\S' then 3 else 1 end;
+        return case
+            when p_value ~ '^(?!arn:)[\w.+-]+:\S' then kl_internal.level('secret')
+            else kl_internal.level('possible')
+        end;
     elsif v_name ~ kl_internal.name_ending('identifier') then
-        return -1;
+        return kl_internal.level('identifier');
     elsif p_name ~ '_KEY$' and p_value ~ '^\S{16}' then  -- as in an environment: STRIPE_KEY
-        v_level := 3;
+        v_level := kl_internal.level('secret');
     elsif v_name ~ kl_internal.name_ending('mention') then
-        return 1;
+        return kl_internal.level('possible');
     elsif v_name ~ kl_internal.name_ending('label') then
-        return -1;
+        return kl_internal.level('identifier');
     elsif v_name ~ kl_internal.name_ending('key') then
-        return case when kl_internal.is_like_name(p_value) then 0 else 1 end;
+        return case
+            when kl_internal.is_like_name(p_value) then kl_internal.level('neutral')
+            else kl_internal.level('possible')
+        end;
     else
-        return 0;
+        return kl_internal.level('neutral');
     end if;
     if p_value = '' or kl_internal.is_setting_or_reference(p_value) then
-        return 1;
+        return kl_internal.level('possible');
     elsif kl_internal.may_be_reference(p_value) then
-        return case when v_is_core then 2 else 1 end;
+        return case
+            when v_is_core then kl_internal.level('probable')
+            else kl_internal.level('possible')
+        end;
     end if;
     return v_level;
 end;
+$$;
+
+-- The number of a level, as pyengine/_secret_names.py has it, too. Inlined.
+create or replace function kl_internal.level(p_name kl_internal.secrecy_level)
+returns integer
+language sql immutable parallel safe
+as $$
+    select case p_name
+        when 'identifier' then -1
+        when 'neutral' then 0
+        when 'possible' then 1
+        when 'probable' then 2
+        when 'secret' then 3
+        when 'password' then 4
+    end;
 $$;
 
 -- The endings of each kind of name, in lower case, as expanded regular expressions. kl needs some
@@ -94,7 +117,7 @@ as $$
             | (?:shared|signing) .?key .*'
         when 'key' then '
             keys?'
-        -- Each name with a secrecy of 2 or more ends like this. A search for the full patterns
+        -- The name of each probable secret ends like this. A search for the full patterns
         -- would take ten times as long. kl_internal.has_stem must know each word.
         when 'hint' then '
             pass (?:words?|wd|phrase)? | pwd? | secrets? | tokens? | string | binary | credentials?
@@ -170,7 +193,16 @@ as $$
             | (?:[.~]?\.?/)? (?: (?:[a-z_.-]+\d{0,4}[a-z_.-]*|[a-z]*(?:[A-Z][a-z]{2,})+) / )+
                 (?:[a-z_.-]+\d{0,2}|[A-Z_]+|[A-Z][a-z]|[a-z]*(?:[A-Z][a-z]{2,})+)
             | /[a-z_.-]+
-        )$' and p_text !~ '^\$\{\w+:[-=][^}$]';  -- but the default in ${NAME:-default} is a value
+        )$' and p_text !~ '^\$\{\w+:[-=][^}$]'  -- but the default in ${NAME:-default} is a value
+    -- CodeBuild's SECRET:KEY:STAGE, if the key is named like a secret, as in prod/db:password.
+    or p_text ~* (
+        '(?x) ^ (?: [a-z][\w.-]* [/!] [\w./-]+ : [\w-]*'
+        -- Without a slash it could be USER:PASSWORD, so admin:supersecret must not match.
+        || '| [a-z][\w.-]* : (?:[a-z0-9]+[_-])* (?:api|db|access|secret|auth|client|private)? )'
+        || '(?:' || kl_internal.name_pattern('hint') || '| value | pat)'
+        || '(?:' || kl_internal.name_pattern('variant') || ')?'
+        || '(?: :AWS[a-z]+ | :: )? $'
+    );
 $$;
 
 -- Whether a text is lower-case words, such as "postgres" or "orders-prod". Even as a secret, that

@@ -23,15 +23,7 @@ set plan_cache_mode = force_generic_plan  -- planning would take longer than the
 set jit = off
 as $$
 declare
-    v_source  constant text := kl_internal.provider_source(p_provider);
-    v_sources constant text[] := array[v_source, case v_source
-        -- google-beta has the attributes of google, and more. The other two have changed owners.
-        when 'registry.terraform.io/hashicorp/google-beta'
-            then 'registry.terraform.io/hashicorp/google'
-        when 'registry.terraform.io/hashicorp/github'
-            then 'registry.terraform.io/integrations/github'
-        when 'registry.terraform.io/hashicorp/oci' then 'registry.terraform.io/oracle/oci'
-    end];
+    v_sources constant text[] := kl_internal.catalog_sources(p_provider);
     v_resource_path constant text :=
         '^(arn:|/subscriptions/|(https://\w+\.googleapis\.com/\S+/)?projects/)';
     v_unknown jsonb := p_value;
@@ -191,10 +183,71 @@ as $$
     where part.shown = '"(sensitive value)"';
 $$;
 
+-- The names of the attributes with such strings, as an array. The columns account, region and tags
+-- of kl.inventory count as attributes.
+create or replace function kl_internal.hidden_attributes(
+    p_mode   text,
+    p_type   text,
+    p_before jsonb,
+    p_after  jsonb
+)
+returns jsonb
+language plpgsql immutable parallel safe
+security definer  -- analysts call it through views, and may not call its helpers
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_names text[];
+begin
+    if jsonb_typeof(p_after) <> 'object' then
+        return null;
+    end if;
+    v_names := array(
+        select shown.key
+        from jsonb_each(p_after) as shown
+        where shown.value <> p_before -> shown.key
+    );
+    if kl_internal.object_account(p_mode, p_type, p_before)
+        is distinct from kl_internal.object_account(p_mode, p_type, p_after)
+    then
+        v_names := array_append(v_names, 'account');
+    end if;
+    if kl_internal.object_region(p_mode, p_type, p_before)
+        is distinct from kl_internal.object_region(p_mode, p_type, p_after)
+    then
+        v_names := array_append(v_names, 'region');
+    end if;
+    if kl_internal.tags_or_reason(p_type, p_before) <> kl_internal.tags_or_reason(p_type, p_after)
+    then
+        v_names := array_append(v_names, 'tags');
+    end if;
+    return to_jsonb(v_names);
+end;
+$$;
+
 -- HOST/NAMESPACE/TYPE of a provider's address in a state, under one registry's name. Inlined.
 create or replace function kl_internal.provider_source(p_provider text)
 returns text
 language sql immutable parallel safe
 as $$
     select kl_internal.common_name(split_part(split_part(p_provider, 'provider["', -1), '"', 1));
+$$;
+
+-- The sources under which the catalog may have the types of a provider. Inlined.
+create or replace function kl_internal.catalog_sources(p_provider text)
+returns text[]
+language sql immutable parallel safe
+as $$
+    select array[
+        kl_internal.provider_source(p_provider),
+        -- google-beta has the attributes of google, and more. The other two have changed owners.
+        case kl_internal.provider_source(p_provider)
+            when 'registry.terraform.io/hashicorp/google-beta'
+                then 'registry.terraform.io/hashicorp/google'
+            when 'registry.terraform.io/hashicorp/github'
+                then 'registry.terraform.io/integrations/github'
+            when 'registry.terraform.io/hashicorp/oci' then 'registry.terraform.io/oracle/oci'
+        end
+    ];
 $$;

@@ -43,7 +43,8 @@ comment on function kl.object_users(text, text[], boolean) is
 
 p_addresses: instance addresses; null for all. p_same_state: also list users in this state.
 relation: "uses" as in kl.resource_references, or "manages" as in kl.duplicate_resources, where
-attribute is null. state_name: the name for commands. kl.unsearched_states lists what is left out.
+attribute is null. The guards rely on this, so bare names and aws_default_* objects do not count.
+state_name: the name for commands. kl.unsearched_states lists what is left out.
 Raises: KL001, KL101, KL102, KL201, KL206, KL310.';
 
 create or replace function kl.unsearched_states(p_state text)

@@ -4,14 +4,19 @@ as
 select
     link.state_id, link.state_name, link.address, link.attribute, link.used_state_id,
     link.used_state_name, link.used_address, link.used_type, link.identifier
-from kl_internal.object_links(null) as link
+from (
+    select found.* from kl_internal.object_links(null) as found where found.relation = 'uses'
+    union all
+    select 'uses', named.* from kl_internal.name_links() as named
+) as link
 -- The links include other databases. Reading a view of kl tells kl_internal.state_views so.
-where link.relation = 'uses' and exists (select from kl.states as state);
+where exists (select from kl.states as state);
 
 comment on view kl.resource_references is
 'One row for each attribute that contains the identifier of another managed object, in any state.
 
-Bare names and masked values are not matched. For a few objects, kl.object_users is faster.';
+A bare name counts within one state and provider configuration, if it is the other object''s id, and
+a word of the argument ends that object''s type, as with bucket. Masked values are not matched.';
 comment on column kl.resource_references.state_id is
 'The state of the object that has the attribute.';
 comment on column kl.resource_references.state_name is
@@ -29,7 +34,7 @@ comment on column kl.resource_references.used_address is
 comment on column kl.resource_references.used_type is
 'The resource type of the used object.';
 comment on column kl.resource_references.identifier is
-'The ID, ARN or resource path that links the two, as in kl.resource_identifiers.';
+'The ID, ARN or resource path that links the two, as in kl.resource_identifiers, or the name.';
 
 create or replace view kl.duplicate_resources
 with (security_barrier)
@@ -63,8 +68,15 @@ begin
     with found as materialized (
         select
             found.state_id, found.state_name, found.address, found.mode, found.type,
-            found.attribute, found.role, found.kind, found.identifier collate "C"
+            found.attribute, case when adopted.is_default then 'own' else found.role end as role,
+            found.kind, found.identifier collate "C", adopted.is_default
         from kl_internal.identifier_occurrences(p_identifiers) as found
+        -- Destroying an aws_default_* only forgets it. So it has users, but no guard needs them,
+        -- and it is no duplicate.
+        cross join lateral (
+            select p_identifiers is null and found.type ^@ 'aws_default_' and found.mode = 'managed'
+                and found.attribute in ('id', 'arn') and found.role = 'mention'
+        ) as adopted (is_default)
     ),
     -- The ID of an attachment only repeats one of its arguments. But the ID of an Azure child may
     -- be the only attribute that identifies its parent.
@@ -93,7 +105,7 @@ begin
     owners as (
         select distinct
             f.identifier, f.state_id, f.state_name, f.address, f.type, f.role, k.is_ambiguous,
-            coalesce(f.kind, k.kind, f.type) as kind
+            coalesce(f.kind, k.kind, f.type) as kind, f.is_default
         from found as f
         left join owner_kinds as k on k.identifier = f.identifier
         where f.role = 'policy'
@@ -118,6 +130,7 @@ begin
         o.state_id, min(o.state_name), o.address, o.type, min(o.identifier)
     from owners as f
     join owners as o on o.identifier = f.identifier and o.kind = f.kind and o.state_id <> f.state_id
+    where not (f.is_default or o.is_default)
     group by f.state_id, f.address, o.state_id, o.address, o.type;
 end;
 $$;

@@ -54,7 +54,8 @@ begin
             union all
             select assigned.name, to_jsonb(assigned.value)
             from kl_internal.assignments(v_text) as assigned
-            where kl_internal.secrecy(assigned.name, assigned.value) >= 1;
+            where kl_internal.secrecy(assigned.name, assigned.value)
+                >= kl_internal.level('possible');
     end if;
 end;
 $$;
@@ -70,17 +71,17 @@ declare
     v_plain_value constant text := '^[a-z]+$|^arn:|^[a-z-]+(/[a-z_-]+\d?)+$|^\$\{';
     v_level       constant integer := kl_internal.secrecy(p_name, null);
     -- This includes identifiers such as token_uri and site_key, if they look like a token.
-    v_is_named    constant boolean := v_level >= 1
+    v_is_named    constant boolean := v_level >= kl_internal.level('possible')
         or lower(p_name) ~ kl_internal.name_ending('mention')
         or lower(p_name) ~ kl_internal.name_ending('key');
 begin
-    if p_text ^@ '-----BEGIN ' and p_text ~ '^-----BEGIN [A-Z ]*PRIVATE KEY' then
+    if kl_internal.announces_secret(p_text) then
         return true;
     elsif not v_is_named or length(p_text) < 9 or p_text ~ v_plain_value
         or kl_internal.is_setting_or_reference(p_text)
     then
         return false;
-    elsif v_level >= 4 then
+    elsif v_level >= kl_internal.level('password') then
         return true;
     elsif p_text ~ '^[[{]"|\s' then
         return false;

@@ -55,7 +55,8 @@ as $$
     select coalesce(jsonb_object_agg(variable.key, variable.value), '{}')
     from jsonb_each(p_variables) as variable
     where (
-        select max(kl_internal.secrecy(variable.key, string.value #>> '{}')) < 2
+        select max(kl_internal.secrecy(variable.key, string.value #>> '{}'))
+            < kl_internal.level('probable')
         from jsonb_path_query(variable.value, 'strict $.** ? (@.type() == "string" && @ != "")')
             as string (value)
     ) is not true;

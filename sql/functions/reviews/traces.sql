@@ -58,7 +58,10 @@ as $$
         from secrets as secret
         where (p_least <= 1 and length(secret.text) >= 8)
             or (p_least <= 2 and not secret.is_field)
-            or (p_least <= 2 and kl_internal.secrecy(secret.name, secret.text) >= 1)
+            or (
+                p_least <= 2
+                and kl_internal.secrecy(secret.name, secret.text) >= kl_internal.level('possible')
+            )
             or (p_least <= 2 and kl_internal.is_credential('secret', secret.text))
             or kl_internal.is_credential(secret.name, secret.text)
     );

@@ -5,7 +5,8 @@ select
     state.id as state_id, state.name as state_name, state.environment_id,
     'encrypted' as cause, null::bigint as objects,
     'turn off OpenTofu''s state encryption, or read the state with tofu show' as remedy,
-    null::text as detail, true as affects_present, true as affects_history
+    null::text as detail, true as affects_present, true as affects_history,
+    null::text[] as attributes
 from kl_internal.visible_states as state
 join kl_internal.state_versions as version
     on version.state_id = state.id and version.version_no = state.version_no
@@ -15,11 +16,12 @@ union all
 
 select
     state.id, state.name, state.environment_id, masking.cause, hidden.objects, masking.remedy,
-    hidden.types, true, true
+    hidden.types, true, true, kl_internal.all_names(hidden.lists)
 from (
     select
         object.state_id, object.hidden_cause, count(*) as objects,
-        string_agg(distinct object.type, ', ' order by object.type) as types
+        string_agg(distinct object.type, ', ' order by object.type) as types,
+        jsonb_agg(distinct object.hidden_attributes) as lists
     from kl_internal.current_resources as object
     where object.hidden_cause is not null
     group by object.state_id, object.hidden_cause
@@ -32,7 +34,8 @@ union all
 select
     state.id, state.name, state.environment_id, 'encrypted in history', null,
     'none; only OpenTofu can read these versions, with their key',
-    format('between versions %s and %s', encrypted.first_no, encrypted.last_no), false, true
+    format('between versions %s and %s', encrypted.first_no, encrypted.last_no), false, true,
+    null
 from (
     select version.state_id, min(version.version_no) as first_no, max(version.version_no) as last_no
     from kl_internal.state_versions as version
@@ -52,7 +55,7 @@ select
         from kl_internal.state_versions as kept
         where kept.state_id = state.id and kept.version_no = pruned.last_no + 1
     ), 'all versions'),
-    false, true
+    false, true, null
 from (
     select version.state_id, max(version.version_no) as last_no
     from kl_internal.state_versions as version
@@ -66,7 +69,7 @@ union all
 select
     state.id, state.name, state.environment_id, 'unknown history', null,
     'query only later times; kl.inventory_gaps names the states that a time lacks',
-    'before ' || date_trunc('second', unknown.known_from), false, true
+    'before ' || date_trunc('second', unknown.known_from), false, true, null
 from kl_internal.unknown_histories as unknown
 join kl_internal.permitted_states as state on state.id = unknown.state_id
 
@@ -75,13 +78,25 @@ union all
 select
     state.id, state.name, state.environment_id, masking.cause || ' in history',
     count(distinct object.address), masking.past_remedy,
-    string_agg(distinct hidden.type, ', ' order by hidden.type), false, true
+    string_agg(distinct hidden.type, ', ' order by hidden.type), false, true,
+    kl_internal.all_names(jsonb_agg(distinct hidden.hidden_attributes))
 from kl_internal.hidden_contents as hidden
 join kl_internal.objects as object on object.state_id = hidden.state_id and object.id = hidden.id
 join kl_internal.masking_causes as masking on masking.hidden_cause = hidden.hidden_cause
 join kl_internal.states as state on state.id = hidden.state_id
 where object.closed_no is not null or state.deleted_at is not null
 group by state.id, masking.cause, masking.past_remedy;
+
+-- The union of several lists of hidden attributes. Null, which stands for any, if one of them is.
+create or replace function kl_internal.all_names(p_lists jsonb)
+returns text[]
+language sql immutable parallel safe
+set search_path = pg_catalog, pg_temp
+as $$
+    select case when not p_lists @> '[null]' then array(
+        select distinct name #>> '{}' from jsonb_path_query(p_lists, '$[*][*]') as name order by 1
+    ) end;
+$$;
 
 -- The words for each hidden_cause of kl_internal.contents.
 create or replace view kl_internal.masking_causes as
@@ -102,17 +117,19 @@ from (
 -- The past contents with hidden strings that the caller may read, and some current ones. Versions
 -- that are not indexed yet need no comparison here, unlike in kl_internal.unindexed_changes.
 create or replace view kl_internal.hidden_contents as
-select indexed.state_id, indexed.new_id as id, indexed.type, indexed.hidden_cause
+select
+    indexed.state_id, indexed.new_id as id, indexed.type, indexed.hidden_cause,
+    indexed.hidden_attributes
 from kl_internal.indexed_changes as indexed
 where indexed.hidden_cause is not null
 
 union all
 
-select state.id, content.id, content.type, content.hidden_cause
+select state.id, content.id, content.type, content.hidden_cause, content.hidden_attributes
 from kl_internal.queued_changes as queued
 join kl_internal.permitted_states as state on state.id = queued.state_id
 cross join lateral (
-    select content.id, content.type, content.hidden_cause
+    select content.id, content.type, content.hidden_cause, content.hidden_attributes
     from kl_internal.contents as content
     where content.state_id = state.id and queued.versions @> content.opened_no
         and (content.closed_no is not null or state.deleted_at is not null)

@@ -1,4 +1,4 @@
--- Every notice about a partial result comes from this view (incomplete_notice.sql). It reads no
+-- The notices about hidden states come from this view (incomplete_notice.sql). It reads no
 -- view of kl, so that connect_databases.sql adds the rows of other databases.
 create or replace view kl.incomplete_states
 with (security_barrier)
@@ -7,7 +7,7 @@ select
     gap.state_id, gap.state_name, gap.cause, gap.objects, gap.remedy, gap.detail,
     gap.affects_present, gap.affects_history,
     environment.state_prefix || gap.state_name as short_name,
-    environment.public_id as env_public_id
+    environment.public_id as env_public_id, gap.attributes
 from kl_internal.state_gaps as gap
 left join kl_internal.named_environments as environment on environment.id = gap.environment_id;
 
@@ -28,15 +28,18 @@ comment on column kl.incomplete_states.affects_history is
 'Whether a query of past objects or changes may be partial.';
 comment on column kl.incomplete_states.short_name is 'The name of the state for commands.';
 comment on column kl.incomplete_states.env_public_id is 'The ID of the state''s environment.';
+comment on column kl.incomplete_states.attributes is
+'The attributes with hidden strings, and any of the columns account, region and tags that they
+affect. Null if anything may be hidden.';
 
 -- One branch for each cause. A branch shows only what the caller may view. Its flags are constants,
 -- so that a notice about the present does not run the branches about the past.
 create or replace view kl_internal.state_gaps as
 select
     gap.state_id, gap.state_name, gap.environment_id, gap.cause, gap.objects, gap.remedy,
-    gap.detail, gap.affects_present, gap.affects_history
+    gap.detail, gap.affects_present, gap.affects_history, gap.attributes
 from kl_internal.content_gaps as gap
 
 union all
 
-select gap.* from kl_internal.import_gaps as gap;
+select gap.*, null from kl_internal.import_gaps as gap;

@@ -4,7 +4,7 @@ as
 select
     source.state_id, source.state_name, source.address, source.reads_state,
     upstream.state_id as reads_state_id, source.read_since, source.outputs, source.slice,
-    source.reads_origin
+    source.reads_origin, source.recorded_by
 from kl.remote_state_sources as source
 -- A URL can name a state in full, or by its short name in the default environment.
 left join (
@@ -21,7 +21,8 @@ The host is not compared, since a server may have several names. reads_state_id 
 no state with that name. A data source is listed even if its URL is masked. outputs: the names that
 the configuration reads; null if it may read any, or if kl has not recorded them. slice: the
 slice of the reading root module, if kl has recorded one other than "rest". reads_origin is true if
-the data source still reads the other backend.';
+the data source still reads the other backend. recorded_by: who recorded the outputs: apply, or
+refresh, whose checkout may be ahead of the state. Null if nothing is recorded.';
 
 -- A state's stored data sources do not tell all that it reads: a scoped apply does not store
 -- those that it only reads, and encryption hides all. So kl also records the configuration's reads
@@ -37,10 +38,17 @@ select
     resource.state_id, resource.state_name, resource.address, resource.reads_state,
     version.created_at as read_since,
     kl_internal.path_address(resource.config_path) as config_address,
-    case when not recorded.ended then recorded.outputs end as outputs,
+    case when not recorded.ended then recorded.outputs else seen.outputs end as outputs,
     case when not recorded.ended then nullif(recorded.slice, '') end as slice,
-    false as reads_origin
+    false as reads_origin,
+    case
+        when not recorded.ended then 'apply'
+        when seen.state_id is not null then 'refresh'
+    end as recorded_by
 from kl_internal.current_resources as resource
+left join kl_internal.checkout_reads as seen
+    on seen.state_id = resource.state_id
+    and seen.config_address = kl_internal.path_address(resource.config_path)
 left join kl_internal.state_versions as version
     on version.state_id = resource.state_id and version.version_no = resource.opened_no
 left join lateral (
@@ -73,7 +81,7 @@ union all
 -- 2. The active reads that kl has recorded without a stored data source.
 select
     recorded.state_id, reader.name, recorded.address, recorded.reads_state, recorded.read_since,
-    recorded.config_address, recorded.outputs, nullif(recorded.slice, ''), false
+    recorded.config_address, recorded.outputs, nullif(recorded.slice, ''), false, 'apply'
 from kl_internal.visible_states as reader
 join kl_internal.root_reads as recorded on recorded.state_id = reader.id
 where case
@@ -83,8 +91,12 @@ union all
 -- 3. The stored data sources that read another backend, where a state was imported from.
 select
     resource.state_id, resource.state_name, resource.address, imported.short_name,
-    version.created_at, kl_internal.path_address(resource.config_path), null, null, true
+    version.created_at, kl_internal.path_address(resource.config_path), seen.outputs, null, true,
+    case when seen.state_id is not null then 'refresh' end
 from kl_internal.external_readers as resource
+left join kl_internal.checkout_reads as seen
+    on seen.state_id = resource.state_id
+    and seen.config_address = kl_internal.path_address(resource.config_path)
 cross join lateral kl_internal.import_names(
     (select kl_internal.imports_by_location()) -> resource.reads_location::text
 ) as imported (short_name)
@@ -112,7 +124,8 @@ declare
 begin
     return query
     select
-        read.state_id, read.state_name, read.address, read.read_since, read.outputs, read.slice,
+        read.state_id, read.state_name, read.address, read.read_since,
+        case when read.recorded_by = 'apply' then read.outputs end, read.slice,
         (select reader.short_name from kl.states as reader where reader.state_id = read.state_id)
     from kl.remote_state_sources as read
     where read.reads_state in (v_state.state, v_state.short_name);
@@ -123,7 +136,8 @@ comment on function kl.output_consumers(text) is
 'List the states that read the outputs of a state, with their terraform_remote_state data sources.
 
 In the main database, this covers the environments in other databases too. outputs and slice: as in
-kl.remote_state_reads. state: the name to give to commands and functions.
+kl.remote_state_reads, but outputs is null unless an apply has recorded them. state: the name to
+give to commands and functions.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 -- A state of this database, or of an environment in another one.

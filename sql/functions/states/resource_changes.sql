@@ -118,9 +118,10 @@ comment on column kl.resource_changes.new_delete_version_no is
 'The version that ended the new content, as in kl.resource_history. Null if it is current.';
 comment on column kl.resource_changes.git_commit is 'The git commit, as in kl.version_author.';
 comment on column kl.resource_changes.action is
-'What happened to the managed object: added, updated, replaced, moved or removed. Null for a data
-source, for bookkeeping such as dependencies or a provider''s upgrade, and for the further rows of a
-move or a replacement.';
+'What happened to the managed object: added, found, updated, replaced, moved or removed. found: it
+is in the oldest known version of a state that had earlier ones. Null for a data source, for
+bookkeeping such as dependencies or a provider''s upgrade, and for the further rows of a move or a
+replacement.';
 comment on column kl.resource_changes.resource_id is
 'The attribute id after the change, or before a removal, masked. Indexed for equality.';
 comment on column kl.resource_changes.previous_address is

@@ -15,7 +15,8 @@ select
     c.create_before_destroy, c.opened_no as create_version_no, v.serial as create_serial,
     v.created_at, v.actor as create_actor,
     kl_internal.path_address(c.config_path) as config_address, c.path, c.resource_id, c.arn,
-    coalesce(link.first_seen_at, v.created_at) as first_seen_at
+    coalesce(link.first_seen_at, v.created_at) as first_seen_at,
+    kl_internal.is_age_known(link.first_seen_at, link.is_found, v.follows_unknown) as age_known
 from kl_internal.current_resources as c
 left join kl_internal.predecessors as link on link.state_id = c.state_id and link.id = c.id
 left join kl_internal.state_versions as v on v.state_id = c.state_id and v.version_no = c.opened_no;
@@ -61,7 +62,10 @@ comment on column kl.resources.create_actor is
 'Who wrote the object''s current content: its last editor, not its creator.';
 comment on column kl.resources.first_seen_at is
 'When the object first appeared. An edit, a move and a prune keep this time; a replacement does
-not.';
+not. See age_known.';
+comment on column kl.resources.age_known is
+'Whether first_seen_at is when the object was added. If false, the object was found: it is in the
+oldest known version of its state, and may be much older.';
 
 create or replace view kl.resource_history
 with (security_barrier)

@@ -61,7 +61,7 @@ comment on column kl.state_versions.is_current is
 comment on column kl.state_versions.state_deleted_at is
 'When the state was deleted. Null if it exists.';
 comment on column kl.state_versions.follows_unknown_history is
-'Whether this is the oldest imported version of a state that had earlier ones.';
+'Whether this is the oldest stored version of a state that had earlier ones in another backend.';
 
 create or replace function kl.raw_state(p_version kl.state_versions)
 returns jsonb
@@ -76,7 +76,10 @@ begin
     from kl_internal.state_versions as v
     join kl_internal.permitted_states as s on s.id = v.state_id
     where v.id = p_version.version_id;
-    if not found or v_version.pruned then
+    if v_version.pruned and not kl_internal.needs_exact_versions() then
+        perform kl_internal.warn_of_omission(p_version.state_name, 'pruned');
+        return null;
+    elsif not found or v_version.pruned then
         raise exception using
             errcode = 'KL202', message = format('version %s not found', p_version.version_id),
             detail = json_build_object('version_id', p_version.version_id);
@@ -97,7 +100,7 @@ $$;
 comment on function kl.raw_state(kl.state_versions) is
 'Show the document of a version, with secrets masked: "select v.raw_state from state_versions as v".
 
-Private data and identities are left out.
+Private data and identities are left out. For a pruned version, it is null, with a warning.
 Raises: KL002 (encrypted by the client, or over 256 MB), KL101, KL202.';
 
 create or replace function kl_internal.masked_document(p_version kl_internal.state_versions)

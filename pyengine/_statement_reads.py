@@ -1,0 +1,214 @@
+"""Tell from the text of a query which columns and attributes it reads.
+
+sql/functions/states/query_notices.sql decides from this which warnings the result needs. Names are
+not resolved, so a column counts for every view that has one of that name. Wherever the text leaves
+a doubt, the query counts as reading everything.
+"""
+
+import re
+from collections.abc import Iterator
+from typing import Any, Final
+
+import msgspec
+from msgspec import Struct
+from pglast import ast
+from pglast.enums import SetOperation
+
+# The columns that hold all attributes of an object.
+_DOCUMENTS: Final = ("attributes", "properties")
+# Functions in FROM that only take apart what their arguments have read.
+_UNPACKS: Final = re.compile(r"jsonb?_|unnest$|generate_|regexp_|string_to_")
+_FIRST_STEP: Final = re.compile(r'\{\s*"?([\w-]+)"?\s*[,}]')
+_PATH_START: Final = re.compile(r'\$(?:\."?([\w-]++)(?:"|(?!\s*\()))?')
+
+
+class Reads(Struct):
+    """The argument p_reads of kl.query_notices."""
+
+    # The names of views, tables and functions, without their schema.
+    sources: set[str] = set()
+    columns: set[str] = set()
+    # The attributes that are taken from a document by their names.
+    attributes: set[str] = set()
+    # The query may read attributes that it does not name, or even such columns.
+    whole_documents: bool = False
+    whole_rows: bool = False
+
+
+def find_reads(statement: ast.Node) -> Reads:
+    """Return what a parsed query reads."""
+    nodes = list(_walk(statement))
+    reads = Reads()
+    rows = {name for node, _ in nodes if (name := _name_of_rows(node))}
+    passed_on = [ref for node, _ in nodes for ref in _passed_on(node)]
+    # Only these can carry a column of a view to a star further out.
+    has_passed_on = any(
+        not isinstance(node.fields[-1], ast.A_Star) or _selects_views(parents)
+        for node, parents in nodes
+        if any(node is ref for ref in passed_on)
+    )
+
+    for node, parents in nodes:
+        match node:
+            case ast.RangeVar(relname=str(name)):
+                reads.sources.add(name)
+            case ast.FuncCall():
+                reads.sources.add(_function_name(node))
+            case ast.JoinExpr():
+                joined = {name.sval for name in node.usingClause or ()}
+                reads.columns |= joined
+                reads.whole_documents |= not joined.isdisjoint(_DOCUMENTS)
+                reads.whole_rows |= bool(node.isNatural)
+            case ast.ColumnRef() if any(node is ref for ref in passed_on):
+                pass  # whatever uses it names it again
+            case ast.ColumnRef(fields=(*_, ast.A_Star())) if not _only_counts(parents[-1]):
+                reads.whole_rows |= has_passed_on or _selects_views(parents)
+            case ast.ColumnRef(fields=(*_, ast.String(sval=str(name)))):
+                reads.columns.add(name)
+                keys = _keys_taken(node, parents[-1]) if name in _DOCUMENTS else []
+                reads.attributes.update(keys or ())
+                reads.whole_documents |= keys is None
+                reads.whole_rows |= name in rows and not _only_counts(parents[-1])
+        reads.whole_rows |= _renames_columns(node, has_passed_on=has_passed_on)
+    return reads
+
+
+def _walk(statement: ast.Node) -> Iterator[tuple[Any, tuple[Any, ...]]]:
+    """Yield each node with the nodes above it."""
+    stack: list[tuple[Any, tuple[Any, ...]]] = [(statement, ())]
+    while stack:
+        node, parents = stack.pop()
+        if isinstance(node, tuple):
+            stack += [(member, parents) for member in node]
+        elif isinstance(node, ast.Node):
+            yield node, parents
+            stack += [(getattr(node, slot), (*parents, node)) for slot in node]
+
+
+def _function_name(call: Any) -> str:  # noqa: ANN401
+    return str(call.funcname[-1].sval) if isinstance(call, ast.FuncCall) and call.funcname else ""
+
+
+def _only_counts(user: Any) -> bool:  # noqa: ANN401
+    return _function_name(user) == "count" and not user.agg_distinct
+
+
+def _name_of_rows(node: Any) -> str | None:  # noqa: ANN401
+    """Return the name under which an item of FROM offers whole rows that may have attributes."""
+    if isinstance(node, ast.RangeFunction):
+        names = [_function_name(call) for call, _ in node.functions or ()]
+        if all(map(_UNPACKS.match, names)):
+            return None
+        return node.alias.aliasname if node.alias else names[0]
+    if isinstance(node, ast.RangeVar):
+        return node.alias.aliasname if node.alias else node.relname
+    if isinstance(node, ast.RangeSubselect | ast.JoinExpr) and node.alias:
+        return node.alias.aliasname
+    return None
+
+
+def _renames_columns(node: Any, *, has_passed_on: bool) -> bool:  # noqa: ANN401
+    """Return whether a list of names may give a document or a time another name."""
+    if isinstance(node, ast.CommonTableExpr):
+        return has_passed_on and bool(node.aliascolnames)
+    if isinstance(node, ast.RangeSubselect) and not has_passed_on:
+        return False
+    return bool(_name_of_rows(node) and node.alias and node.alias.colnames)
+
+
+def _passed_on(node: Any) -> Iterator[ast.ColumnRef]:  # noqa: ANN401
+    """Yield the stars and documents that a subquery selects unchanged, and does not compare."""
+    match node:
+        case (
+            ast.RangeSubselect(subquery=ast.SelectStmt() as query)
+            | ast.CommonTableExpr(ctequery=ast.SelectStmt() as query)
+        ):
+            pass
+        case _:
+            return
+    is_by_position = any(
+        isinstance(item.node if isinstance(item, ast.SortBy) else item, ast.A_Const)
+        for item in (*(query.groupClause or ()), *(query.sortClause or ()))
+    )
+    if query.op != SetOperation.SETOP_NONE or query.distinctClause or is_by_position:
+        return
+    for target in query.targetList or ():
+        if isinstance(target.val, ast.ColumnRef) and target.val.fields and not target.name:
+            last = target.val.fields[-1]
+            if isinstance(last, ast.A_Star) or last.sval in _DOCUMENTS:
+                yield target.val
+
+
+def _selects_views(parents: tuple[Any, ...]) -> bool:
+    """Return whether a star may stand for the columns of a view, and not only of subqueries."""
+    if not isinstance(parents[-1], ast.ResTarget):
+        return True
+    query = parents[-2]
+    if len(parents) > 2 and isinstance(parents[-3], ast.SubLink) and not parents[-3].testexpr:
+        return False  # as in exists (select * ...)
+    items = list(query.fromClause or ())
+    while items:
+        item = items.pop()
+        if isinstance(item, ast.JoinExpr):
+            items += [item.larg, item.rarg]
+        elif isinstance(item, ast.RangeVar):
+            if item.schemaname or item.relname not in _own_tables(parents):
+                return True
+        elif not isinstance(item, ast.RangeSubselect) and _name_of_rows(item):
+            return True
+    return False
+
+
+def _own_tables(parents: tuple[Any, ...]) -> Iterator[str | None]:
+    """Yield the names that WITH clauses have defined at a place."""
+    for query in parents:
+        if isinstance(query, ast.SelectStmt) and query.withClause:
+            for table in query.withClause.ctes or ():
+                if any(table is parent for parent in parents):
+                    break
+                yield table.ctename
+
+
+def _keys_taken(document: ast.ColumnRef, user: Any) -> list[str] | None:  # noqa: ANN401
+    """Return the attributes that an expression takes from a document, or None if unknown."""
+    match user:
+        case ast.A_Expr(name=(ast.String(sval=operator),)) if user.lexpr is document:
+            operand = user.rexpr
+        case ast.A_Indirection(indirection=(ast.A_Indices(uidx=operand), *_)):
+            operator = "->"
+        case ast.FuncCall(args=(first, operand, *_)) if (
+            first is document and not user.func_variadic
+        ):
+            name = _function_name(user)
+            by_prefix = {"jsonb_extract_path": "->", "jsonb_path_": "@?"}
+            operator = next((by_prefix[key] for key in by_prefix if name.startswith(key)), "")
+        case _:
+            return None
+
+    while isinstance(operand, ast.TypeCast):
+        operand = operand.arg
+    if isinstance(operand, ast.A_ArrayExpr) and operand.elements and operator in ("#>", "#>>"):
+        operator, operand = "->", operand.elements[0]
+    match operand:
+        case ast.A_Const(val=ast.String(sval=str(text))):
+            return _keys_in(str(operator), text)
+    return None
+
+
+def _keys_in(operator: str, text: str) -> list[str] | None:
+    """Return the attributes that the right operand of a JSON operator names."""
+    if operator in ("->", "->>", "?"):
+        return [text]
+    if operator in ("#>", "#>>"):
+        step = _FIRST_STEP.match(text)
+        return [step[1]] if step else None
+    if operator in ("@?", "@@"):
+        keys = _PATH_START.findall(re.sub(r'like_regex\s*"(?:[^"\\]|\\.)*"', "", text))
+        return keys if all(keys) else None
+    if operator == "@>":
+        try:
+            contained = msgspec.json.decode(text)
+        except (msgspec.DecodeError, RecursionError):
+            return None
+        return list(contained) if isinstance(contained, dict) else None
+    return None

@@ -1,0 +1,92 @@
+-- The rule: one state never fails a query over all states. Before its first version, a state is
+-- empty. If its contents at that time are unknown, it has no rows, and a warning names it.
+--
+-- A caller that cannot show a warning sets kl.exact_versions, and gets an error in both cases.
+-- Whatever writes or exports a version calls kl_internal.find_version, which always raises it.
+
+-- The number of a version, 0 for the empty state before the first, or null if it is unknown.
+create or replace function kl_internal.queried_version(p_state kl_internal.states, p_version text)
+returns bigint
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_no bigint;
+begin
+    if kl_internal.needs_exact_versions() then
+        return kl_internal.find_version(p_state, p_version);
+    end if;
+    v_no := kl_internal.match_version(p_state, p_version);
+    return case when kl_internal.knows_version(p_state, v_no) then v_no end;
+end;
+$$;
+
+-- The same for a caller that reads the objects. Raises: KL002, unless the reference is a time.
+create or replace function kl_internal.queried_clear_version(
+    p_state   kl_internal.states,
+    p_version text
+)
+returns bigint
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_no constant bigint := kl_internal.queried_version(p_state, p_version);
+begin
+    if (select version.encrypted from kl_internal.version_of(p_state.id, v_no) as version) then
+        if kl_internal.needs_exact_versions() or kl_internal.read_time(p_version) is null then
+            return kl_internal.find_clear_version(p_state, p_version);
+        end if;
+        perform kl_internal.warn_of_omission(p_state.name, 'encrypted');
+        return null;
+    end if;
+    return v_no;
+end;
+$$;
+
+-- Whether the contents of a version are known, or of the time before the first if the number is 0.
+create or replace function kl_internal.knows_version(p_state kl_internal.states, p_no bigint)
+returns boolean
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_cause text;
+begin
+    if kl_internal.needs_exact_versions() then
+        perform kl_internal.require_contents(p_state, p_no);
+        return true;
+    end if;
+    select case
+        when p_no = 0 then case when kl_internal.begins_midway(version) then 'unknown history' end
+        when version.pruned then 'pruned'
+    end
+    into v_cause
+    from kl_internal.version_of(p_state.id, greatest(p_no, 1)) as version;
+    if v_cause is not null then
+        perform kl_internal.warn_of_omission(p_state.name, v_cause);
+    end if;
+    return v_cause is null;
+end;
+$$;
+
+-- The detail lets a client join the warnings of one cause (pyengine/_statements.py).
+create or replace function kl_internal.warn_of_omission(p_state_name text, p_cause text)
+returns void
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    raise warning using
+        errcode = '01KL1', detail = json_build_object('state', p_state_name, 'cause', p_cause),
+        message = format('the result leaves out %s (%s)', p_state_name, p_cause);
+end;
+$$;
+
+-- Inlined.
+create or replace function kl_internal.needs_exact_versions()
+returns boolean
+language sql stable
+as $$
+    select coalesce(pg_catalog.current_setting('kl.exact_versions', true) = 'on', false);
+$$;

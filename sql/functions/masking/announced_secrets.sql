@@ -1,0 +1,64 @@
+-- A string that announces a secret is masked, whatever its name. The list ends with these three:
+-- the PEM header of a private key, Bearer before a literal token, and the fixed prefixes of the
+-- tokens of GitHub, GitLab and Slack. kl_internal.has_stem must know a part of each.
+create or replace function kl_internal.announces_secret(p_text text)
+returns boolean
+language plpgsql immutable parallel safe
+as $$
+declare
+    -- A name can have such a prefix, too, as in xapp-prod-logs. A token goes on at random.
+    v_prefixed constant text := '(?x) (?:' || kl_internal.token_prefixes() || ')' || $pattern$
+        (?= [\w.-]{20} ) (?! [a-z]{4,}[_-][A-Za-z0-9]{2} )
+        [\w.-]{0,19} (?: [A-Z] | [a-z0-9]{14} | \d{9} )
+    $pattern$;
+begin
+    return p_text collate "C" ~ '-----BEGIN [A-Z0-9 ]*PRIVATE KEY'
+        or p_text collate "C" ~ v_prefixed
+        or p_text collate "C" ~* 'bearer' and kl_internal.has_bearer_token(p_text);
+end;
+$$;
+
+-- As an expanded regular expression.
+create or replace function kl_internal.token_prefixes()
+returns text
+language sql immutable parallel safe
+as $$
+    select '
+        gh[pousr]_ | github_pat_
+        | gl (?:pat|oas|dt|rt|rtr|cbt|ptt|ft|imt|agent|wt|soat|ffct) - | GR1348941
+        | xox[abcdeoprs]- | xapp- | xwfp-';
+$$;
+
+-- What counts as a literal token depends on the place:
+--
+--     Bearer sunshine                  the whole string: anything but a placeholder
+--     Authorization: Bearer sunshine   a header in a text: likewise
+--     send Bearer k3Jd9Qx7Z2 with it   anywhere else: only what looks like a token
+create or replace function kl_internal.has_bearer_token(p_text text)
+returns boolean
+language plpgsql immutable parallel safe
+as $$
+declare
+    -- The space may be escaped. An expression, such as $TOKEN or <token>, is no literal.
+    v_bearer      constant text := 'bearer(?:\\?[ \t]+|%20|\+)(\w[^\s"''\\,;]*)';
+    v_header      constant text := 'authorization[]\\"'' ]*(?:[:=,]|=>)[\s\\"'']*';
+    v_placeholder constant text := '(?x) ^(?:
+        [A-Z]{1,12} | [A-Z]+ (?:[_-][A-Z]+)+ | [Yy]our[_-].*
+        | [Tt]okens? | [Aa]uth(?:entication|orization)? | [Hh]eaders? | [Ss]cheme
+    ) \.* $';
+begin
+    return exists (
+        select
+        from regexp_matches(p_text, '(?i)^\s*' || v_bearer || '\s*$') as whole (match)
+        where whole.match[1] !~ v_placeholder
+        union all
+        select
+        from regexp_matches(p_text, '(?i)' || v_header || v_bearer, 'g') as header (match)
+        where header.match[1] !~ v_placeholder
+        union all
+        select
+        from regexp_matches(p_text, '(?i)' || v_bearer, 'g') as prose (match)
+        where prose.match[1] ~ '(?=[A-Za-z]*\d)[A-Za-z0-9]{9}|[A-Za-z]{20}'
+    );
+end;
+$$;

@@ -1,0 +1,164 @@
+-- The rule: an argument refers to another object of the same state and provider configuration if it
+-- equals that object's ID, and a word of its name ends that object's type:
+--
+--     argument              value    object with that ID
+--     bucket                shop     aws_s3_bucket.files        a reference
+--     users[0]              ann      aws_iam_user.ann           a reference
+--     function_name         api      aws_lambda_function.api    a reference
+--     name                  api      aws_lambda_function.api    none: the name only repeats
+--
+-- If several types fit, those count that share most words with the argument, and then with its own
+-- type. So an object's own name, such as cluster_id, refers to no other cluster. Names repeat
+-- across accounts, so no guard uses these links. An ID that is an identifier
+-- (resource_identifiers.sql) has its links already.
+create or replace function kl_internal.name_links()
+returns table (
+    state_id uuid, state_name text, address text, attribute text,
+    used_state_id uuid, used_state_name text, used_address text, used_type text, identifier text
+)
+language plpgsql stable rows 1000 security definer
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = off  -- the planner expects few names, and would compare all pairs
+set enable_mergejoin = off  -- it would sort every string with its object
+set jit = off
+as $$
+begin
+    return query
+    with named as materialized (
+        select
+            object.state_id, object.provider, object.resource_id, object.address, object.type,
+            string_to_array(object.type, '_') as words,
+            rtrim(split_part(object.type, '_', -1), 'y') as stem  -- also of "policies"
+        from kl.resources as object
+        where object.mode = 'managed' and object.deposed_key is null and object.resource_id <> ''
+            and object.resource_id <> '(sensitive value)'
+            and object.resource_id not ilike '/subscriptions/%'
+            and not exists (
+                select
+                from kl.resource_identifiers as known
+                where (known.state_id, known.address) = (object.state_id, object.address)
+                    and known.attribute = 'id' and known.identifier = object.resource_id collate "C"
+            )
+    ),
+    -- Taking an object apart is slow. So this first finds those that have another object's name
+    -- anywhere, and the last word of its type.
+    candidates as materialized (
+        select
+            object.state_id, object.state_name, object.provider, object.address, object.mode,
+            object.type, object.resource_id, (array_agg(object.attributes))[1] as attributes,
+            jsonb_agg(object.value) as names
+        from (
+            select object.*, jsonb_path_query(
+                case jsonb_typeof(object.attributes)
+                    when 'object' then object.attributes - 'id'
+                end,
+                'strict $.** ? (@.type() == "string" && @ != "")'
+            ) #>> '{}' as value
+            from kl.resources as object
+            where object.deposed_key is null
+        ) as object
+        join named
+            on (named.state_id, named.provider, named.resource_id)
+                = (object.state_id, object.provider, object.value)
+            and named.address <> object.address
+            and strpos(lower(object.attributes::text collate "C"), named.stem) > 0
+        group by 1, 2, 3, 4, 5, 6, 7
+    ),
+    arguments as materialized (
+        select
+            object.state_id, object.state_name, object.provider, object.address, object.mode,
+            object.type, object.resource_id, string.path, string.value,
+            kl_internal.words_of(string.name) as words
+        from candidates as object
+        cross join lateral kl_internal.find_arguments(object.type, object.attributes, object.names)
+            as string
+    ),
+    ranked as (
+        select
+            argument.state_id, argument.state_name, argument.address, argument.path,
+            named.address as used_address, named.type as used_type, named.resource_id,
+            -- The object itself, or a second record of it.
+            (argument.mode, argument.type, argument.resource_id)
+                is not distinct from ('managed', named.type, named.resource_id) as is_own_name,
+            rank() over (
+                partition by argument.state_id, argument.address, argument.path
+                order by
+                    kl_internal.count_shared(named.words, argument.words) desc,
+                    kl_internal.count_shared(named.words, string_to_array(argument.type, '_')) desc
+            ) as rank
+        from arguments as argument
+        join named
+            on (named.state_id, named.provider, named.resource_id)
+                = (argument.state_id, argument.provider, argument.value)
+        where named.words[cardinality(named.words)] = any (argument.words)
+    )
+    select
+        link.state_id, link.state_name, link.address, link.path, link.state_id, link.state_name,
+        link.used_address, link.used_type, link.resource_id
+    from ranked as link
+    where link.rank = 1 and not link.is_own_name;
+end;
+$$;
+
+-- The arguments of an object that have one of some names, at any depth. Tags only describe an
+-- object, and use the same words. path: as in kl_internal.find_identifiers. name: the last key.
+create or replace function kl_internal.find_arguments(
+    p_type       text,
+    p_attributes jsonb,
+    p_names      jsonb
+)
+returns table (path text, name text, value text)
+language plpgsql immutable parallel safe rows 10
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = on  -- the caller turns it off
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_wanted constant jsonb := jsonb_build_object('values', p_names);
+begin
+    return query
+    with recursive below (path, name, value) as (
+        select '', '', p_attributes - 'id' - kl_internal.backward_attributes(p_type)
+        where jsonb_typeof(p_attributes) = 'object'
+        union all
+        select
+            parent.path || case
+                when member.key is null then '[' || member.no - 1 || ']'
+                when member.key collate "C" !~ '^[A-Za-z_][A-Za-z0-9_-]*$'
+                    then '[' || to_json(member.key) || ']'
+                when parent.path = '' then member.key
+                else '.' || member.key
+            end,
+            coalesce(member.key, parent.name), member.value
+        from below as parent
+        cross join lateral kl_internal.members(parent.value)
+            with ordinality as member (key, value, no)
+        where jsonb_typeof(parent.value) in ('object', 'array')
+            and parent.name !~ '(^|_)(tags?|labels|annotations|selector)(_|$)'
+            and kl_internal.has_any(member.value, v_wanted)
+    )
+    select string.path, lower(string.name), string.value #>> '{}'
+    from below as string
+    where jsonb_typeof(string.value) = 'string';
+end;
+$$;
+
+-- The words of an argument's name, each also as a singular: policies, aliases, users.
+create or replace function kl_internal.words_of(p_name text)
+returns text[]
+language sql immutable parallel safe
+as $$
+    select pg_catalog.string_to_array(pg_catalog.concat_ws(
+        '_', p_name, pg_catalog.regexp_replace(p_name, 'ies(_|$)', 'y\1', 'g'),
+        pg_catalog.regexp_replace(p_name, 'es(_|$)', '\1', 'g'),
+        pg_catalog.regexp_replace(p_name, 's(_|$)', '\1', 'g')
+    ), '_');
+$$;
+
+create or replace function kl_internal.count_shared(p_words text[], p_others text[])
+returns bigint
+language sql immutable parallel safe
+set search_path = pg_catalog, pg_temp
+as $$
+    select count(*) from unnest(p_words) as word where word = any (p_others);
+$$;

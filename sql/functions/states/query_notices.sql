@@ -1,0 +1,204 @@
+-- The rule: a warning means that this answer may be wrong. So each cause counts only if the query
+-- has read what it affects, or if that cannot be told.
+--
+-- Two things tell. A transaction keeps a lock on every view that it has read, also through
+-- functions and through the user's own views. And its text names columns and attributes,
+-- which pyengine/_statement_reads.py collects.
+create or replace function kl.query_notices(
+    p_environment text default null,
+    p_reads       jsonb default null
+)
+returns setof text
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_read      constant text[] := kl_internal.relations_read();
+    v_sources   constant text[] := array(select jsonb_array_elements_text(p_reads -> 'sources'));
+    v_columns   constant text[] := array(select jsonb_array_elements_text(p_reads -> 'columns'));
+    -- The text does not show what a user's own view or function reads.
+    v_is_opaque constant boolean := p_reads is null or kl_internal.has_own_code(v_read, v_sources);
+    v_has_rows  constant boolean := v_is_opaque or p_reads @> '{"whole_rows": true}';
+    v_subject   text := kl_internal.subject_of_query(v_read);
+    v_has_ages  constant boolean := case
+        when v_is_opaque then v_read && '{kl.inventory, kl.resources, kl.state_versions}'
+        else v_sources && '{state_versions, state_history, resource_timeline}'
+            or v_columns && '{first_seen_at, changed_at}'
+            or 'created_at' = any (v_columns) and v_sources && '{states, resources, outputs}'
+            or v_has_rows and v_sources && '{states, resources, inventory, inventory_at}'
+    end;
+begin
+    if current_setting('kl.periods_checked', true) = 'on' then
+        if v_is_opaque or v_sources && '{inventory_history, resource_history, resource_changes}'
+        then
+            v_subject := 'history';
+        elsif v_subject = 'history' then
+            v_subject := 'both';
+        end if;
+    end if;
+
+    -- A query of those gaps reports them itself.
+    if (v_subject is not null or v_has_ages) and 'kl_internal.state_gaps' <> all (v_read) then
+        return query
+        select kl_internal.gap_notice(gap.words)
+        from kl_internal.describe_gaps(
+            v_subject, p_environment,
+            case when not v_is_opaque
+                then kl_internal.attributes_read(v_sources, v_columns, p_reads)
+            end,
+            v_has_ages
+        ) as gap (words);
+    end if;
+    if 'kl_internal.drift' = any (v_read) then
+        return query select kl_internal.describe_uncovered(p_environment);
+    end if;
+    if v_read && '{kl_internal.visible_inventories, kl.remote_state_sources}' then
+        return query
+        select kl_internal.describe_unrecorded(
+            v_read, p_environment, v_has_rows or 'outputs' = any (v_columns)
+        );
+    end if;
+end;
+$$;
+
+comment on function kl.query_notices(text, jsonb) is
+'List the reasons why what the current transaction has read so far may be incomplete or wrong.
+
+One line for each cause in kl.incomplete_states that matters, for the states whose drift is unknown,
+and for those without a record of their root module. p_environment: as for kl.incomplete_notices.
+p_reads: what the statement names, as kl query passes it: {"sources", "columns", "attributes",
+"whole_documents", "whole_rows"}. Without it, the statement may have read any column. The causes of
+kl.incomplete_states are left out if the transaction has read that view, as an earlier call does.
+Raises: KL101, KL102, KL206.';
+
+create or replace function kl.query_notice(p_environment text default null)
+returns text
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_read constant text[] := kl_internal.relations_read();
+begin
+    return kl_internal.joined_notice(kl_internal.subject_of_query(v_read), p_environment);
+end;
+$$;
+
+comment on function kl.query_notice(text) is
+'Return the line of kl.incomplete_notice for what the current transaction has read so far.
+
+Null if it has read no objects, or has read kl.incomplete_states. kl.query_notices has all causes.
+Raises: KL101, KL102, KL206.';
+
+create or replace function kl_internal.relations_read()
+returns text[]
+language plpgsql stable  -- as SQL, it would be planned after every query
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    return array(
+        select held.relation::regclass::text
+        from pg_locks as held
+        where held.pid = pg_backend_pid() and held.locktype = 'relation'
+    );
+end;
+$$;
+
+-- See kl_internal.describe_gaps. Inlined.
+create or replace function kl_internal.subject_of_query(p_read text[])
+returns text
+language sql stable
+as $$
+    select case
+        when 'kl_internal.state_gaps' = any (p_read) then null  -- the query itself reports them
+        when p_read && '{kl.resource_history, kl.resource_changes}' then 'history'
+        when current_setting('kl.periods_checked', true) = 'on'
+            and 'kl_internal.current_resources' <> all (p_read) then 'moment'
+        when 'kl.inventory_history' = any (p_read) then 'history'
+        when 'kl_internal.resource_cache' = any (p_read) then 'present'
+        when p_read && '{kl_internal.current_contents, kl.check_results}' then 'names'
+        when 'kl_internal.contents' = any (p_read) then 'values'
+    end;
+$$;
+
+-- Whether a query has used a view or a function that is neither Kilolock's nor PostgreSQL's.
+create or replace function kl_internal.has_own_code(p_read text[], p_sources text[])
+returns boolean
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_ours constant regnamespace[] := '{kl, kl_internal, pg_catalog}';
+begin
+    return exists (
+        select
+        from pg_proc as function
+        where function.proname = any (p_sources::name[]) and (
+            function.pronamespace <> all (v_ours::oid[]) or function.proname ~ '_to_xml'
+        )
+    ) or exists (
+        select
+        from pg_class as view
+        where view.relname = any (p_sources::name[]) and view.relkind = 'v'
+            and view.relnamespace <> all (v_ours::oid[]) and view.oid::regclass::text = any (p_read)
+    );
+end;
+$$;
+
+-- The attributes that a query depends on, or null for any.
+create or replace function kl_internal.attributes_read(
+    p_sources text[],
+    p_columns text[],
+    p_reads   jsonb
+)
+returns text[]
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    -- These have attributes only in the columns that this function knows.
+    v_showing constant text[] := '{
+        inventory, inventory_history, inventory_at, resources, resources_at, resource_at,
+        resource_history, resource_changes, diff_versions, drift, drift_history, findings
+    }';
+    -- These have none. All others, such as kl.resource_references, search any attribute.
+    v_without constant text[] := '{
+        inventory_gaps, resource_dependencies, changed_modules, outputs, check_results,
+        remote_state_reads, remote_state_sources, output_consumers, unlinked_reads, states,
+        state_versions, state_sizes, state_sources, state_locks, state_id, version_no,
+        version_author, version_tags, freshness, last_refreshes, apply_runs, failed_applies,
+        refresh_runs, events, root_modules, module_calls, provider_versions
+    }';
+begin
+    if p_reads @> '{"whole_documents": true}' or p_columns && '{changes, raw_state}'
+        or p_reads @> '{"whole_rows": true}' and p_sources && v_showing
+    then
+        return null;
+    elsif exists (
+        select
+        from unnest(p_sources::name[]) as source (name)
+        where source.name::text <> all (v_showing || v_without) and (
+            to_regclass(format('kl.%I', source.name)) is not null or exists (
+                select
+                from pg_proc as function
+                where function.proname = source.name and function.pronamespace = 'kl'::regnamespace
+            )
+        )
+    ) then
+        return null;
+    end if;
+    return array(
+        select jsonb_array_elements_text(p_reads -> 'attributes')
+        union
+        select shown.attribute
+        from (values
+            ('id', '{resource_id, previous_resource_id}'::text[]),
+            ('arn', '{arn}'),
+            ('account', '{account, account_inferred}'),
+            ('region', '{region, region_inferred}'),
+            ('tags', '{tags, tags_status}')
+        ) as shown (attribute, columns)
+        where shown.columns && p_columns
+    );
+end;
+$$;

@@ -1,0 +1,102 @@
+"""A string that announces a secret is masked under any name, and a look-alike is not."""
+
+import json
+
+import pytest
+
+from tests.support.documents import instance, resource, state
+from tests.support.old_states import shown
+from tests.support.writing import put
+
+MASK = "(sensitive value)"
+# The tokens are made up, and put together here so that no scanner takes them for real.
+_RANDOM = "k3Jd9Qx7Z2" * 4
+_PREFIXES = ("ghp", "gho", "ghu", "ghs", "ghr", "github_pat")
+_DASHED = ("glpat", "glrt", "gldt", "glagent", "xoxb-1234567890", "xoxp-1", "xapp-1")
+SECRETS = [
+    *(f"{prefix}_{_RANDOM}" for prefix in _PREFIXES),
+    *(f"{prefix}-{_RANDOM}" for prefix in _DASHED),
+    f"git clone https://{'ghp'}_{_RANDOM}@git.example.com/app.git",
+    *(f"cat <<END\n-----BEGIN {kind}PRIVATE KEY-----\nabc\nEND" for kind in ("", "RSA ", "EC ")),
+    "Bearer sunshine",
+    'curl -H "authorization: bearer k3Jd9" https://example.com',
+    f"send Bearer {_RANDOM} with it",
+    "Authorization=Bearer%20k3Jd9",
+    "Bearer 12|k3Jd9",
+    "headers['Authorization'] = 'Bearer my-shared-one'",
+    f"login -p{'ghp'}_{_RANDOM}",
+    "DB_PASSWORD: corp/svc:letmein",
+    "AUTH_SECRET: admin:supersecret",
+    "DB_PASS=&k3Jd9",
+    "DB_PASS=&&k3Jd9=x",
+    "DB_PASS=&k3Jd9 ./run",
+    "Server=db;Password=&k3Jd9;",
+    "db_password: &k3Jd9",
+    "db_password: &shared k3Jd9",
+    "postgres://app:123#k3Jd9@db/app",
+    "postgres://app:k3#Jd9@db/app",
+]
+PLAIN = [
+    "-----BEGIN CERTIFICATE-----\nabc",
+    "-----BEGIN PUBLIC KEY-----\nabc",
+    "Checks the Bearer header",
+    "Bearer authentication",
+    "Bearer YOUR_TOKEN",
+    "Authorization: Bearer $TOKEN",
+    "Authorization: Bearer ${var.token}",
+    "Authorization: Bearer <token>",
+    "glrt-runner-production-eu-west",
+    "starts with ghp_",
+    "xapp-prod-logs-123456789012",
+    "glagent-production-eksCluster",
+    "arn:aws:secretsmanager:eu-west-1:111122223333:secret:ci/github_pat_terraform-Qw8RtZ",
+    "Validates Bearer JWT/OAuth2 tokens",
+    "API with Authorization bearer validation",
+    "Authorization: Bearer your-token-here",
+    "DB_PASSWORD: prod-db:password",
+    "NPM_TOKEN: ci/npm:npmToken",
+    "DB_PASSWORD: us-east-1/k8s/db:password",
+    "DB_PASSWORD: rds!db-5b8e2a1c-7a0e-4c1d-9a55-1d2f3b4c5d6e:password",
+    "NPM_TOKEN: prod/MyApp:API_KEY_V2",
+    "https://example.com/?password=&user=ann",
+    "DB_PASS=&& true",
+    "secrets: &secrets\n  size: 1\n",
+    "db_password: &shared /prod/db/password",
+    "DB_PASSWORD: prod/db:password",
+    "DB_PASSWORD: prod/db:password:AWSCURRENT",
+]
+
+
+@pytest.fixture(scope="module")
+def database(newest_cluster):
+    with newest_cluster.clone() as clone:
+        yield clone
+
+
+def stored(database, name, attributes, **members):
+    put(database, name, state(1, resource("a", instance(attributes), **members)))
+    return shown(database, name)
+
+
+def test_an_announced_secret_is_masked_in_every_place(database):
+    for number, secret in enumerate(SECRETS):
+        places = {"a": secret, "b": [{"c": [secret]}], "d": json.dumps({"e": secret, "f": 1})}
+        found = stored(database, f"secret{number}", places)
+        found["d"] = json.loads(found["d"])
+        masked = {"a": MASK, "b": [{"c": [MASK]}], "d": {"e": MASK, "f": 1}}
+        assert (secret, found) == (secret, masked)
+
+
+def test_a_look_alike_stays_visible(database):
+    values = {f"a{number}": text for number, text in enumerate(PLAIN)}
+    assert stored(database, "plain", values) == values
+
+
+@pytest.mark.parametrize("sign", "#?/")
+def test_the_address_of_a_remote_state_shows_no_part_of_its_password(database, sign):
+    config = {"value": {"address": f"https://ann:k3{sign}Jd9@example.com/state?a=1"}}
+    attributes = {"backend": "http", "config": config}
+    found = stored(
+        database, f"reader{ord(sign)}", attributes, mode="data", type="terraform_remote_state"
+    )
+    assert found["config"]["value"]["address"] == "https://example.com/state"
