@@ -15,10 +15,13 @@ from pathlib import Path
 from statistics import median
 
 import httpx
+import msgspec
+import pglast
 import pytest
 
 from cli.output import print_table
 from pyengine import install, programs
+from pyengine._statement_reads import find_reads
 from tests.bench.table import SizeTable, Table
 from tests.support import releases
 from tests.support.clusters import VERSIONS, running_cluster
@@ -120,10 +123,48 @@ def test_every_view(estates):
 def test_properties(clusters, size, tmp_path):
     """The same estate in the last release without that column, and after the upgrade."""
     with clusters[max(VERSIONS)].empty_database() as old:
-        fill_before_properties(old, size, tmp_path)
+        fill_with_release(_BEFORE_PROPERTIES, old, size, tmp_path)
         with old.cluster.clone(old) as new:
             asyncio.run(install.migrate(new.conninfo("postgres")))
             show_cost_of_properties(old, new)
+
+
+@pytest.mark.parametrize("size", SIZES)
+def test_against_the_last_release(clusters, size, tmp_path):
+    """Filling the cache, and each query with its warnings, before and after the upgrade."""
+    with clusters[max(VERSIONS)].empty_database() as old:
+        fill_with_release(releases.LATEST, old, size, tmp_path)
+        with old.cluster.clone(old) as new:
+            asyncio.run(install.migrate(new.conninfo("postgres")))
+            table = Table()
+            fills = [fill_milliseconds(new) / fill_milliseconds(old) for _ in range(3)]
+            table.ratio("filling the cache", median(fills), 1.15)
+            for database in (old, new):
+                packed_cache_bytes(database)
+            for name, query in ({"filter": FILTER} | QUESTIONS | LOOKUPS).items():
+                reads = msgspec.json.encode(find_reads(pglast.parse_sql(query)[0].stmt)).decode()
+                now = f"{query}; select kl.query_notices(null, '{reads}')"
+                ratio = cpu_ratio((new, now), (old, f"{query}; select kl.query_notice()"))
+                if "resource_references" in query:  # it has more rows
+                    table.note(name, ratio)
+                else:
+                    table.ratio(name, ratio, 1.15)
+            table.show()
+
+
+def fill_milliseconds(database):
+    with database.connect("postgres") as root:
+        root.execute("select kl_internal.drop_cache(id) from kl_internal.states")
+        root.execute("vacuum analyze")
+        has_backlog = """
+            select exists (table kl_internal.cache_backlog)
+                or exists (table kl_internal.change_backlog)
+                or exists (select from kl_internal.identifier_cache where identifier is null)
+        """
+        taken = 0
+        while root.execute(has_backlog).fetchone()[0]:
+            taken += cpu_milliseconds(root, "select kl.fill_cache()")
+        return taken
 
 
 def test_ten_times_the_history(clusters):
@@ -197,8 +238,8 @@ def measure(databases, queries):
     return times
 
 
-def fill_before_properties(database, size, directory):
-    release = releases.Checkout(_BEFORE_PROPERTIES, directory)
+def fill_with_release(commit, database, size, directory):
+    release = releases.Checkout(commit, directory)
     release.run("kld migrate", directory, KL_DATABASE_URL=database.conninfo("postgres"))
     with (
         release.serving(database) as url,
