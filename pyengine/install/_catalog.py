@@ -24,7 +24,12 @@ def computed_path() -> Path:
 async def install_computed(conn: db.Connection) -> None:
     """Replace the computed attributes with those of this release."""
     types = gzip.decompress(computed_path().read_bytes()).decode()
-    await conn.execute("select kl_internal.replace_computed_attributes(%s)", (types,))
+    await conn.execute("delete from kl_internal.computed_attributes")
+    await conn.execute(
+        "insert into kl_internal.computed_attributes"
+        " select * from json_populate_recordset(null::kl_internal.computed_attributes, %s)",
+        (types,),
+    )
 
 
 async def install(conn: db.Connection) -> None:

@@ -123,7 +123,7 @@ _SITUATIONS = {
     "a new format of the time": (
         _one("aws_eks_cluster", {"id": "ci", "created_at": "2024-01-01 10:00:00.5 +0000 UTC"}),
         _one("aws_eks_cluster", {"id": "ci", "created_at": "2024-01-01T10:00:00Z"}),
-        ["updated"],
+        [],
     ),
     "a new version of a secret": (
         _one("azurerm_key_vault_secret", {"id": "pin/1", "versionless_id": "pin"}),

@@ -125,7 +125,7 @@ def _compare(estate, analyst):
             assert birth == estate.births[attributes["id"]]
         for name, objects in states.items():
             if isinstance(objects, str):
-                assert f"{name} ({objects})" in warnings[0]
+                assert any(f"{name} ({objects})" in line for line in warnings)
             elif objects is not None:
                 assert f"{name} (" not in "".join(warnings)
     whole = "select * from {} order by state_name, path"

@@ -8,11 +8,12 @@ from tests.support.policies import TAKEN, change, plan
 HIDDEN = "queries cannot fully see old (no schema, 1 object of acme_widget)"
 
 
-def test_a_new_policy_gets_one_line(server, kld):
+def test_a_new_policy_gets_a_line_for_each_cause(server, kld):
     server.backend("old").post(without_schema("a"))
     server.backend("vault").post(ENCRYPTED)
-    _, warning = kld("policy", "add", "taken", "-", sql=f"{TAKEN}; -- the end").splitlines()
-    assert "vault (encrypted), nor old (no schema, 1 object of acme_widget)" in warning
+    _, encrypted, hidden = kld("policy", "add", "taken", "-", sql=f"{TAKEN}; -- the end").splitlines()
+    assert "vault (encrypted)" in encrypted
+    assert HIDDEN in hidden
 
 
 def test_a_policy_of_plans_alone_gets_none(server, kld):
@@ -26,9 +27,9 @@ def test_kl_query_warns_on_standard_error_and_in_json(server, kl):
     direct = f"-query-url={server.database.conninfo('kl_query')}"
     for options in ([], [direct]):
         done = kl("query", "-json", "table resources", *options)
-        (warning,) = json.loads(done.out)["warnings"]
-        assert HIDDEN in warning
-        assert done.err.splitlines() == [f"kl: warning: {warning}"]
+        warnings = json.loads(done.out)["warnings"]
+        assert any(HIDDEN in warning for warning in warnings)
+        assert done.err.splitlines() == [f"kl: warning: {warning}" for warning in warnings]
         assert done.exit_code == 0
 
 
