@@ -66,7 +66,7 @@ def test_every_version_has_its_document(upgraded, commit):
 
 
 def comparable(row, columns):
-    ignored = {"age"}
+    ignored = {"age", "follows_unknown_history"}  # 0.10 overlooked the history of a pushed state
     if row.get("encrypted", row.get("opaque")):  # format 1 counted 0, not the last visible objects
         ignored |= {"object_count", "output_count"}
     text = json.dumps({name: row[name] for name in sorted(columns - ignored)})
