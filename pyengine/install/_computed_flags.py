@@ -4,10 +4,11 @@ The result has the form of a cached schema's block, as sql/functions/drift/compa
 it. Only the catalog's generator needs this.
 """
 
-import json
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from typing import Any, TypeAlias
+
+import msgspec
 
 # A block or a nested type in the output of `terraform providers schema -json`.
 _Block: TypeAlias = dict[str, Any]
@@ -17,7 +18,7 @@ def read_computed(documents: Iterable[str]) -> list[dict[str, Any]]:
     """Return the resource types that have such attributes, from the schemas of all releases."""
     releases: dict[tuple[str, str], list[_Block]] = defaultdict(list)
     for document in documents:
-        for source, provider in json.loads(document)["provider_schemas"].items():
+        for source, provider in msgspec.json.decode(document)["provider_schemas"].items():
             for name, schema in provider.get("resource_schemas", {}).items():
                 releases[source, name].append(schema["block"])
 
