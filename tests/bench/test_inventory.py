@@ -42,6 +42,11 @@ LOOKUPS = {
     "the latest 20 changes": "select * from resource_changes order by created_at desc limit 20",
     "who ever had an ID": QUESTIONS["who ever had an ID"],
 }
+# Their warnings name the states without a refresh, or without a record of their root module.
+WITH_RECORDS = {
+    "providers": "select provider, version, count(*) from provider_versions group by 1, 2",
+    "drift": "select state_name, address from drift where drift_kind = 'changed'",
+}
 FILTERS = {
     "all objects": "select address from inventory where {} ->> 'instance_type' = 'm7g.xlarge'",
     "one type": "select address from inventory where type = 'aws_instance' and {} ? 'iops'",
@@ -129,27 +134,36 @@ def test_properties(clusters, size, tmp_path):
             show_cost_of_properties(old, new)
 
 
-@pytest.mark.parametrize("size", SIZES)
-def test_against_the_last_release(clusters, size, tmp_path):
+def test_against_the_last_release(clusters, tmp_path):
     """Filling the cache, and each query with its warnings, before and after the upgrade."""
-    with clusters[max(VERSIONS)].empty_database() as old:
-        fill_with_release(releases.LATEST, old, size, tmp_path)
-        with old.cluster.clone(old) as new:
-            asyncio.run(install.migrate(new.conninfo("postgres")))
-            table = Table()
-            fills = [fill_milliseconds(new) / fill_milliseconds(old) for _ in range(3)]
-            table.ratio("filling the cache", median(fills), 1.15)
-            for database in (old, new):
-                packed_cache_bytes(database)
-            for name, query in ({"filter": FILTER} | QUESTIONS | LOOKUPS).items():
-                reads = msgspec.json.encode(find_reads(pglast.parse_sql(query)[0].stmt)).decode()
-                now = f"{query}; select kl.query_notices(null, '{reads}')"
-                ratio = cpu_ratio((new, now), (old, f"{query}; select kl.query_notice()"))
-                if "resource_references" in query:  # it has more rows
-                    table.note(name, ratio)
-                else:
-                    table.ratio(name, ratio, 1.15)
-            table.show()
+    queries = {"filter": FILTER} | QUESTIONS | LOOKUPS | WITH_RECORDS
+    # These have more rows than in that release, so only their growth is limited.
+    references = {name: text for name, text in queries.items() if "resource_references" in text}
+    limits = dict.fromkeys(["filling the cache", *queries.keys() - references.keys()], 1.15)
+    table = SizeTable("/ last release", limits)
+    upgraded = {}
+    with ExitStack() as stack:
+        for size in SIZES:
+            old = stack.enter_context(clusters[max(VERSIONS)].empty_database())
+            (tmp_path / str(size)).mkdir()
+            fill_with_release(releases.LATEST, old, size, tmp_path / str(size))
+            upgraded[size] = stack.enter_context(old.cluster.clone(old))
+            asyncio.run(install.migrate(upgraded[size].conninfo("postgres")))
+            table.add(size, ratios_to_release(upgraded[size], old, queries))
+        table.show()
+        show_growth(upgraded, measure(upgraded, references), most=1.2)
+
+
+def ratios_to_release(new, old, queries):
+    fills = [fill_milliseconds(new) / fill_milliseconds(old) for _ in range(3)]
+    ratios = {"filling the cache": median(fills)}
+    for database in (old, new):
+        packed_cache_bytes(database)
+    for name, query in queries.items():
+        reads = msgspec.json.encode(find_reads(pglast.parse_sql(query)[0].stmt)).decode()
+        now = f"{query}; select kl.query_notices(null, '{reads}')"
+        ratios[name] = cpu_ratio((new, now), (old, f"{query}; select kl.query_notice()"))
+    return ratios
 
 
 def fill_milliseconds(database):
@@ -301,11 +315,11 @@ def cpu_milliseconds(conn, query):
     return (int(counters.read_text("ascii").split()[0]) - before) / 1e6
 
 
-def show_growth(estates, times):
+def show_growth(estates, times, most=MOST_GROWTH):
     small, large = SIZES[0], SIZES[-1]
     rows = []
     for name, taken in times[large].items():
         growth = taken / times[small][name] / (large / small)
         rows.append((name, f"{times[small][name]:.1f}", f"{taken:.1f}", f"{growth:.2f}"))
     title = f"PostgreSQL {estates[small].cluster.version}, CPU ms"
-    print_table((title, str(small), str(large), f"growth / states, ≤ {MOST_GROWTH}"), rows)
+    print_table((title, str(small), str(large), f"growth / states, ≤ {most}"), rows)
