@@ -66,11 +66,18 @@ def test_every_version_has_its_document(upgraded, commit):
 
 
 def comparable(row, columns):
-    ignored = {"age", "follows_unknown_history"}  # 0.10 overlooked the history of a pushed state
+    ignored = {"age"}
     if row.get("encrypted", row.get("opaque")):  # format 1 counted 0, not the last visible objects
         ignored |= {"object_count", "output_count"}
     text = json.dumps({name: row[name] for name in sorted(columns - ignored)})
     return text.replace(r"\ufdd0", r"\\u")  # how format 1 showed what jsonb cannot store
+
+
+def corrected(row):
+    """0.10 overlooked that a state which begins with a later serial has an unknown past."""
+    if "follows_unknown_history" in row and row["version_no"] == 1 and row["serial"] > 1:
+        return row | {"follows_unknown_history": True}
+    return row
 
 
 def test_every_row_keeps_its_values(upgraded, commit):
@@ -80,7 +87,8 @@ def test_every_row_keeps_its_values(upgraded, commit):
             if old and "state_deleted_at" not in old[0]:  # that release left out deleted states
                 new = [row for row in new if not row.get("state_deleted_at")]
             old_rows, new_rows = (
-                sorted(comparable(row, old[0].keys()) for row in found) for found in (old, new)
+                sorted(comparable(row, old[0].keys()) for row in found)
+                for found in (map(corrected, old), new)
             )
             assert new_rows == old_rows, query
 
