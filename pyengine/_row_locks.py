@@ -35,6 +35,7 @@ LOCK_THE_STATE: Final = frozenset(
         "rollback_state",
         "set_tag",
         "settle_moves",
+        "sort_findings",
         "unlock_state",
         "unset_tag",
     }

@@ -84,7 +84,7 @@ def list_(
     """List the resources changed or deleted outside Terraform.
 
     STATE defaults to the root module's state, or to all states outside a root module. Secrets are
-    masked.
+    masked. Tolerated changes, which no plan would undo, are listed apart and do not count as drift.
     """
     state = state_or_all(ctx, name)
     # Read the ages first, so that a refresh in between cannot make the list look newer than it is.
@@ -100,11 +100,11 @@ def list_(
         drift_list.print_objects_as_json(shown)
     elif form == "csv":
         drift_list.print_objects_as_csv(shown, exact=exact)
-    elif shown:
+    else:
+        if all(row["drift_kind"] == "tolerated" for row in found):
+            click.echo(coverage.if_empty)
         drift_list.print_findings(shown)
         advice = drift_list.advise(shown, state)
-    else:
-        click.echo(coverage.if_empty)
     for notice in [*coverage.notices, *advice]:
         print_notice(notice)
     return coverage.exit_status(found) if detailed_exitcode else 0

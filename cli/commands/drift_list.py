@@ -17,14 +17,17 @@ Row = dict[str, Any]
 _CSV_HEADINGS: Final = ("state", "address", "kind", "changed", "serial", "detected")
 _HEADINGS: Final = ("state", "address", "kind", "age", "changed")
 _OLDER: Final = "older drift, not reverted by a later apply:"
+_TOLERATED: Final = "tolerated changes, which no plan would undo:"
 
 
 def limited(rows: Sequence[Row], limit: int | None, *, with_notice: bool) -> list[Row]:
-    """Return the rows of at most `limit` objects per state. An object's rows are adjacent."""
+    """Return the rows of at most `limit` objects per state. Tolerated changes give way to drift."""
     kept: list[Row] = []
-    for _, of_state in groupby(rows, lambda row: row["state_id"]):
-        for _, of_object in islice(groupby(of_state, lambda row: row["path"]), limit):
-            kept += of_object
+    for _, adjacent in groupby(rows, lambda row: row["state_id"]):
+        of_state = list(adjacent)
+        by_need = sorted(of_state, key=lambda row: row["drift_kind"] == "tolerated")
+        paths = set(islice(dict.fromkeys(row["path"] for row in by_need), limit))
+        kept += [row for row in of_state if row["path"] in paths]
     if with_notice and len(kept) < len(rows):
         shown, total = (
             len({(row["state_id"], row["path"]) for row in some}) for some in (kept, rows)
@@ -49,14 +52,19 @@ def print_objects_as_csv(rows: Sequence[Row], *, exact: bool) -> None:
 
 
 def print_findings(rows: Sequence[Row]) -> None:
-    """Print the recent findings, then the older ones."""
-    recent = [_table_row(row) for row in rows if not row["is_older"]]
-    older = [_table_row(row) for row in rows if row["is_older"]]
-    if recent:
-        print_table(_HEADINGS, recent)
-    if older:
-        click.echo(_OLDER)
-        print_table(_HEADINGS, older)
+    """Print the recent findings, then the older ones, and then those that are tolerated."""
+    sections: dict[str, list[list[object]]] = {"": [], _OLDER: [], _TOLERATED: []}
+    for row in rows:
+        if row["drift_kind"] == "tolerated":
+            heading = _TOLERATED
+        else:
+            heading = _OLDER if row["is_older"] else ""
+        sections[heading].append(_table_row(row))
+    for heading, table in sections.items():
+        if table and heading:
+            click.echo(heading)
+        if table:
+            print_table(_HEADINGS, table)
 
 
 def advise(rows: Sequence[Row], state: str | None) -> list[str]:
@@ -87,10 +95,10 @@ def _rule_for(row: Row) -> str | None:
 
 def _table_row(row: Row) -> list[object]:
     changed = row.get("summary") or _paths(row)  # an older server has no summary
-    if row.get("is_hidden_from_plan"):
+    if row.get("is_hidden_from_plan") and row["drift_kind"] != "tolerated":
         changed = f"{changed} (no plan will show this)"
     if row.get("plan_problem"):
-        changed = f"{changed or 'deleted'} (not checked for adoption: {row['plan_problem']})"
+        changed = f"{changed or 'deleted'} (not planned: {row['plan_problem']})"
     seconds = seconds_since(datetime.fromisoformat(row["detected_at"]))
     return [row["state_name"], title(row), row["drift_kind"], age(seconds), changed]
 

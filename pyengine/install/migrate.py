@@ -136,8 +136,8 @@ async def _install(conn: db.Connection, sql: SqlTree, statements: list[Statement
         await _run(conn, repair, sql.migrations[repair])
     if has_states:
         await _upgrade_history(conn, applied)
-    if has_states and "0040_findings" in applied and not is_format_1:
-        await conn.execute("select kl_internal.split_stored_drift()")
+    if has_states and not is_format_1:
+        await _upgrade_drift(conn, applied)
     if is_new_release:  # it may mask differently, or know other owners
         await _renew_derived(conn, gains_shapes=has_states and "0036_type_shapes" in applied)
     created = [statement for statement in statements if statement.kind != "comment"]
@@ -169,6 +169,14 @@ async def _upgrade_history(conn: db.Connection, applied: tuple[str, ...]) -> Non
         await conn.execute(
             "select kl_internal.record_stored_unknown_ages(), kl_internal.correct_stored_updates()"
         )
+
+
+async def _upgrade_drift(conn: db.Connection, applied: tuple[str, ...]) -> None:
+    """Divide the stored drift of objects into arguments, and that of arguments into fields."""
+    if "0040_findings" in applied:
+        await conn.execute("select kl_internal.split_stored_drift()")
+    if "0044_fields" in applied:
+        await conn.execute("select kl_internal.split_stored_arguments()")
 
 
 async def _apply_migrations(conn: db.Connection, sql: SqlTree) -> tuple[str, ...]:

@@ -65,6 +65,7 @@ class Root(Struct, frozen=True):
     ignore_changes: Mapping[str, Sequence[str]] | None
     # The names of the arguments that each resource block sets, in the same form.
     arguments: Mapping[str, Sequence[str]] | None = None
+    # `kl refresh` leaves this out, and plans after the refresh instead.
     plan: AdoptionPlan | None = None
 
 
@@ -73,14 +74,14 @@ class Change(Struct, frozen=True):
 
     address: str
     deposed: str | None
-    # One of changed, deleted, ignored, computed, normalized or settled.
+    # One of changed, deleted, tolerated, ignored, computed, normalized or settled.
     kind: str
     # Whether the object is gone but stays in the state, because nothing confirms the deletion.
     is_kept: bool
 
     @property
     def is_drift(self) -> bool:
-        """Return whether `kl drift` lists this change by default."""
+        """Return whether this change counts as drift."""
         return self.kind in ("changed", "deleted")
 
     def __str__(self) -> str:

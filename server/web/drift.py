@@ -15,13 +15,19 @@ _ACCEPTED: Final = 10
 # Comparing attributes is the costly part, so _DETAILS does it for one page only.
 _PAGE: Final = """
     select
-        d.state_id, d.path, d.is_older, s.short_name as state,
-        count(*) over () as total, count(*) over (partition by d.is_older, d.state_id) as in_group
-    from kl.drift as d
+        d.state_id, d.path, d.is_tolerated, d.is_older, s.short_name as state,
+        count(*) over () as listed, count(*) filter (where not d.is_tolerated) over () as total,
+        count(*) over (partition by d.is_tolerated, d.is_older, d.state_id) as in_group
+    from (
+        select state_id, path, false, is_older
+        from kl.drift
+        where drift_kind in ('changed', 'deleted')
+        union all
+        select distinct state_id, path, true, false from kl.findings where drift_kind = 'tolerated'
+    ) as d (state_id, path, is_tolerated, is_older)
     join kl.states as s on s.state_id = d.state_id
-    where d.drift_kind in ('changed', 'deleted') and s.short_name ilike all (%(patterns)s)
-        and (%(id)s::uuid is null or d.state_id = %(id)s)
-    order by d.is_older, s.short_name collate "C", d.path collate "C"
+    where s.short_name ilike all (%(patterns)s) and (%(id)s::uuid is null or d.state_id = %(id)s)
+    order by d.is_tolerated, d.is_older, s.short_name collate "C", d.path collate "C"
     limit %(rows)s offset %(skip)s
 """
 _DETAILS: Final = """
@@ -30,7 +36,7 @@ _DETAILS: Final = """
         f.changes, f.detected_at, f.is_hidden_from_plan, f.plan_problem
     from kl.findings as f
     where f.state_id = any (%(ids)s) and f.path = any (%(paths)s)
-        and f.drift_kind in ('changed', 'deleted')
+        and f.drift_kind in ('changed', 'deleted', 'tolerated')
     order by f.argument collate "C" nulls first, f.finding_id
 """
 _ACCEPTED_DRIFT: Final = """
@@ -62,20 +68,26 @@ async def show_drift(reader: Reader, arguments: Arguments) -> Page:
     if skipped and not page:  # an outdated link must not suggest that no drift is left
         return await show_drift(reader, arguments | {"skip": ""})
     ids, paths = [row.state_id for row in page], [row.path for row in page]
-    details: dict[tuple[object, str], list[Any]] = {}
+    details: dict[tuple[object, str, bool], list[Any]] = {}
     for finding in await reader.rows(_DETAILS, ids=ids, paths=paths):
-        details.setdefault((finding.state_id, finding.path), []).append(finding)
+        is_tolerated = finding.drift_kind == "tolerated"
+        details.setdefault((finding.state_id, finding.path, is_tolerated), []).append(finding)
     # Each group has the findings of each of its objects.
     groups: dict[tuple[bool, str, int], list[list[Any]]] = {}
+    tolerated: dict[tuple[bool, str, int], list[list[Any]]] = {}
     for row in page:
-        if findings := details.get((row.state_id, row.path)):  # unless it was just settled
-            groups.setdefault((row.is_older, row.state, row.in_group), []).append(findings)
-    for objects in groups.values():
+        # It has none if it was just settled.
+        if findings := details.get((row.state_id, row.path, row.is_tolerated)):
+            section = tolerated if row.is_tolerated else groups
+            section.setdefault((row.is_older, row.state, row.in_group), []).append(findings)
+    for objects in (*groups.values(), *tolerated.values()):
         await label_hidden(reader, objects[0][0].state_id, list(chain.from_iterable(objects)))
     return "drift.html" if state is None else "state_drift.html", {
         "state": state,
         "groups": groups,
+        "tolerated": tolerated,
         "total": page[0].total if page else 0,
+        "listed": page[0].listed if page else 0,
         "q": terms,
         "skipped": skipped,
         "page_size": _PAGE_OBJECTS,

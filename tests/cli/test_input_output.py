@@ -49,12 +49,13 @@ def test_csv_sends_no_control_characters_to_a_terminal(capfd, monkeypatch):
 def test_webhook_text_is_escaped_and_bounded():
     findings = [Finding('a.b["<!channel>\n&"]'), Finding("a.c", change="🌍" * 9000)]
     drifted = [News(RefreshOutcome(RefreshSummary(f"s{no}")), findings) for no in range(500)]
-    text = compose(["@all`"], drifted, ["500 of 501 states covered"])
+    text, covered = compose(["@all`"], drifted, ["500 of 501 states covered"])
     first, _, third, *rest, last, coverage = text.splitlines()
     assert coverage == "500 of 501 states covered"
     assert first.startswith("Could not refresh `@all'`;")
     assert third.startswith('- s0: a.b["&lt;!channel&gt;\\n&amp;"]')
-    assert last == f"... and {500 - (1 + len(rest)) // 2} more states; see kl drift"
+    assert sum(len(news.findings) for news in covered) == 1 + len(rest)
+    assert last == f"{999 - len(rest)} more findings will follow in the next message; see kl drift"
     assert len(text.encode()) < 40_000
 
 

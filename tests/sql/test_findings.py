@@ -42,7 +42,7 @@ def test_a_finding_is_announced_again_only_if_it_spreads(team):
     assert team.news() == []
     team.refresh(thing(size=3, tags={"a": "2", "b": ""}))
     assert team.news() == ["tags"]
-    assert team.findings() == ["size 1 -> 3", 'tags.a + "2", tags.b + ""']
+    assert team.findings() == ["size 1 -> 3", 'tags.a + "2"', 'tags.b + ""']
 
 
 def test_an_acceptance_covers_its_value(team):

@@ -66,6 +66,26 @@ class Team:
         )
         return {change["address"]: change["kind"] for change in result["changes"]}
 
+    def describe(self, **block):
+        """Cache the schema of the type x_thing."""
+        schemas = {"x_thing": {"version": 0, "block": block}}
+        source = "registry.terraform.io/hashicorp/aws"
+        self.call("cache_provider_schema", source=source, hash="1", provider={}, resources=schemas)
+
+    def sort(self, plan, **entry):
+        """Sort the findings. `plan` returns the planned attributes for those it starts from."""
+        plans = {}
+        for row in self.call("findings_to_plan"):
+            own = {"reading": row["reading"], "from_earlier": plan(row["earlier"])} | entry
+            if row["live"] is not None:
+                own["from_live"] = plan(row["live"])
+            plans[row["address"]] = own
+        return {row["address"]: row["kind"] for row in self.call("sort_findings", plans=plans)}
+
+    def kinds(self):
+        """Return the kind of each listed finding, by its summary."""
+        return {row["summary"]: row["drift_kind"] for row in self.call("list_findings")}
+
     def findings(self):
         """Return the summary of each listed finding, or its address if it is a deletion."""
         return sorted(row["summary"] or row["address"] for row in self.call("list_findings"))

@@ -224,12 +224,12 @@ def _of_blocks(
 
 
 def _with_open_drift(root: RootModule, found: Sequence[FoundObject]) -> list[FoundObject]:
-    """Return those of the objects that `kl drift` lists."""
+    """Return those of the objects that `kl drift` counts as drift."""
     if not found:
         return []
     rows = root.state.call("open_drift", slice=root.state.slice_name)
     # The drift of an object that is gone stays at its stored address.
-    listed = {(row["address"], row["deposed"]) for row in rows}
+    listed = {(row["address"], row["deposed"]) for row in rows if row["kind"] != "tolerated"}
     return [
         drifted
         for drifted in found

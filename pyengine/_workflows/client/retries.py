@@ -28,7 +28,7 @@ READS: Final = frozenset(
     resource_timeline sibling_roots slice_access stale_states state_heads state_history state_id
     state_outline state_status stored_providers unconfigured_resources unmatched_receipts
     verify_state version_no expand_scope fetch_slice overlapping_changes unfinished_runs
-    drift_news drift_to_plan list_findings list_shared_arguments reverted_drift
+    drift_news drift_to_plan findings_to_plan list_findings list_shared_arguments reverted_drift
     review_keys secret_outputs unreviewed_changes
     match_workspaces apply_has_saved changes_since_review current_version_id last_refreshes
     copied_imports list_imports list_policies require_importable plan_conflicts same_objects
@@ -46,7 +46,7 @@ REPEATABLE_WRITES: Final = frozenset(
     record_destroyed record_inventory record_receipts record_root record_state_reads renew_refresh
     announce_drift forget_readings lock_state record_comparisons settle_moves unlock_state
     fill_cache record_checkout record_finding record_switch
-    import_provider_schemas mark_findings_announced
+    import_provider_schemas mark_findings_announced sort_findings
     mark_failure_announced mark_mirror_failure record_failed_refresh
     """.split()  # noqa: SIM905
 )

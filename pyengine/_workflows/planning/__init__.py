@@ -14,6 +14,6 @@ the state, but has no block.
   states. `state_reads` (with `planned_reads`) and `inventory` update the server's records.
   `reverted_drift` warns of undone manual changes, and `summary` renders Markdown.
 - `guards` then judges the plan, by the table in `verdict`. `overlap` is one of its checks.
-- `provider_blocks` uses a plan to evaluate provider blocks for refreshes, and `adoption` one to
-  see whether a block has adopted drift. Both can run in a `mirrored_module`.
+- `provider_blocks` uses a plan to evaluate provider blocks for refreshes, and `drifted_blocks` one
+  to see what an apply would do about drift. Both can run in a `mirrored_module`.
 """

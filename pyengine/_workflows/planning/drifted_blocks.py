@@ -1,46 +1,36 @@
-"""Plan drifted blocks from their values before the drift, to see whether they have adopted it.
+"""Plan blocks from given values of their objects, to see what an apply would do about drift.
 
 The server chooses the objects and their values, and judges the result
-(sql/functions/drift/drift_to_plan.sql). The plan runs in a scratch copy, on a local file with those
+(sql/functions/drift/sort_findings.sql). The plan runs in a scratch copy, on a local file with those
 objects and their dependencies. It reads no resource, and needs no lock.
 """
 
 import re
-from collections.abc import Sequence
-from decimal import Decimal
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
-import msgspec
-from msgspec import Struct
+from msgspec import Raw, Struct
 
-from pyengine._workflows.configuration.addresses import node_of
+from pyengine._workflows.configuration.addresses import Node, node_of
 from pyengine._workflows.configuration.cut import Scope
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.planning.mirrored_module import MirroredModule, Overrides
 from pyengine._workflows.planning.provider_blocks import cut_with_flags
 from pyengine._workflows.planning.rounds import PlanFailedError
 from pyengine._workflows.terraform.errors import quote_errors
-from pyengine._workflows.terraform.shown_plan import with_unknown
-from pyengine._workflows.terraform.state_changes import as_plain_json
+from pyengine._workflows.terraform.plan import Plan, PlannedChange
+from pyengine._workflows.terraform.state_changes import as_plain_json, planned_values
 from pyengine.errors import KilolockError
 
 _MISSING_VARIABLE: Final = re.compile(r'input variable "([\w-]+)" is not set')
 
 
-class _Change(Struct, frozen=True):
-    after: dict[str, Any] | None = None
-    after_unknown: Any = None
+class PlannedObject(Struct, frozen=True):
+    """What a plan makes of an object."""
 
-
-class _ResourceChange(Struct, frozen=True):
-    address: str
-    change: _Change
-    previous_address: str | None = None
-    deposed: str | None = None
-
-
-class _Plan(Struct, frozen=True):
-    resource_changes: list[_ResourceChange] = []
+    # The planned values of the given attributes, or None if no block has that instance.
+    values: dict[str, Any] | None = None
+    is_replaced: bool = False
 
 
 class NoPlanError(KilolockError):
@@ -51,19 +41,24 @@ class NoPlanError(KilolockError):
         self.reason = reason
 
 
-def plan_origins(
-    module: MirroredModule, origins: Overrides, flags: Sequence[str]
-) -> dict[str, dict[str, Any] | None]:
-    """Return the planned values of those attributes, or None if no block has that instance.
+def present_blocks(module: MirroredModule, stored: Iterable[Node]) -> frozenset[Node]:
+    """Return the blocks that manage some stored resources, also after `moved` blocks."""
+    connected = module.statements.connected(stored)
+    return frozenset(node for node in connected if node in module.configuration)
 
-    Raises NoPlanError.
-    """
-    blocks = frozenset(map(node_of, origins))
+
+def plan_from(
+    module: MirroredModule, starts: Overrides, flags: Sequence[str]
+) -> dict[str, PlannedObject]:
+    """Plan objects whose stored attributes are overridden by `starts`. Raises NoPlanError."""
+    blocks = present_blocks(module, map(node_of, starts))
+    if not blocks:
+        return dict.fromkeys(starts, PlannedObject())
     try:
         chosen, plan_flags = cut_with_flags(module, Scope(blocks), flags)
         held = {node for node in chosen.keep - blocks if node.kind == "resource"}
-        with module.scratch(chosen, held, origins) as scratch:
-            shown = module.plan(scratch, plan_flags)
+        with module.scratch(chosen, held, starts) as scratch:
+            plan = module.plan_changes(scratch, plan_flags)
     except FallbackError as exc:
         raise NoPlanError("its block cannot be planned alone", str(exc)) from exc
     except PlanFailedError as exc:
@@ -72,12 +67,25 @@ def plan_origins(
         reason = f"var.{missing[1]} has no value" if missing else "the plan of its block failed"
         raise NoPlanError(reason, quote_errors(output)) from exc
 
-    planned: dict[str, dict[str, Any] | None] = dict.fromkeys(origins)
-    for resource in msgspec.json.Decoder(_Plan, float_hook=Decimal).decode(shown).resource_changes:
-        address, change = resource.previous_address or resource.address, resource.change
-        if address in origins and not resource.deposed and change.after is not None:
-            values = with_unknown(change.after, change.after_unknown)
-            # The keys of some elements have the object's own ID.
-            names = values.keys() & {*origins[address], "id"}
-            planned[address] = {name: as_plain_json(values[name]) for name in names}
-    return planned
+    changes = {change.stored_address: change for change in plan.managed if not change.deposed}
+    return {
+        address: _read_object(plan, changes.get(address), address, start)
+        for address, start in starts.items()
+    }
+
+
+def _read_object(
+    plan: Plan, change: PlannedChange | None, address: str, start: Mapping[str, Raw]
+) -> PlannedObject:
+    """Return the planned values of the attributes in `start`.
+
+    They come with the object's ID, because the keys of some elements have it.
+    """
+    if change is None:
+        stored = plan.state.stored_values(address)
+        return PlannedObject(None if stored is None else {"id": stored.get("id"), **start})
+    if change.actions in (("delete",), ("forget",)):
+        return PlannedObject()
+    planned = planned_values(change)
+    values = {name: as_plain_json(planned[name]) for name in planned.keys() & {*start, "id"}}
+    return PlannedObject(values, is_replaced="create" in change.actions)

@@ -27,6 +27,8 @@ from pyengine._workflows.planning.root_module import variables_to_repeat
 from pyengine._workflows.planning.rounds import PlanFailedError
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.binary import TerraformBinary
+from pyengine._workflows.terraform.plan import Plan
+from pyengine._workflows.terraform.plan_file import read_plan
 from pyengine._workflows.terraform.shown_plan import shown_json
 from pyengine._workflows.terraform.state_blocks import node_and_key, object_key
 from pyengine.provider.lockfile import LOCK_FILE
@@ -105,6 +107,15 @@ class MirroredModule:
 
     def plan(self, scratch: Scratch, flags: Sequence[str]) -> bytes:
         """Plan a scratch directory, and return the plan in JSON. Raises PlanFailedError."""
+        _, show = self._plan(scratch, flags)
+        return show()
+
+    def plan_changes(self, scratch: Scratch, flags: Sequence[str]) -> Plan:
+        """Like `plan`, but read the plan file, which saves another start of the providers."""
+        return read_plan(*self._plan(scratch, flags), tofu=self.binary.is_tofu)
+
+    def _plan(self, scratch: Scratch, flags: Sequence[str]) -> tuple[Path, Callable[[], bytes]]:
+        """Return the plan file, and a function that returns it in JSON."""
         binary, root = self.binary, scratch.shadow.root
         variables: dict[str, str | None] = dict.fromkeys(terraform_flags.VARIABLES)
         variables |= {"TF_DATA_DIR": str(scratch.data), "TF_WORKSPACE": self.workspace}
@@ -117,8 +128,12 @@ class MirroredModule:
             if code:
                 log.seek(0)
                 raise PlanFailedError(scratch.with_real_paths(log.read()))
-        again = variables_to_repeat(binary, lambda: self.configuration, flags)
-        return shown_json(binary.output(["show", "-json", *again, str(plan)], root, variables))
+
+        def show() -> bytes:
+            again = variables_to_repeat(binary, lambda: self.configuration, flags)
+            return shown_json(binary.output(["show", "-json", *again, str(plan)], root, variables))
+
+        return plan, show
 
     def _state_with(self, nodes: AbstractSet[Node], values: Overrides) -> bytes:
         """Return the state with only some resources. A plan would destroy the others."""

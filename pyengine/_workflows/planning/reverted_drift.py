@@ -76,7 +76,7 @@ def _find_overwritten(
     """Return the attributes in which each change overwrites drift. The server compares them."""
     drifted = {}
     for change in changes:
-        has_drift = stored.get(change.stored_address) == "changed" or (
+        has_drift = stored.get(change.stored_address) in ("changed", "tolerated") or (
             plan.state.unrefreshed_values(change.address) is not None
         )
         if has_drift and change.actions != ("create",):

@@ -4,6 +4,7 @@ pyengine/refresh reads the objects of one state. This package adds its root modu
 
     one_root.py      refreshes one state with the configuration of its root module
     drift_inputs.py  what that configuration says about drift
+    sorting.py       plans the blocks that have findings, to tell changed from tolerated
     checkout.py      records its provider versions, module calls and the outputs that it reads
     every_state.py   -all: every state, with the stored provider configurations
     every_root.py    -recursive: every root module below a directory
@@ -14,6 +15,7 @@ pyengine/refresh reads the objects of one state. This package adds its root modu
     failures.py      records failures, and finds the new ones
     coverage.py      words which states are covered, also for kl drift
     news.py          the findings that no webhook was told of
+    news_lines.py    their lines, worst news first
     message.py       the text for the webhook
 
 provider_check.py starts the providers of a state without reading anything.

@@ -4,7 +4,7 @@ A run posts only if it has news: a finding or a failure that no webhook was told
 does not announce the same thing again and again. Each message also says which states are covered.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from pyengine._workflows.client import ServerClient
@@ -12,6 +12,7 @@ from pyengine._workflows.client.webhook import literal, post
 from pyengine._workflows.refreshing.coverage import LastRefresh, count_covered, group_uncovered
 from pyengine._workflows.refreshing.failures import find_new_failures, mark_announced
 from pyengine._workflows.refreshing.news import News, find_news, mark_findings_announced
+from pyengine._workflows.refreshing.news_lines import choose_lines
 from pyengine._workflows.refreshing.summary import RefreshOutcome
 from pyengine._workflows.reporter import Reporter
 from pyengine.errors import KilolockError
@@ -23,7 +24,6 @@ from pyengine.wording import ago, count, listed, seconds_since
 # Well below the 40,000 characters at which Slack truncates; other services take less.
 _MESSAGE_BYTES: Final = 16_000
 _MOST_NAMED: Final = 5
-_MOST_FINDINGS: Final = 10  # of one state
 _OLD_SECONDS: Final = 25 * 3600  # a daily schedule may run a little late
 
 
@@ -42,43 +42,42 @@ def announce(
         return
     failed = [outcome.summary.state for outcome in failures]
     ending = [*_describe_coverage(outcomes), *_link(outcomes, settings)]
-    post(webhook, compose(failed, news, ending), "The next run will try again")
+    text, covered = compose(failed, news, ending)
+    post(webhook, text, "The next run will try again")
     if not dry_run:
         mark_announced(reporter, failures)
-        for of_state in news:
-            mark_findings_announced(reporter, of_state)
+        for of_line in covered:
+            mark_findings_announced(reporter, of_line)
 
 
-def compose(failed: Sequence[str], news: Sequence[News], ending: Sequence[str]) -> str:
-    """Return the message, failures first. It has no errors, because they may quote secrets."""
+def compose(
+    failed: Sequence[str], news: Sequence[News], ending: Sequence[str]
+) -> tuple[str, list[News]]:
+    """Return the message, worst news first, and the findings that its lines cover.
+
+    It has no errors, because they may quote secrets.
+    """
     lines = []
     if failed:
         lines.append(f"Could not refresh {_names(failed)}; the log of this job says why")
-    if news:
-        room = _MESSAGE_BYTES - len("\n".join([*lines, *ending]).encode())
-        lines.append(f"Changes outside Terraform in {count(len(news), 'state')}")
-        for shown, of_state in enumerate(news):
-            text = "\n".join(_describe_findings(of_state))
-            room -= len(text.encode()) + 1
-            if room < 0:
-                lines.append(f"... and {count(len(news) - shown, 'more state')}; see kl drift")
-                break
-            lines.append(text)
-    return "\n".join([*lines, *ending])
+    room = _MESSAGE_BYTES - len("\n".join([*lines, *ending]).encode())
+    chosen = choose_lines(news, room)
+
+    if drift := [line for line in chosen if not line.is_tolerated]:
+        states = {id(line.news.outcome) for line in drift}
+        lines.append(f"Changes outside Terraform in {count(len(states), 'state')}")
+        lines += [line.text for line in drift]
+    if tolerated := [line for line in chosen if line.is_tolerated]:
+        lines.append("Tolerated changes, which no plan would undo; each is named only once")
+        lines += [line.text for line in tolerated]
+    covered = [line.news for line in chosen]
+    if left := _count_findings(news) - _count_findings(covered):
+        lines.append(f"{count(left, 'more finding')} will follow in the next message; see kl drift")
+    return "\n".join([*lines, *ending]), covered
 
 
-def _describe_findings(news: News) -> Iterator[str]:
-    """Yield a line for each of a state's first findings, and count the others."""
-    start = f"- {literal(news.outcome.summary.state)}:"
-    named = [finding for finding in news.findings if not finding.is_inherited]
-    for finding in named[:_MOST_FINDINGS]:
-        deposed = finding.deposed and f"(deposed {finding.deposed})"
-        words = filter(None, (finding.address, deposed, finding.change))
-        yield " ".join([start, *map(literal, words)])
-    if len(named) > _MOST_FINDINGS:
-        yield f"{start} {count(len(named) - _MOST_FINDINGS, 'more finding')}"
-    if inherited := len(news.findings) - len(named):
-        yield f"{start} {count(inherited, 'older finding')} from before its first refresh"
+def _count_findings(news: Sequence[News]) -> int:
+    return sum(len(of_state.findings) for of_state in news)
 
 
 def _link(outcomes: Sequence[RefreshOutcome], settings: Callable[[], Settings]) -> list[str]:

@@ -23,6 +23,12 @@ class Finding(Struct, frozen=True):
     deposed: str | None = None
     change: str | None = None
     is_inherited: bool = False
+    drift_kind: str = "changed"
+    field: str | None = None
+    # The most urgent news has the lowest number.
+    urgency: int = 0
+    # Findings with the same number share a line. None: it gets its own.
+    line: int | None = None
 
 
 @dataclass(frozen=True)

@@ -3,7 +3,8 @@
 A refresh (pyengine/refresh) reads each object of a state directly from its provider plugin. The
 state lacks two inputs for that: the arguments of the providers, and what the blocks say about drift
 (drift_inputs.py). This module takes both from the configuration, for `kl refresh` in a root module
-and for `kl refresh -recursive`. Terraform evaluates the provider blocks in a plan.
+and for `kl refresh -recursive`. Terraform evaluates the provider blocks in a plan. Afterwards, it
+plans the blocks that have findings (sorting.py).
 """
 
 import os
@@ -11,7 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -24,6 +25,8 @@ from pyengine._workflows.planning.provider_blocks import evaluate_blocks
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.refreshing.checkout import record_checkout
 from pyengine._workflows.refreshing.drift_inputs import add_drift_inputs
+from pyengine._workflows.refreshing.sorting import sort_findings
+from pyengine._workflows.refreshing.summary import RefreshTarget
 from pyengine._workflows.reporter import Reporter
 from pyengine._workflows.roots.discovering.mirrored import require_variables
 from pyengine._workflows.roots.running.initialization import install_without_backend
@@ -38,6 +41,8 @@ from pyengine.refresh.result import Message, Options, Progress, ProviderBlock, R
 from pyengine.refresh.run import refresh
 from pyengine.settings import Settings, load
 from pyengine.state_url import StateUrl
+
+_UNREADABLE: Final = "configuration_unreadable"
 
 
 def refresh_root_module(
@@ -77,7 +82,7 @@ def refresh_root_module(
         pull = partial(module.state.read, url.slice)
         local = MirroredModule(module.binary, directory, "default", pull)
         root = Root(directory, blocks, None)
-        return add_drift_inputs(reporter, root, local, flags, connect, url.state, url.slice)
+        return add_drift_inputs(root, local.configuration, flags, connect)
 
     options = replace(options, slice=url.slice)
     connect = use or partial(invocation.connections.use_server, settings)
@@ -86,7 +91,7 @@ def refresh_root_module(
         reporter, directory, url.state, read_root, find_plugins, options, progress, connect
     )
     if local and not options.dry_run:
-        record_checkout(reporter, local, connect, url.state, url.slice)
+        _finish(reporter, local, flags, RefreshTarget(connect, url.state, url.slice), result)
     return result
 
 
@@ -119,7 +124,7 @@ def refresh_mirrored_module(
         module = MirroredModule(binary, locked_in, state.workspace, lambda: use(pull))
         require_variables(module.configuration, terraform_flags.collect("plan", flags))
         root = Root(directory, evaluate_blocks(module, providers, flags), None)
-        return add_drift_inputs(reporter, root, module, flags, use, state.name, "")
+        return add_drift_inputs(root, module.configuration, flags, use)
 
     def find_plugins() -> SearchPath:
         if module is None:  # nothing was installed
@@ -132,8 +137,23 @@ def refresh_mirrored_module(
         reporter, directory, state.name, read_root, find_plugins, options, progress, use
     )
     if module and not options.dry_run:
-        record_checkout(reporter, module, use, state.name, "")
+        _finish(reporter, module, flags, RefreshTarget(use, state.name), result)
     return result
+
+
+def _finish(
+    reporter: Reporter,
+    module: MirroredModule,
+    flags: Sequence[str],
+    target: RefreshTarget,
+    result: Result,
+) -> None:
+    """Record what the root module says, and plan the findings of a refresh that was stored."""
+    record_checkout(reporter, module, target.use, target.state, target.slice)
+    is_stored = result.status in ("succeeded", "failed")
+    has_blocks = all(warning.code != _UNREADABLE for warning in result.warnings)
+    if is_stored and has_blocks:
+        sort_findings(reporter, module, flags, target, result)
 
 
 def _refresh(
@@ -161,7 +181,7 @@ def _refresh(
     except KilolockError as exc:  # stored configurations and providers without arguments still work
         root = Root(directory, dict.fromkeys(providers, ProviderBlock(problem=exc.message)), None)
         notice = Diagnostic("warning", f"ignore_changes was not read: {exc.message}")
-        warnings.append(Message("", None, "configuration_unreadable", str(notice), (notice,)))
+        warnings.append(Message("", None, _UNREADABLE, str(notice), (notice,)))
 
     search = find_plugins()  # `read_root` may have installed them
     result: Result = use(

@@ -1,17 +1,27 @@
--- Drift is a set of findings. A finding is one changed argument, one element of a shared
--- collection, or a deletion. It is a row of kl_internal.drift, and holds no values: before_id names
--- the object with the intended value, and after_id the object as its provider last returned it. So
--- the views mask a finding as they mask those objects.
+-- Drift is a set of findings. A finding is one changed value at any depth, one element of a
+-- collection (fields.sql), or a deletion. It is a row of kl_internal.drift, and holds no values:
+-- before_id names the object with the intended value, and after_id the object as its provider last
+-- returned it. So the views mask a finding as they mask those objects.
 --
 -- 1. Only a provider's read opens a finding (judge_readings.sql): in a refresh, in kl apply
 --    (announce_drift.sql), or in a pushed document. A failed refresh opens them, too.
 -- 2. A read ends a finding if it shows the intended value. Storing the drifted value is no repair,
 --    so a write ends a finding only by giving it a new value (judge_write.sql). Otherwise an apply
 --    makes the finding older.
--- 3. A finding also ends if the configuration adopts it, which takes a plan (drift_to_plan.sql).
+-- 3. A refresh in the root module then plans the block from the live values (sort_findings.sql):
+--
+--        the plan                                        the finding
+--        changes the field, leaves it unknown, or        changed
+--            replaces or destroys the object
+--        leaves it, and a second plan from the old       adopted: it ends after an apply, and is
+--            value gives the live one                        changed until then
+--        leaves it for another reason                    tolerated
+--        cannot be made                                  keeps its kind; a new one is changed
+--
 -- 4. The elements of a shared argument (shared_arguments.sql) belong to the objects that claim
 --    them, in any state (claims.sql). If the block does not set the argument (block_arguments.sql),
---    each element without an owner is a finding, whether it is stored or not.
+--    each element without an owner is a finding, whether it is stored or not. No finding of a
+--    shared argument is tolerated.
 -- 5. A finding is announced once (drift_news.sql). An accepted one is no longer listed, but it is
 --    still watched, so that no later read finds the same value anew.
 --

@@ -58,28 +58,3 @@ language sql immutable
 as $$
     select coalesce(not p_names && array[p_argument, p_shared -> p_argument ->> 'set_by'], false);
 $$;
-
--- Whether no plan shows a change of an argument: the block leaves it to the provider. A provider's
--- default tags manage the tags of every block.
-create or replace function kl_internal.is_hidden_from_plan(
-    p_names    text[],
-    p_argument text,
-    p_schema   jsonb,
-    p_shared   jsonb
-)
-returns boolean
-language sql immutable
-set search_path = pg_catalog, pg_temp
-as $$
-    select p_argument not in ('', 'tags') and kl_internal.is_unset(p_names, p_argument, p_shared)
-        and coalesce(
-            (
-                select described.schema @> '{"computed": true}'
-                from kl_internal.member_schema(p_schema, p_argument) as described (schema)
-                where not described.schema ? 'block'
-            ),
-            -- A schema does not say whether a provider computes a nested block.
-            not p_shared -> p_argument ? 'has_defaults' and p_shared -> p_argument ? 'key',
-            false
-        );
-$$;

@@ -1,7 +1,7 @@
 -- The rule: each view of drift narrows the next one, and all show masked values. A row stands for
 -- those findings of an object that are open, or that ended together, and shows the most serious.
 --
---     current_resource_drift  open, of the kind "changed" or "deleted", and not older than an apply
+--     current_resource_drift  open, changed, tolerated or deleted, and not older than an apply
 --     drift                   open, of any kind and age
 --     drift_history           all that was ever found
 --
@@ -14,20 +14,30 @@ with (security_barrier)
 as
 select
     drift.state_name, drift.address, drift.type, drift.current_attributes,
-    drift.previous_attributes, drift.drift_kind, drift.detected_at_serial,
-    drift.detected_at_version_id, drift.detected_at, drift.refresh_run_id, drift.state_id,
-    drift.path, drift.changes, drift.deposed_key, null::text as acknowledged_reason,
-    null::text as acknowledged_by, null::timestamptz as acknowledged_at
+    drift.previous_attributes,
+    case drift.drift_kind when 'tolerated' then 'changed' else drift.drift_kind end as drift_kind,
+    drift.detected_at_serial, drift.detected_at_version_id, drift.detected_at,
+    drift.refresh_run_id, drift.state_id, drift.path, drift.changes, drift.deposed_key,
+    null::text as acknowledged_reason, null::text as acknowledged_by,
+    null::timestamptz as acknowledged_at
 from kl.drift as drift
-where drift.drift_kind in ('changed', 'deleted') and not drift.is_older;
+where drift.drift_kind in ('changed', 'deleted', 'tolerated') and (
+    not drift.is_older or exists (
+        select
+        from kl_internal.drift as recent
+        where recent.open_state = drift.state_id and recent.path = drift.path
+            and recent.kind = 'tolerated' and recent.left_no is null
+        offset 0  -- an index lookup, and no scan of all drift
+    )
+);
 
 comment on view kl.current_resource_drift is
 'One row for each resource object that was changed or deleted outside Terraform, with secrets
 masked.
 
 Omits older drift, which an apply has left or stored. kl.drift also has those rows, and those that
-need no attention. Accepted drift is in kl.drift_history, so the acknowledged_ columns are always
-null.';
+need no attention. Tolerated drift has the kind "changed" here. Accepted drift is in
+kl.drift_history, so the acknowledged_ columns are always null.';
 
 create or replace view kl.drift
 with (security_barrier)
@@ -45,13 +55,13 @@ comment on view kl.drift is
 the drift is resolved.
 
 A row sums up the object''s most serious rows in kl.findings. It disappears when a refresh finds the
-previous values, when an apply gives the arguments new ones, when the configuration adopts the
+previous values, when an apply gives the fields new ones, when the configuration adopts the
 change, or with kl.accept_drift. If the object moves, the row moves with it.';
 comment on column kl.drift.drift_kind is
-'changed: an argument that a configuration can set. deleted: the object is gone; it may still be in
-the state. computed: only values that the provider computes or that other resources
-manage. normalized: only the representation, private data or schema version. ignored: only arguments
-that ignore_changes or a rule in kl.drift_rules covers.';
+'changed: a value that a plan would undo, or might. deleted: the object is gone; it may still be in
+the state. tolerated: only values that a plan leaves as they are. computed: only values that the
+provider computes or that other resources manage. normalized: only the representation, private data
+or schema version. ignored: only values that ignore_changes or a rule in kl.drift_rules covers.';
 comment on column kl.drift.is_older is
 'Whether an apply has left or stored all of this drift.';
 comment on column kl.drift.state_id is 'The ID of the state. Join views on it.';
@@ -60,7 +70,8 @@ comment on column kl.drift.address is 'The address of the resource instance.';
 comment on column kl.drift.deposed_key is 'Null for the current object of the address.';
 comment on column kl.drift.type is 'The resource type, such as aws_instance.';
 comment on column kl.drift.changes is
-'The attributes that differ, masked: [{"path", "old", "new"}]. Null for a deleted object.';
+'The attributes that differ, masked: [{"path", "old", "new"}]. A tolerated one also has
+"tolerated": true. Null for a deleted object.';
 comment on column kl.drift.current_attributes is
 'The attributes that the provider reported, masked. Null for a deleted object.';
 comment on column kl.drift.previous_attributes is 'The attributes before the drift, masked.';
@@ -134,15 +145,15 @@ as $$
     from kl.drift as drift
     where (p_state is null or drift.state_id = (select kl.state_id(p_state)))
         and (p_state is null or (select kl.state_id(p_state)) is not null)  -- raises without rows
-        and (p_all or drift.drift_kind in ('changed', 'deleted'))
+        and (p_all or drift.drift_kind in ('changed', 'deleted', 'tolerated'))
     order by drift.state_name, drift.state_id, drift.is_older, drift.path;
 $$;
 
 comment on function kl.list_drift(text, boolean) is
 'List the objects that were changed or deleted outside Terraform, in one state or in all states.
 
-p_all: also list drift of the kinds ignored, computed and normalized. The columns are those of
-kl.drift.
+That includes tolerated drift. p_all: also list the kinds ignored, computed and normalized. The
+columns are those of kl.drift.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 -- The finding that stands for its siblings: a recent one of the most serious kind. Of those, it is
@@ -160,6 +171,15 @@ set enable_seqscan = off  -- a cached plan may date from when the table was smal
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
 begin
+    if p_settled_at is null then  -- by itself, this query can stop at the first row of an index
+        return (
+            select sibling.id
+            from kl_internal.drift as sibling
+            where sibling.open_state = p_state_id and sibling.path = p_path
+            order by kl_internal.kind_rank(sibling.kind), sibling.left_no is not null, sibling.id
+            limit 1
+        );
+    end if;
     return (
         select sibling.id
         from kl_internal.sibling_findings(p_state_id, p_path, p_settled_at) as sibling
@@ -188,12 +208,14 @@ as $$
         and finding.settled_at = p_settled_at;
 $$;
 
--- 1 for the most serious kind. Inlined.
+-- 1 for the most serious kind. The index drift_open_idx has this expression. Inlined.
 create or replace function kl_internal.kind_rank(p_kind text)
 returns integer
 language sql immutable parallel safe
 as $$
-    select pg_catalog.array_position('{deleted,changed,ignored,computed,normalized}', p_kind);
+    select pg_catalog.array_position(
+        '{deleted,changed,tolerated,ignored,computed,normalized}', p_kind
+    );
 $$;
 
 create or replace function kl_internal.type_of(p_state_id uuid, p_id bigint)
@@ -228,7 +250,8 @@ begin
 end;
 $$;
 
--- The masked changes of an object's findings of one kind.
+-- The masked changes of an object's findings of one kind. Those of the kind "changed" are followed
+-- by the tolerated ones.
 create or replace function kl_internal.object_changes(
     p_state_id   uuid,
     p_path       text,
@@ -243,16 +266,26 @@ set enable_nestloop = on  -- the caller may turn it off
 set enable_seqscan = off  -- a cached plan may date from when the table was small
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
+declare
+    v_shown constant jsonb := kl_internal.shown_findings(
+        p_state_id, p_path, p_settled_at,
+        array[p_kind, case when p_kind = 'changed' then 'tolerated' end]
+    );
 begin
     return (
-        select coalesce(
-            jsonb_agg(change.value order by finding.argument collate "C", finding.id, change.no),
-            '[]'
-        )
-        from kl_internal.sibling_findings(p_state_id, p_path, p_settled_at) as finding
-        cross join jsonb_array_elements(kl_internal.finding_changes(finding))
-            with ordinality as change (value, no)
-        where finding.kind = p_kind
+        select coalesce(jsonb_agg(
+            change.value
+            order by change.kind <> p_kind, change.argument collate "C", change.id, change.no
+        ), '[]')
+        from (
+            -- Findings can overlap, if their collection has changed its length.
+            select distinct on (given.value)
+                given.value, given.no, finding.kind, finding.argument, finding.id
+            from kl_internal.sibling_findings(p_state_id, p_path, p_settled_at) as finding
+            cross join jsonb_array_elements(v_shown #> array[finding.id::text, 'changes'])
+                with ordinality as given (value, no)
+            order by given.value, finding.id
+        ) as change
     );
 end;
 $$;

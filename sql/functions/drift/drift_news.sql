@@ -1,39 +1,80 @@
 -- The rule: a finding is announced once, by the first job with a webhook that runs after it was
--- found. A chat has a wider audience than the views, so of a finding's values it gets only unmasked
--- numbers, Booleans, and the keys of elements.
+-- found. A tolerated field is named only the first time, even if its finding ends and returns.
+--
+-- A chat has a wider audience than the views, so of a finding's values it gets only unmasked
+-- numbers, Booleans, and the keys of shared elements.
 
 create or replace function kl.drift_news(p_state text, p_slice text default '')
-returns table (finding_id bigint, address text, deposed text, change text, is_inherited boolean)
+returns table (
+    finding_id   bigint,
+    address      text,
+    deposed      text,
+    change       text,
+    is_inherited boolean,
+    drift_kind   text,
+    field        text,
+    urgency      integer,
+    line         bigint
+)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_state_id uuid := (kl_internal.find_state(p_state, 'state:read', p_slice)).id;
-    v_paths    kl_internal.paths := (kl_internal.find_slice(v_state_id, p_slice)).writes;
+    v_state_id constant uuid := (kl_internal.find_state(p_state, 'state:read', p_slice)).id;
+    v_paths    constant kl_internal.paths := (kl_internal.find_slice(v_state_id, p_slice)).writes;
+    v_kinds    constant text[] := '{changed,deleted,tolerated}';
 begin
     return query
+    with objects as materialized (
+        select array_agg(finding) as findings, case when not bool_and(finding.is_inherited) then
+            kl_internal.shown_findings(v_state_id, finding.path, null, v_kinds)
+        end as shown
+        from kl_internal.drift as finding
+        where finding.open_state = v_state_id and not finding.is_announced
+            and finding.kind = any (v_kinds) and v_paths @> finding.path
+        group by finding.path
+    ),
+    news as materialized (
+        select finding.*, worded.name, kl_internal.type_of(v_state_id, finding.before_id) as type,
+            case
+                when finding.kind = 'deleted' then worded.name
+                when not finding.is_inherited
+                    then kl_internal.public_change(finding, worded.name, own.shown -> 'changes')
+            end as change,
+            case
+                when finding.kind = 'tolerated' then 3
+                when finding.kind = 'deleted' or finding.is_added then 1
+                when own.shown -> 'is_hidden' = 'true' then 1  -- such as a bucket's new policy
+                else 2
+            end as urgency
+        from objects as object
+        cross join unnest(object.findings) as finding
+        cross join lateral (select object.shown -> finding.id::text) as own (shown)
+        cross join lateral (
+            select case
+                when finding.kind <> 'deleted' then own.shown ->> 'name'
+                when finding.after_id is null then 'deleted'
+                else 'deleted (not confirmed)'
+            end
+        ) as worded (name)
+    )
     select
-        finding.id, finding.address, finding.deposed,
-        case
-            when finding.kind = 'deleted' and finding.after_id is null then 'deleted'
-            when finding.kind = 'deleted' then 'deleted (not confirmed)'
-            when not finding.is_inherited then
-                kl_internal.public_change(finding.argument, kl_internal.finding_changes(finding))
-        end,
-        finding.is_inherited
-    from kl_internal.drift as finding
-    where finding.open_state = v_state_id and not finding.is_announced
-        and finding.kind in ('changed', 'deleted') and v_paths @> finding.path
-    order by finding.path, finding.argument collate "C", finding.id;
+        news.id, news.address, news.deposed, news.change, news.is_inherited, news.kind, news.name,
+        news.urgency,
+        dense_rank() over (order by news.urgency, news.type, news.name collate "C", news.element)
+    from news
+    order by news.path, news.argument collate "C", news.id;
 end;
 $$;
 
 comment on function kl.drift_news(text, text) is
 'List the findings that no webhook has been told of, with words that a chat may show.
 
-change: the argument, with values only if they are unmasked numbers or Booleans, or an element''s
-key. is_inherited: a state''s first refresh found it in the stored values, so it is only counted.
-Afterwards, call kl.mark_findings_announced.
+field: its name, without indexes and keys of maps. change: the same, with values only if they are
+unmasked numbers or Booleans, or the key of a shared element. is_inherited: a state''s first refresh
+found it in the stored values, so it is only counted. urgency: 1 for a deletion or a hand-made
+element, 3 for a tolerated field, or else 2. line: the same number for the same type, field and
+element, in the order of urgency. Afterwards, call kl.mark_findings_announced.
 Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
 
 create or replace function kl.mark_findings_announced(p_state text, p_findings bigint[])
@@ -47,6 +88,7 @@ begin
     update kl_internal.drift as finding
     set is_announced = true
     where finding.state_id = v_state_id and finding.id = any (p_findings);
+    perform kl_internal.remember_named_fields(v_state_id);
 end;
 $$;
 
@@ -55,18 +97,55 @@ comment on function kl.mark_findings_announced(text, bigint[]) is
 
 Locks: state row. Raises: KL001, KL101, KL102, KL201, KL206.';
 
--- The path of a change is left out, because it may have the key of a map.
-create or replace function kl_internal.public_change(p_argument text, p_changes jsonb)
+-- Record the tolerated fields that are announced, and count those recorded earlier as announced. An
+-- object is known by its identifier, so that this outlasts a move, and pruning.
+create or replace function kl_internal.remember_named_fields(p_state_id uuid)
+returns void
+language sql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+    with tolerated as materialized (
+        select finding.id, finding.is_announced, kl_internal.text_digest(concat_ws(
+            ' ', kl_internal.type_of(p_state_id, finding.after_id),
+            coalesce(nullif(live.attributes ->> 'arn', ''), live.attributes ->> 'id', finding.path),
+            finding.argument, finding.field
+        )) as digest
+        from kl_internal.drift as finding
+        cross join kl_internal.real_attributes(p_state_id, finding.after_id) as live (attributes)
+        where finding.open_state = p_state_id and finding.kind = 'tolerated'
+    ),
+    recorded as (
+        insert into kl_internal.named_fields (state_id, digest)
+        select p_state_id, tolerated.digest from tolerated where tolerated.is_announced
+        on conflict do nothing
+    )
+    update kl_internal.drift as finding
+    set is_announced = true
+    from tolerated
+    join kl_internal.named_fields as named
+        on named.state_id = p_state_id and named.digest = tolerated.digest
+    where finding.state_id = p_state_id and finding.id = tolerated.id and not finding.is_announced;
+$$;
+
+-- p_name: see kl_internal.shown_findings. The path of a change is left out, because it may have the
+-- key of a map.
+create or replace function kl_internal.public_change(
+    p_finding kl_internal.drift,
+    p_name    text,
+    p_changes jsonb
+)
 returns text
 language sql immutable
 set search_path = pg_catalog, pg_temp
 as $$
-    select concat_ws(' ', p_argument, case
+    select concat_ws(' ', p_name, case
         when only_change ? 'element' then concat_ws(' ', case
             when only_change ->> 'path' !~ '^[\w-]+\[\d+\]$' or only_change ?& '{old,new}' then '~'
             when only_change ? 'new' then '+'
             else '-'
         end, only_change ->> 'element')
+        when p_finding.is_added then '+ an element'
+        when p_finding.element is not null then '- an element'
         when jsonb_array_length(p_changes) = 1
             and array[jsonb_typeof(only_change -> 'old'), jsonb_typeof(only_change -> 'new')]
                 <@ '{number,boolean}'

@@ -18,7 +18,8 @@ begin
         order by finding.id desc
     )
     from kl_internal.drift as finding
-    where finding.open_state = v_state_id and finding.kind = 'changed' and finding.deposed is null
+    where finding.open_state = v_state_id and finding.kind in ('changed', 'tolerated')
+        and finding.deposed is null
         and finding.address = any (p_addresses) and v_paths @> finding.path
     group by finding.path, finding.address
     order by finding.path;
@@ -28,7 +29,7 @@ $$;
 comment on function kl.drift_origins(text, text[], text) is
 'Show the values that some objects had before they were changed outside Terraform.
 
-p_addresses: addresses of resource instances. Only open drift of the kind "changed" has rows.
+p_addresses: addresses of resource instances. Only the kinds changed and tolerated have rows.
 p_slice: only the objects that this slice may write.
 previous_attributes: masked as in kl.drift, but only the top-level attributes that have drifted.
 Raises: KL001, KL101, KL102, KL201, KL205, KL206.';

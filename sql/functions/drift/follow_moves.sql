@@ -105,23 +105,24 @@ begin
     perform kl_internal.copy_rules(p_from_id, v_old_ids, p_to_id, v_new_ids);
 
     insert into kl_internal.drift (
-        state_id, path, address, deposed, kind, argument, element, is_added, before_id, after_id,
-        found_no, found_at, is_stored, left_no, is_inherited, is_announced, settled_by, settled_at,
-        reason, actor
+        state_id, path, address, deposed, kind, argument, field, element, is_added, before_id,
+        after_id, found_no, found_at, is_stored, left_no, is_inherited, is_announced, plan_verdict,
+        settled_by, settled_at, reason, actor
     )
     select
         p_to_id, arrived.path, arrived.address, arrived.deposed, finding.kind, finding.argument,
-        finding.element, finding.is_added,
+        finding.field, finding.element, finding.is_added,
         kl_internal.copy_unstored(p_from_id, finding.before_id, arrived),
         kl_internal.copy_unstored(p_from_id, finding.after_id, arrived),
         v_version_no, finding.found_at, false,
         case when finding.left_no is not null then v_version_no end, finding.is_inherited,
-        finding.is_announced, finding.settled_by, finding.settled_at, finding.reason, finding.actor
+        finding.is_announced, finding.plan_verdict, finding.settled_by, finding.settled_at,
+        finding.reason, finding.actor
     from unnest(v_old_ids, v_new_ids) as move (old_id, new_id)
     cross join lateral kl_internal.object_of(p_from_id, move.old_id) as earlier
     cross join lateral kl_internal.object_of(p_to_id, move.new_id) as arrived
     cross join lateral kl_internal.watched_findings(p_from_id, earlier.path) as finding
-    where finding.kind in ('changed', 'deleted', 'ignored')
+    where finding.kind in ('changed', 'deleted', 'tolerated', 'ignored')
     order by finding.id;
 end;
 $$;

@@ -40,21 +40,21 @@ as $$
             select finding.path, finding.address, max(finding.after_id) as id
             from kl_internal.drift as finding
             where finding.open_state = p_state_id and finding.argument <> ''
-                and finding.kind in ('changed', 'ignored')
+                and finding.kind in ('changed', 'tolerated', 'ignored')
             group by finding.path, finding.address
         ) as object
         cross join kl_internal.comparison_for(p_state_id, object.id, object.address) as comparison
     ),
     classified as materialized (
-        select finding.id, coalesce(kl_internal.part_change(
+        select finding.id, kl_internal.sorted_kind(coalesce(kl_internal.part_change(
             kl_internal.intended_value(finding, object.values),
             kl_internal.finding_value(finding, finding.after_id, object.values),
             object.schema, object.ignored
-        ), 'computed') as kind, finding.kind as old_kind
+        ), 'computed'), finding.plan_verdict) as kind, finding.kind as old_kind
         from objects as object
         cross join lateral kl_internal.watched_findings(p_state_id, object.path) as finding
         where finding.settled_at is null and finding.argument <> ''
-            and finding.kind in ('changed', 'ignored')
+            and finding.kind in ('changed', 'tolerated', 'ignored')
     ),
     updated as (
         update kl_internal.drift as finding

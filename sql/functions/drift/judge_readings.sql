@@ -1,15 +1,15 @@
 -- The rule: a provider's read opens a finding for each part of an object that differs from its
--- intended value, and ends the findings of the parts that do not. A part is an argument, or one
--- element of a shared collection.
+-- intended value, and ends the findings of the parts that do not. A part is a field or an element
+-- (fields.sql).
 --
 -- The intended value is the stored one, unless the part has a finding already: a refresh stores
 -- what it reads, so only the finding still knows it. judge_parts.sql has those steps.
 
--- p_planned: see kl.drift_to_plan.
+-- p_are_unset: a plan has shown that the blocks set none of the readings' arguments.
 create or replace function kl_internal.judge_readings(
-    p_origin   kl_internal.reading_origin,
-    p_readings kl_internal.reading[],
-    p_planned  jsonb default null
+    p_origin    kl_internal.reading_origin,
+    p_readings  kl_internal.reading[],
+    p_are_unset boolean default false
 )
 returns void
 language plpgsql volatile
@@ -64,22 +64,21 @@ begin
             v_shared := kl_internal.shared_arguments_of(v_kind[1]);
         end if;
         perform kl_internal.judge_object(
-            p_origin, v_item.reading, v_item.object, v_schema, v_shared,
-            p_planned -> (v_item.object).address, v_last_at
+            p_origin, v_item.reading, v_item.object, v_schema, v_shared, p_are_unset, v_last_at
         );
     end loop;
 end;
 $$;
 
--- Judge an object that its provider has found. p_planned: its planned arguments, or null.
+-- Judge an object that its provider has found.
 create or replace function kl_internal.judge_object(
-    p_origin  kl_internal.reading_origin,
-    p_reading kl_internal.reading,
-    p_live    kl_internal.objects,
-    p_schema  jsonb,
-    p_shared  jsonb,
-    p_planned jsonb,
-    p_last_at timestamptz
+    p_origin    kl_internal.reading_origin,
+    p_reading   kl_internal.reading,
+    p_live      kl_internal.objects,
+    p_schema    jsonb,
+    p_shared    jsonb,
+    p_are_unset boolean,
+    p_last_at   timestamptz
 )
 returns void
 language plpgsql volatile
@@ -96,6 +95,17 @@ declare
     end;
     v_ignored    constant text := kl_internal.ignored_pattern(v_state_id, p_live.address);
     v_values     constant jsonb := kl_internal.watched_values(v_state_id, p_live.path, p_shared);
+    v_judged     constant jsonb := kl_internal.judged_values(v_live, p_shared);
+    v_compared   constant kl_internal.compared_object := (
+        v_state_id, p_live.path::text, p_reading.stored_id, p_reading.live_id,
+        case when v_is_same then v_judged else kl_internal.judged_values(v_stored, p_shared) end,
+        v_judged, p_schema, p_shared, v_ignored,
+        case
+            when p_are_unset then '{}'
+            when p_shared is not null then kl_internal.arguments_set_for(v_state_id, p_live.address)
+        end,
+        p_last_at
+    );
     v_part       kl_internal.part;
     v_is_covered boolean := v_is_same;
 begin
@@ -106,9 +116,7 @@ begin
     ));
     for v_part in
         select part.*
-        from kl_internal.parts_to_judge(
-            p_origin, p_reading, p_live, v_stored, v_live, p_planned, p_schema, p_shared, p_last_at
-        ) as part
+        from kl_internal.parts_to_judge(p_origin, v_compared) as part
         where p_reading.arguments is null
             or kl_internal.effective_name(v_live, part.argument) = any (p_reading.arguments)
     loop
@@ -176,7 +184,7 @@ begin
     if p_reading.is_kept and p_reading.is_doubtful and exists (
         select
         from kl_internal.watched_findings(p_origin.state_id, p_stored.path) as finding
-        where finding.kind = 'changed' and finding.settled_at is null
+        where finding.kind in ('changed', 'tolerated') and finding.settled_at is null
     ) then
         return;
     end if;

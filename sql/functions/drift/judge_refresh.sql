@@ -63,13 +63,15 @@ begin
             else reading
         end
         from unnest(v_readings) as reading
-    ), p_plan -> 'objects');
+    ));
 
     if p_blocks is not null then
-        perform kl_internal.finish_adoption(
-            v_origin, kl_internal.configured_paths(v_state_id, p_run.slice), p_blocks, p_plan,
-            p_gone
+        perform kl_internal.end_unconfigured_deletions(
+            v_origin, kl_internal.configured_paths(v_state_id, p_run.slice), p_blocks, p_gone
         );
+    end if;
+    if p_blocks is not null and p_plan is not null then
+        perform kl_internal.adopt_planned(v_origin, p_run.slice, p_plan);
     end if;
     if p_version_no is null then
         delete from kl_internal.claims as claim
@@ -136,6 +138,35 @@ as $$
     );
 $$;
 
+-- End the deletions of objects that no block wants. p_gone: the objects that the refresh did not
+-- find. They are still in Terraform's state, so the next one would list them anew.
+create or replace function kl_internal.end_unconfigured_deletions(
+    p_origin kl_internal.reading_origin,
+    p_paths  kl_internal.paths,
+    p_blocks jsonb,
+    p_gone   bigint[]
+)
+returns void
+language sql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+    select kl_internal.end_findings(p_origin, array(
+        select finding.id
+        from kl_internal.drift as finding
+        where finding.watched_state = p_origin.state_id and finding.kind = 'deleted'
+            and p_paths @> finding.path
+            and (
+                not p_blocks ? kl_internal.without_keys(finding.address)
+                or finding.deposed is not null
+            )
+            and finding.path not in (
+                select gone.path
+                from unnest(p_gone) as given (id)
+                cross join lateral kl_internal.object_of(p_origin.state_id, given.id) as gone
+            )
+    ), 'adopted');
+$$;
+
 -- The paths that the root module of a state or a slice declares. A permanent slice has its own.
 create or replace function kl_internal.configured_paths(p_state_id uuid, p_slice text)
 returns kl_internal.paths
@@ -164,12 +195,7 @@ as $$
             finding.path, finding.address, finding.deposed, judged.is_kept, case
                 when finding.settled_at is null then finding.kind
                 -- An object is settled only once nothing of it is listed.
-                else coalesce((
-                    select min(other.kind)
-                    from kl_internal.sibling_findings(p_origin.state_id, finding.path, null)
-                        as other
-                    where other.kind in ('changed', 'deleted')
-                ), 'settled')
+                else kl_internal.listed_kind(p_origin.state_id, finding.path)
             end as kind
         from kl_internal.drift as finding
         cross join lateral (
@@ -183,11 +209,27 @@ as $$
             )
         order by
             finding.path, finding.kind not in ('changed', 'deleted'),
-            finding.settled_at is not null, kl_internal.kind_rank(finding.kind)
+            finding.kind <> 'tolerated', finding.settled_at is not null,
+            kl_internal.kind_rank(finding.kind)
     )
     select coalesce(json_agg(json_build_object(
         'address', touched.address, 'deposed', touched.deposed, 'is_kept', touched.is_kept,
         'kind', touched.kind
     ) order by touched.path), '[]')
     from touched;
+$$;
+
+-- The most serious kind with which kl drift lists an object, or "settled".
+create or replace function kl_internal.listed_kind(p_state_id uuid, p_path text)
+returns text
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select coalesce((
+        select finding.kind
+        from kl_internal.drift as finding
+        where finding.state_id = p_state_id
+            and finding.id = kl_internal.leading_finding(p_state_id, p_path, null)
+            and finding.kind in ('changed', 'deleted', 'tolerated')
+    ), 'settled');
 $$;

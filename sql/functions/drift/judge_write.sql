@@ -2,7 +2,7 @@
 -- import puts back what the source had. So a write ends a finding only if it
 --
 -- - removes or replaces the object, unless the finding is its deletion;
--- - gives an argument a value that is neither the drifted one, nor the one in the state that
+-- - gives a field a value that is neither the drifted one, nor the one in the state that
 --   Terraform read. On a mirror, Terraform read the previous import;
 -- - drops an added element that this state had; or
 -- - creates a deleted object again.
@@ -107,7 +107,7 @@ begin
                 )
         ),
         compared as materialized (
-            select written.*, comparison.schema, comparison.ignored, kl_internal.watched_values(
+            select written.*, comparison.*, kl_internal.watched_values(
                 p_version.state_id, written.path, comparison.shared,
                 array[written.previous_id, written.id]
             ) as values
@@ -122,7 +122,7 @@ begin
             case
                 when finding.argument <> '' then kl_internal.is_rewritten(
                     finding, written.previous_id, written.id, p_version.source <> 'move',
-                    written.values, written.schema, written.ignored
+                    written.values, written.schema, written.shared, written.ignored
                 )
                 -- A deletion, or a harmless change of the whole object.
                 when written.relation is null or written.relation = 'successor' then true
@@ -143,6 +143,7 @@ create or replace function kl_internal.is_rewritten(
     p_is_by_terraform boolean,
     p_values          jsonb,
     p_schema          jsonb,
+    p_shared          jsonb,
     p_ignored         text
 )
 returns boolean
@@ -155,13 +156,22 @@ declare
     v_drifted constant jsonb := kl_internal.finding_value(p_finding, p_finding.after_id, p_values);
     -- A listed finding outlasts a change of the computed or ignored values beside it.
     v_counts  constant text[] := array['changed', p_finding.kind];
+    v_keeps_drift boolean;
 begin
     if p_finding.is_added then
         return kl_internal.is_empty(v_written -> p_finding.argument)
             and not kl_internal.is_empty(v_read -> p_finding.argument);
-    elsif (kl_internal.part_change(v_drifted, v_written, p_schema, p_ignored)
-        = any (v_counts)) is not true
-    then
+    end if;
+    v_keeps_drift := (
+        kl_internal.part_change(v_drifted, v_written, p_schema, p_ignored) = any (v_counts)
+    ) is not true;
+    -- If the finding is a whole collection, the write may have changed only another part of it.
+    if not v_keeps_drift and (p_shared ? p_finding.argument) is not true then
+        v_keeps_drift := kl_internal.gives_live_value(
+            kl_internal.intended_value(p_finding, p_values), v_drifted, v_written, p_schema
+        );
+    end if;
+    if v_keeps_drift then
         -- Once Terraform has stored an accepted value, that is the intended one.
         return p_finding.settled_at is not null and p_is_by_terraform;
     end if;

@@ -62,24 +62,25 @@ as $$
     end;
 $$;
 
--- One argument or element of judged values, as {argument: value}. An element keeps its key.
-create or replace function kl_internal.part_of(p_values jsonb, p_argument text, p_element uuid)
+-- One part of judged values, as {argument: value}. See kl_internal.only_at. Inlined.
+create or replace function kl_internal.part_of(
+    p_values   jsonb,
+    p_argument text,
+    p_field    uuid[],
+    p_element  uuid,
+    p_ignored  text default null
+)
 returns jsonb
-language sql immutable
-set search_path = pg_catalog, pg_temp
+language sql stable
 as $$
-    select jsonb_build_object(p_argument, case
-        when p_element is null then p_values -> p_argument
-        else (
-            select jsonb_object_agg(element.key, element.value)
-            from jsonb_each(nullif(p_values -> p_argument, 'null')) as element
-            where kl_internal.text_digest(element.key) = p_element
-        )
-    end);
+    select jsonb_build_object(
+        p_argument, kl_internal.only_at(p_values -> p_argument, p_field, p_element, p_ignored)
+    );
 $$;
 
 -- The judged values of the objects that the findings at a path name, and of p_more_ids, by ID. A
--- large collection can have a finding for each element, so they share this result.
+-- large collection can have a finding for each element, so they share this result. "ignored" has
+-- the object's kl_internal.ignored_pattern.
 create or replace function kl_internal.watched_values(
     p_state_id uuid,
     p_path     text,
@@ -96,6 +97,11 @@ begin
     return (
         select jsonb_object_agg(named.id, kl_internal.judged_values(
             kl_internal.real_attributes(p_state_id, named.id), p_shared
+        )) || jsonb_build_object('ignored', (
+            select kl_internal.ignored_pattern(p_state_id, finding.address)
+            from kl_internal.watched_findings(p_state_id, p_path) as finding
+            where finding.field <> '{}'
+            limit 1
         ))
         from (
             select unnest(array[finding.before_id, finding.after_id])
@@ -116,9 +122,12 @@ create or replace function kl_internal.finding_value(
     p_values  jsonb
 )
 returns jsonb
-language sql immutable
+language sql stable
 as $$
-    select kl_internal.part_of(p_values -> p_id::text, p_finding.argument, p_finding.element);
+    select kl_internal.part_of(
+        p_values -> p_id::text, p_finding.argument, p_finding.field, p_finding.element,
+        p_values ->> 'ignored'
+    );
 $$;
 
 -- The value that a finding's part had, or should have. Inlined.
@@ -143,6 +152,20 @@ begin
         select coalesce(object.abbreviated, kl_internal.projected(object.body)) -> 'attributes'
         from kl_internal.object_of(p_state_id, p_id) as object
     );
+end;
+$$;
+
+-- The real and the masked attributes of an object.
+create or replace function kl_internal.compared_attributes(p_state_id uuid, p_id bigint)
+returns jsonb
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = on  -- the caller may turn it off
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+begin
+    return (select content.compared from kl_internal.content_of(p_state_id, p_id) as content);
 end;
 $$;
 

@@ -13,8 +13,8 @@ begin
         finding.kind = 'deleted' and finding.after_id is not null
             and exists (select from kl_internal.open_object(v_state_id, finding.path))
     from kl_internal.drift as finding
-    where finding.open_state = v_state_id and finding.kind in ('changed', 'deleted')
-        and v_paths @> finding.path
+    where finding.open_state = v_state_id and v_paths @> finding.path
+        and finding.kind in ('changed', 'deleted', 'tolerated')
     order by finding.path, kl_internal.kind_rank(finding.kind);
 end;
 $$;

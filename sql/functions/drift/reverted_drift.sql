@@ -30,22 +30,24 @@ begin
     cross join kl_internal.watched_values(v_state_id, object.path, shared.arguments)
         as watched (values)
     cross join lateral (
-        select unrefreshed.key, null::uuid, jsonb_build_object(unrefreshed.key, unrefreshed.value)
+        select
+            unrefreshed.key, '{}'::uuid[], null::uuid,
+            jsonb_build_object(unrefreshed.key, unrefreshed.value)
         from jsonb_each(kl_internal.judged_values(change.unrefreshed, shared.arguments))
             as unrefreshed
         union all
         select
-            finding.argument, finding.element, kl_internal.intended_value(finding, watched.values)
+            part.argument, part.field, part.element,
+            kl_internal.intended_value(part, watched.values - 'ignored')
         from kl_internal.watched_findings(v_state_id, object.path) as finding
-        where finding.settled_at is null and finding.kind = 'changed' and v_paths @> finding.path
-    ) as origin (argument, element, value)
+        cross join kl_internal.planned_part(finding, shared.arguments) as part
+        where finding.settled_at is null and finding.kind in ('changed', 'tolerated')
+            and v_paths @> finding.path
+    ) as origin (argument, field, element, value)
     where planned.arguments ? origin.argument and kl_internal.overwrites(
-        origin.value, kl_internal.part_of(current.arguments, origin.argument, origin.element),
-        case
-            when kl_internal.is_unknown(planned.arguments -> origin.argument)
-                then jsonb_build_object(origin.argument, planned.arguments -> origin.argument)
-            else kl_internal.part_of(planned.arguments, origin.argument, origin.element)
-        end,
+        origin.value,
+        kl_internal.part_of(current.arguments, origin.argument, origin.field, origin.element),
+        kl_internal.part_of(planned.arguments, origin.argument, origin.field, origin.element),
         null, origin.argument = any (change.arguments)
     )
     order by 1, 2;

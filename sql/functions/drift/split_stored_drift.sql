@@ -24,7 +24,7 @@ begin
         select
             v_row.state_id, v_row.path, v_row.address, v_row.deposed, judged.kind, name.argument,
             part.element, part.element is not null and kl_internal.is_empty(
-                kl_internal.part_of(old.values, name.argument, part.element) -> name.argument
+                kl_internal.part_of(old.values, name.argument, '{}', part.element) -> name.argument
             ),
             v_row.before_id, v_row.after_id, v_row.found_no, v_row.found_at, v_row.run_id,
             v_row.left_no, true, v_row.settled_by, v_row.settled_at, v_row.reason, v_row.actor
@@ -42,8 +42,8 @@ begin
             where v_with.shared -> name.argument ? 'key'
         ) as part (element) on true
         cross join kl_internal.part_change(
-            kl_internal.part_of(old.values, name.argument, part.element),
-            kl_internal.part_of(new.values, name.argument, part.element),
+            kl_internal.part_of(old.values, name.argument, '{}', part.element),
+            kl_internal.part_of(new.values, name.argument, '{}', part.element),
             v_with.schema, v_with.ignored
         ) as judged (kind)
         where judged.kind in ('changed', 'ignored');
@@ -61,6 +61,55 @@ begin
     set settled_no = accepted.found_no
     where accepted.settled_no is null and accepted.settled_at is not null
         and not kl_internal.still_holds(accepted);
+end;
+$$;
+
+-- In 0.10, a finding was a whole argument. The installer divides those into fields, once. They stay
+-- announced.
+create or replace function kl_internal.split_stored_arguments()
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_row  kl_internal.drift%rowtype;
+    v_with record;
+begin
+    for v_row in
+        select old.*
+        from kl_internal.drift as old
+        where old.settled_no is null and old.argument <> '' and old.field = '{}'
+            and old.element is null
+        order by old.id
+    loop
+        v_with := kl_internal.comparison_for(v_row.state_id, v_row.after_id, v_row.address);
+        continue when v_with.shared ? v_row.argument;
+        insert into kl_internal.drift (
+            state_id, path, address, deposed, kind, argument, field, element, is_added, before_id,
+            after_id, found_no, found_at, run_id, is_stored, left_no, is_announced, plan_problem,
+            settled_by, settled_at, reason, actor
+        )
+        select
+            v_row.state_id, v_row.path, v_row.address, v_row.deposed, judged.kind, v_row.argument,
+            part.field, part.element,
+            part.element is not null and kl_internal.is_empty(part.stored -> v_row.argument),
+            v_row.before_id, v_row.after_id, v_row.found_no, v_row.found_at, v_row.run_id,
+            v_row.is_stored, v_row.left_no, v_row.is_announced, v_row.plan_problem,
+            v_row.settled_by, v_row.settled_at, v_row.reason, v_row.actor
+        from kl_internal.watched_values(v_row.state_id, v_row.path, null) as watched (values)
+        cross join kl_internal.field_parts((
+            v_row.state_id, null, v_row.before_id, v_row.after_id,
+            watched.values -> v_row.before_id::text, watched.values -> v_row.after_id::text,
+            v_with.schema, null, v_with.ignored, null, null
+        )::kl_internal.compared_object, v_row.argument) as part
+        cross join kl_internal.part_change(part.stored, part.live, v_with.schema, v_with.ignored)
+            as judged (kind)
+        where judged.kind is not null;
+        if found then
+            delete from kl_internal.drift as old
+            where old.state_id = v_row.state_id and old.id = v_row.id;
+        end if;
+    end loop;
 end;
 $$;
 

@@ -183,6 +183,7 @@ begin
         delete from kl_internal.provider_configs as c where c.state_id = p_state_id;
         delete from kl_internal.drift_rules as r where r.state_id = p_state_id;
         delete from kl_internal.block_arguments as b where b.state_id = p_state_id;
+        delete from kl_internal.named_fields as n where n.state_id = p_state_id;
         delete from kl_internal.sensitive_marks as m where m.state_id = p_state_id;
         delete from kl_internal.removed_marks as m where m.state_id = p_state_id;
         perform kl_internal.drop_cache(p_state_id);

@@ -152,8 +152,9 @@ the drift of the others. p_providers: the version of each provider that ran, for
 
 These come from the root module, and null keeps what is recorded. p_ignore_changes:
 {"aws_instance.web": ["tags"]}. p_blocks: the arguments that each resource block sets, in the same
-form. p_plan: {"objects": {ADDRESS: ATTRIBUTES}, "problems": {ADDRESS: TEXT}} for the rows of
-kl.drift_to_plan; ATTRIBUTES is null if the configuration has no such instance.
+form. p_plan, for a client that does not call kl.sort_findings afterwards: {"objects": {ADDRESS:
+ATTRIBUTES}, "problems": {ADDRESS: TEXT}} for the rows of kl.drift_to_plan; ATTRIBUTES is null if
+the configuration has no such instance.
 
 With the wrong region or account, a provider reports everything as gone. So an object leaves the
 state only if the same refresh found another one of its type under the same provider address and in

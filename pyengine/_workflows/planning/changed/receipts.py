@@ -62,7 +62,10 @@ class Receipts:
         """
         self._root, self._refreshes = root, refreshes
         surroundings = surroundings_of(
-            root.binary, root.state.slice_name, root.settings.always_plan, _pins(root.directory)
+            root.binary,
+            root.state.slice_name,
+            root.settings.always_plan,
+            locked_providers(root.directory),
         )
         self.fingerprints = Fingerprints(
             root.configuration, root.statements, variables, surroundings
@@ -201,7 +204,7 @@ def surroundings_of(
     )
 
 
-def _pins(directory: Path) -> dict[str, list[object]]:
+def locked_providers(directory: Path) -> dict[str, list[object]]:
     """Return the locked versions and hashes, by provider source without the default registry."""
     providers: dict[str, list[object]] = {}
     for source, locked in sorted((read_lock_file(directory) or {}).items()):

@@ -1,0 +1,203 @@
+"""After a refresh, plan the blocks that have findings, so that the server can sort those.
+
+sql/functions/drift/sort_findings.sql has the rule. It chooses the objects and their values, judges
+the plans, and keeps a digest of their inputs. A block is planned again only if that digest differs.
+"""
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from functools import cache, cached_property
+from typing import Any
+
+from msgspec import Raw, Struct
+from msgspec.structs import replace
+
+from pyengine._workflows.configuration.addresses import Node, node_of
+from pyengine._workflows.configuration.fingerprints import Fingerprints, with_values
+from pyengine._workflows.configuration.graph import ALL
+from pyengine._workflows.configuration.variables import Variables
+from pyengine._workflows.planning.changed.receipts import locked_providers, surroundings_of
+from pyengine._workflows.planning.drifted_blocks import NoPlanError, plan_from, present_blocks
+from pyengine._workflows.planning.mirrored_module import MirroredModule, Overrides
+from pyengine._workflows.refreshing.drift_inputs import find_doubt
+from pyengine._workflows.refreshing.summary import RefreshTarget
+from pyengine._workflows.reporter import Reporter
+from pyengine._workflows.terraform import flags as terraform_flags
+from pyengine._workflows.terraform.prior_state import PriorState
+from pyengine._workflows.text import shorten
+from pyengine.errors import KilolockError
+from pyengine.refresh.result import Result
+
+
+class _ToPlan(Struct):
+    """A row of kl.findings_to_plan."""
+
+    address: str
+    reading: int
+    live: dict[str, Raw] | None
+    earlier: dict[str, Raw]
+    inputs: str | None
+
+
+class _Sorted(Struct):
+    """A row of kl.sort_findings."""
+
+    address: str
+    kind: str
+    needs_second_plan: bool
+
+
+class _Inputs(Struct, frozen=True):
+    """What decides the plan of a block."""
+
+    # None if the inputs cannot be listed.
+    digest: str | None
+    reads_data: bool = False
+
+
+def sort_findings(
+    reporter: Reporter,
+    module: MirroredModule,
+    flags: Sequence[str],
+    target: RefreshTarget,
+    result: Result,
+) -> None:
+    """Sort the open findings, and give the changes in `result` their new kinds.
+
+    A failure is a notice, because the refresh itself is done, and the findings keep their kinds.
+    """
+    try:
+        kinds = _Sorting(reporter, module, flags, target).run()
+    except (KilolockError, OSError) as exc:
+        reporter.notice(f"cannot plan the drift of {target.state}: {exc}")
+        return
+    result.changes = [
+        replace(change, kind=kinds[change.address])
+        if change.address in kinds
+        and change.kind in ("changed", "tolerated")
+        and not change.deposed
+        else change
+        for change in result.changes
+    ]
+
+
+class _Sorting:
+    def __init__(
+        self,
+        reporter: Reporter,
+        module: MirroredModule,
+        flags: Sequence[str],
+        target: RefreshTarget,
+    ) -> None:
+        self._reporter, self._module, self._target = reporter, module, target
+        self._flags = flags
+        self._all_flags = terraform_flags.collect("plan", flags)
+        # The argument `plans` of kl.sort_findings.
+        self._plans: dict[str, dict[str, Any]] = {}
+        # The objects that cannot be planned, by the message that says why.
+        self._unplanned: dict[str, list[str]] = defaultdict(list)
+
+    def run(self) -> dict[str, str]:
+        """Return the kind of each object that was planned."""
+        wanted = self._choose(self._target.call(list[_ToPlan], "findings_to_plan"))
+        self._plan("from_live", {row.address: row.live for row in wanted if row.live is not None})
+        first = self._send([row.address for row in wanted])
+
+        left = {row.address for row in first if row.needs_second_plan}
+        self._plan(
+            "from_earlier", {row.address: row.earlier for row in wanted if row.address in left}
+        )
+        second = self._send(sorted(left))
+
+        for message, addresses in self._unplanned.items():
+            self._reporter.notice(f"cannot plan the drift of {shorten(addresses)}: {message}")
+        return {row.address: row.kind for row in (*first, *second)}
+
+    def _choose(self, rows: Sequence[_ToPlan]) -> list[_ToPlan]:
+        """Return the objects whose last plan no longer holds, and begin their entries."""
+        inputs_of, doubt_of = cache(self._read_inputs), cache(self._find_doubt)
+        wanted = []
+        for row in rows:
+            block = node_of(row.address)
+            inputs = inputs_of(block)
+            if inputs.digest is not None and inputs.digest == row.inputs:
+                continue
+            wanted.append(row)
+            self._plans[row.address] = {
+                "reading": row.reading,
+                "inputs": inputs.digest,
+                "reads_data": inputs.reads_data,
+            }
+            if doubt := doubt_of(block):
+                self._give_up([row.address], NoPlanError(doubt))
+        return wanted
+
+    def _find_doubt(self, stored: Node) -> str | None:
+        for block in present_blocks(self._module, [stored]):
+            if doubt := find_doubt(self._module.configuration, self._all_flags, block):
+                return doubt
+        return None
+
+    def _read_inputs(self, block: Node) -> _Inputs:
+        """Hash a block's configuration, its own objects, and the stored values that it reads."""
+        if block not in self._module.configuration:
+            return _Inputs(None)
+        fingerprint = self._fingerprints.of(block)
+        if fingerprint.volatile:
+            return _Inputs(None)
+        values = [self._state.digest(*read) for read in ((block, ALL), *fingerprint.reads)]
+        reads_data = any(node.kind == "data" for node, _ in fingerprint.reads)
+        return _Inputs(with_values(fingerprint.digest, values).hex(), reads_data)
+
+    @cached_property
+    def _fingerprints(self) -> Fingerprints:
+        module = self._module
+        surroundings = surroundings_of(
+            module.binary, self._target.slice, (), locked_providers(module.locked_in)
+        )
+        variables = Variables(module.directory, self._all_flags)
+        return Fingerprints(module.configuration, module.statements, variables, surroundings)
+
+    @cached_property
+    def _state(self) -> PriorState:
+        return PriorState.from_documents(self._module.pull())
+
+    def _plan(self, name: str, starts: Overrides) -> None:
+        """Plan some objects from the given values, and add the results to their entries."""
+        starts = {
+            address: values
+            for address, values in starts.items()
+            if "problem" not in self._plans[address]
+        }
+        waiting: list[Overrides] = [starts] if starts else []
+        while waiting:
+            together = waiting.pop()
+            try:
+                planned = plan_from(self._module, together, self._flags)
+            except NoPlanError as exc:
+                if len(apart := _by_block(together)) > 1:  # one block must not hold up the others
+                    waiting += apart
+                else:
+                    self._give_up(list(together), exc)
+                continue
+            for address, change in planned.items():
+                is_lost = name == "from_live" and change.is_replaced
+                self._plans[address][name] = None if is_lost else change.values
+
+    def _give_up(self, addresses: list[str], error: NoPlanError) -> None:
+        self._unplanned[error.message] += addresses
+        for address in addresses:
+            self._plans[address]["problem"] = error.reason
+
+    def _send(self, addresses: Sequence[str]) -> list[_Sorted]:
+        if not addresses:
+            return []
+        plans = {address: self._plans[address] for address in addresses}
+        return self._target.call(list[_Sorted], "sort_findings", plans=plans)
+
+
+def _by_block(starts: Overrides) -> list[Overrides]:
+    groups: dict[Node, dict[str, Mapping[str, Raw]]] = defaultdict(dict)
+    for address, attributes in starts.items():
+        groups[node_of(address)][address] = attributes
+    return list(groups.values())

@@ -1,0 +1,301 @@
+-- The rule: a changed argument is divided as far as its old and its new parts have certain
+-- partners. Each part is a finding of its own.
+--
+--     old                         new                          findings
+--     {a: 1, b: 1}                {a: 2, b: 2}                 the fields a and b
+--     [{path: "/", code: 200}]    [{path: "/", code: 499}]     the field [0].code
+--     ["ann"]                     ["ann", "bob", "eve"]        the elements "bob" and "eve"
+--     ["ann", "bob"]              ["ann", "eve"]               the whole collection
+--
+-- A policy counts as the list of its statements. A masked value is not divided. A field is stored
+-- as the digests of its keys and indexes, and an element as the digest of its content.
+
+-- The parameters are those of kl_internal.changes_below. p_known: the elements that have findings.
+-- name: the field without indexes, and only up to the first key of a map. changes: masked.
+create or replace function kl_internal.changed_fields(
+    p_path     text,
+    p_real_old jsonb,
+    p_real_new jsonb,
+    p_old      jsonb,
+    p_new      jsonb,
+    p_schema   jsonb,
+    p_known    uuid[]
+)
+returns table (field uuid[], element uuid, name text, changes jsonb)
+language plpgsql immutable rows 2
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_types   constant text[] := array[
+        coalesce(jsonb_typeof(p_old), 'null'), coalesce(jsonb_typeof(p_new), 'null')
+    ];
+    -- A plan has a dynamic value in another form than a state.
+    v_is_atom constant boolean := kl_internal.is_computed(p_schema)
+        or (p_schema ->> 'type' = 'dynamic') is true;
+    v_is_map  constant boolean := p_schema is null
+        or 'map' in (p_schema #>> '{type,0}', lower(kl_internal.nesting(p_schema)));
+    v_keys    constant text[] := array(select kl_internal.member_names(p_old, p_new));
+begin
+    -- Each finding searches its container, so a huge one stays whole.
+    if not v_is_atom and v_types <@ '{object,null}' and cardinality(v_keys) between 1 and 1000 then
+        return query
+        select
+            kl_internal.text_digest(key) || below.field, below.element,
+            case when v_is_map is not true then concat_ws('.', key, below.name) end, below.changes
+        from unnest(v_keys) as key
+        cross join lateral kl_internal.changed_fields(
+            p_path || case
+                when key ~ '^[A-Za-z_][A-Za-z0-9_-]*$' then '.' || key
+                else '[' || to_json(key) || ']'
+            end,
+            p_real_old -> key, p_real_new -> key, p_old -> key, p_new -> key,
+            kl_internal.member_schema(p_schema, key), p_known
+        ) as below
+        where p_real_old -> key is distinct from p_real_new -> key
+        order by key collate "C";
+    elsif not v_is_atom and kl_internal.are_lists(p_old, p_new)
+        and kl_internal.are_lists(p_real_old, p_real_new)
+    then
+        return query
+        select *
+        from kl_internal.changed_elements(
+            p_path, p_real_old, p_real_new, p_old, p_new, p_schema, p_known
+        );
+    else
+        return query
+        select '{}'::uuid[], null::uuid, null::text,
+            kl_internal.changes_below(p_path, p_real_old, p_real_new, p_old, p_new, p_schema);
+    end if;
+end;
+$$;
+
+-- The same for two lists, sets or policies.
+create or replace function kl_internal.changed_elements(
+    p_path     text,
+    p_real_old jsonb,
+    p_real_new jsonb,
+    p_old      jsonb,
+    p_new      jsonb,
+    p_schema   jsonb,
+    p_known    uuid[]
+)
+returns table (field uuid[], element uuid, name text, changes jsonb)
+language plpgsql immutable rows 2
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_is_policy   constant boolean := jsonb_typeof(p_new) is not distinct from 'string';
+    v_path        constant text := p_path || case when v_is_policy then '.Statement' else '' end;
+    v_real_old    constant jsonb := kl_internal.as_list(p_real_old);
+    v_real_new    constant jsonb := kl_internal.as_list(p_real_new);
+    v_old         constant jsonb := kl_internal.as_list(p_old);
+    v_new         constant jsonb := kl_internal.as_list(p_new);
+    v_old_ids     constant uuid[] := kl_internal.element_ids(v_real_old);
+    v_new_ids     constant uuid[] := kl_internal.element_ids(v_real_new);
+    v_removed     constant uuid[] := array(
+        select unnest(v_old_ids) except all select unnest(v_new_ids)
+    );
+    v_added       constant uuid[] := array(
+        select unnest(v_new_ids) except all select unnest(v_old_ids)
+    );
+    -- No new element can be an edit of a removed one, and none is merely repeated.
+    v_are_apart   constant boolean := v_removed || v_added <> '{}'
+        and (v_removed <@ p_known or v_added <@ p_known)
+        and not (v_removed && v_new_ids or v_added && v_old_ids);
+    -- They are blocks or statements, and none has moved. A set may change its order at any time.
+    v_are_aligned constant boolean := cardinality(v_old_ids) = cardinality(v_new_ids)
+        and jsonb_typeof(v_new -> 0) is not distinct from 'object'
+        and (cardinality(v_new_ids) = 1 or not kl_internal.is_set(p_schema))
+        and not exists (
+            select
+            from unnest(v_old_ids, v_new_ids) as pair (old, new)
+            where pair.old <> pair.new and pair.new = any (v_old_ids)
+        );
+begin
+    return query
+    select '{}'::uuid[], single.id, null::text, kl_internal.changes_below(
+        format('%s[%s]', v_path, coalesce(index.new, index.old)), null, null, v_old -> index.old,
+        v_new -> index.new, null
+    )
+    from unnest(v_removed || v_added) as single (id)
+    cross join lateral (
+        select array_position(v_old_ids, single.id) - 1, array_position(v_new_ids, single.id) - 1
+    ) as index (old, new)
+    where v_are_apart or single.id = any (p_known)
+    order by coalesce(index.new, index.old);
+
+    if v_are_apart then
+        return;
+    elsif not v_are_aligned then
+        return query
+        select '{}'::uuid[], null::uuid, null::text,
+            kl_internal.changes_below(p_path, p_real_old, p_real_new, p_old, p_new, p_schema);
+        return;
+    end if;
+    return query
+    select kl_internal.text_digest(no::text) || below.field, below.element, below.name,
+        below.changes
+    from generate_series(0, cardinality(v_new_ids) - 1) as no
+    cross join lateral kl_internal.changed_fields(
+        format('%s[%s]', v_path, no), v_real_old -> no, v_real_new -> no, v_old -> no, v_new -> no,
+        -- A statement stays whole, because its lists have several spellings.
+        case
+            when v_is_policy then '{"type": "dynamic"}'
+            else kl_internal.member_schema(p_schema, '0')
+        end,
+        p_known
+    ) as below
+    where v_real_old -> no <> v_real_new -> no;
+end;
+$$;
+
+-- Whether two values are lists of a moderate length, or policies that differ only in statements.
+create or replace function kl_internal.are_lists(p_old jsonb, p_new jsonb)
+returns boolean
+language sql immutable
+as $$
+    select coalesce(case
+        when jsonb_typeof(p_old) = 'string' or jsonb_typeof(p_new) = 'string' then (
+            select old.document - 'Statement' = new.document - 'Statement'
+            from kl_internal.parsed_document(p_old) as old (document),
+                kl_internal.parsed_document(p_new) as new (document)
+            where old.document ? 'Statement' and new.document ? 'Statement'
+        )
+        else (
+            -- Telling blocks apart costs much more than telling strings apart.
+            select bool_and(
+                jsonb_array_length(list)
+                    <= case jsonb_typeof(list -> 0) when 'object' then 100 else 1000 end
+            )
+            from unnest(array[kl_internal.as_list(p_old), kl_internal.as_list(p_new)]) as list
+            having count(list) = 2
+        )
+    end, false);
+$$;
+
+-- The elements of a list, or the statements of a policy. Null for any other value.
+create or replace function kl_internal.as_list(p_value jsonb)
+returns jsonb
+language sql immutable
+as $$
+    select case coalesce(jsonb_typeof(p_value), 'null')
+        when 'array' then p_value
+        when 'null' then '[]'
+        when 'string'
+            then jsonb_path_query_array(kl_internal.parsed_document(p_value), '$.Statement[*]')
+    end;
+$$;
+
+-- The digest of each element of a list. It does not depend on empty values, or on any order.
+create or replace function kl_internal.element_ids(p_list jsonb)
+returns uuid[]
+language plpgsql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    return array(
+        select kl_internal.text_digest(case
+            when jsonb_typeof(item) not in ('object', 'array') then item
+            else kl_internal.policy_form(kl_internal.plain_form(item, null, true, true))
+        end::text)
+        from jsonb_array_elements(p_list) as item
+    );
+end;
+$$;
+
+-- A value with only one field or element left in it, so that schemas and ignore rules still fit.
+-- Null if it lacks that element. p_ignored: see kl_internal.ignored_pattern.
+create or replace function kl_internal.only_at(
+    p_value   jsonb,
+    p_field   uuid[],
+    p_element uuid,
+    p_ignored text
+)
+returns jsonb
+language plpgsql immutable
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_step   constant uuid := coalesce(p_field[1], p_element);
+    v_list   jsonb;
+    v_key    text;
+    v_no     integer;
+    v_member jsonb;
+begin
+    if v_step is null or kl_internal.is_unknown(p_value) then
+        return p_value;
+    elsif jsonb_typeof(p_value) = 'object' then
+        select key into v_key
+        from jsonb_object_keys(p_value) as key
+        where kl_internal.text_digest(key) = v_step;
+        v_member := p_value -> v_key;
+        if p_field <> '{}' then
+            v_member := kl_internal.only_at(v_member, p_field[2:], p_element, p_ignored);
+        end if;
+        return case
+            when v_member is not null then jsonb_build_object(v_key, v_member)
+            when p_element is null then '{}'
+        end;
+    end if;
+
+    v_list := kl_internal.as_list(p_value);
+    if p_field = '{}' then
+        v_member := v_list -> (array_position(kl_internal.element_ids(v_list), v_step) - 1);
+    else
+        select no into v_no
+        from generate_series(0, jsonb_array_length(v_list) - 1) as no
+        where kl_internal.text_digest(no::text) = v_step;
+        v_member := kl_internal.only_at(v_list -> v_no, p_field[2:], p_element, p_ignored);
+    end if;
+    if v_member is null then
+        return null;
+    elsif jsonb_typeof(p_value) = 'string' then
+        return to_jsonb(jsonb_build_object('Statement', v_member)::text);
+    elsif jsonb_typeof(v_list -> v_no) = 'object' then
+        v_member := v_member || (  -- a rule such as disk[name="data"] needs that field
+            select coalesce(jsonb_object_agg(field.key, field.value), '{}')
+            from jsonb_each(v_list -> v_no) as field
+            where strpos(p_ignored, chr(2) || field.key || chr(1)) > 0
+        );
+    end if;
+    return to_jsonb(array_fill(null::jsonb, array[coalesce(v_no, 0)]) || v_member);
+end;
+$$;
+
+-- kl_internal.changed_fields for an argument. p_old and p_new have the real and the masked
+-- attributes, as in kl_internal.contents. p_schema: the object's.
+create or replace function kl_internal.argument_fields(
+    p_argument text,
+    p_old      jsonb,
+    p_new      jsonb,
+    p_schema   jsonb,
+    p_known    uuid[]
+)
+returns table (field uuid[], element uuid, name text, changes jsonb)
+language sql immutable rows 2
+as $$
+    select part.field, part.element, concat_ws('.', p_argument, part.name), part.changes
+    from kl_internal.changed_fields(
+        p_argument, kl_internal.argument_in(p_old, 0, p_argument),
+        kl_internal.argument_in(p_new, 0, p_argument),
+        kl_internal.argument_in(p_old, 1, p_argument),
+        kl_internal.argument_in(p_new, 1, p_argument),
+        kl_internal.member_schema(p_schema, p_argument), p_known
+    ) as part;
+$$;
+
+-- The effective value of an argument on the real side (0) or the masked side (1) of compared
+-- attributes, which may be masked as a whole. Inlined.
+create or replace function kl_internal.argument_in(p_compared jsonb, p_side integer, p_name text)
+returns jsonb
+language sql immutable
+as $$
+    select case jsonb_typeof(p_compared -> p_side)
+        when 'object'
+            then p_compared -> p_side -> kl_internal.effective_name(p_compared -> 0, p_name)
+        else p_compared -> p_side
+    end;
+$$;

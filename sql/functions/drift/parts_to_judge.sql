@@ -1,0 +1,217 @@
+-- The parts of an object that need a decision (judge_parts.sql): those that differ from the stored
+-- ones, that have a finding, or that may lack an owner.
+create or replace function kl_internal.parts_to_judge(
+    p_origin kl_internal.reading_origin,
+    p_object kl_internal.compared_object
+)
+returns setof kl_internal.part
+language plpgsql stable rows 2
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_argument  text;
+    v_ownership kl_internal.ownership;
+begin
+    for v_argument in
+        select member.name
+        from kl_internal.member_names(p_object.stored, p_object.live) as member (name)
+        where p_object.stored -> member.name is distinct from p_object.live -> member.name
+            -- An argument that a newer provider has introduced has no value to compare with.
+            and (p_object.stored ? member.name or p_object.schema is null)
+        union
+        select shared.key
+        from jsonb_each(p_object.shared) as shared
+        where shared.value ? 'key' and p_object.live -> shared.key <> '{}'
+            and kl_internal.is_unset(p_object.set_arguments, shared.key, p_object.shared)
+        union
+        select finding.argument
+        from kl_internal.watched_findings(p_object.state_id, p_object.path) as finding
+        where finding.argument <> ''
+        order by 1
+    loop
+        if (p_object.shared ? v_argument) is not true then
+            return query select * from kl_internal.field_parts(p_object, v_argument);
+            continue;
+        end if;
+        v_ownership := kl_internal.ownership_of(p_origin, p_object, v_argument);
+        if p_object.shared -> v_argument ? 'key' then
+            return query
+            select * from kl_internal.shared_elements(p_object, v_argument, v_ownership);
+        else
+            return next kl_internal.shared_value(p_object, v_argument, v_ownership);
+        end if;
+    end loop;
+end;
+$$;
+
+-- The parts of an argument that is not shared. A finding of a collection covers all that is in it.
+create or replace function kl_internal.field_parts(
+    p_object   kl_internal.compared_object,
+    p_argument text
+)
+returns setof kl_internal.part
+language plpgsql stable rows 2
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = on  -- the caller may turn it off
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+begin
+    return query
+    with watched as materialized (
+        select finding.field, finding.element
+        from kl_internal.watched_findings(p_object.state_id, p_object.path) as finding
+        where finding.argument = p_argument
+    ),
+    changed as materialized (
+        select divided.field, divided.element, divided.no
+        from kl_internal.argument_fields(
+            p_argument, kl_internal.compared_attributes(p_object.state_id, p_object.stored_id),
+            kl_internal.compared_attributes(p_object.state_id, p_object.live_id), p_object.schema,
+            array(select watched.element from watched where watched.element is not null)
+        ) with ordinality as divided (field, element, name, changes, no)
+        where p_object.stored -> p_argument is distinct from p_object.live -> p_argument
+    ),
+    parts as (
+        select watched.field, watched.element, 0 as no from watched
+        union all
+        select changed.field, changed.element, changed.no
+        from changed
+        where not exists (
+            select
+            from generate_series(0, cardinality(changed.field)) as depth
+            where changed.field[:depth] in (
+                select watched.field from watched where watched.element is null
+            )
+        )
+    )
+    select
+        p_argument, part.element,
+        kl_internal.part_of(
+            p_object.stored, p_argument, part.field, part.element, p_object.ignored
+        ),
+        kl_internal.part_of(p_object.live, p_argument, part.field, part.element, p_object.ignored),
+        false, false, part.field
+    from parts as part
+    group by part.field, part.element
+    order by min(part.no);
+end;
+$$;
+
+-- A shared argument that is no collection, such as a bucket's policy.
+create or replace function kl_internal.shared_value(
+    p_object    kl_internal.compared_object,
+    p_argument  text,
+    p_ownership kl_internal.ownership
+)
+returns kl_internal.part
+language plpgsql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    -- A removed owner leaves a default behind, or its last value. Only a policy is simply gone.
+    v_may_be_left  constant boolean := p_argument <> 'policy'
+        or p_object.shared -> p_argument ? 'has_defaults';
+    v_is_delegated constant boolean := case
+        when p_ownership.is_owned then true
+        -- The block does not want a value, or a removed owner has taken its own away.
+        when kl_internal.is_empty(p_object.live -> p_argument)
+            then p_ownership.is_unset or p_ownership.was_owned
+        else p_ownership.was_owned and v_may_be_left
+    end;
+begin
+    return (
+        p_argument, null::uuid, jsonb_build_object(p_argument, p_object.stored -> p_argument),
+        jsonb_build_object(p_argument, p_object.live -> p_argument), false, v_is_delegated,
+        '{}'::uuid[]
+    );
+end;
+$$;
+
+-- The elements of a shared collection, such as a security group's rules.
+create or replace function kl_internal.shared_elements(
+    p_object    kl_internal.compared_object,
+    p_argument  text,
+    p_ownership kl_internal.ownership
+)
+returns setof kl_internal.part
+language plpgsql stable rows 2
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_stored       constant jsonb := p_object.stored -> p_argument;
+    v_live         constant jsonb := p_object.live -> p_argument;
+    -- Neither the block nor the cloud adds elements, so each one needs an owner.
+    v_needs_owners constant boolean := p_ownership.is_unset
+        and not p_object.shared -> p_argument ? 'has_defaults';
+begin
+    return query
+    with present as (
+        select
+            kl_internal.text_digest(key) as id, v_live ? key as is_live,
+            v_stored -> key is distinct from v_live -> key as differs
+        from kl_internal.member_names(v_stored, v_live) as key
+    ),
+    watched as (
+        select distinct finding.element as id, true as has_finding
+        from kl_internal.watched_findings(p_object.state_id, p_object.path) as finding
+        where finding.argument = p_argument
+    )
+    select
+        p_argument, id, kl_internal.part_of(p_object.stored, p_argument, '{}', id),
+        kl_internal.part_of(p_object.live, p_argument, '{}', id), v_needs_owners,
+        judged.is_delegated, '{}'::uuid[]
+    from present
+    full join watched using (id)
+    cross join lateral (
+        select case
+            when p_ownership.is_owned or id = any (p_ownership.owned) then true
+            when present.is_live then false
+            -- It is gone: the block never had it, or a removed owner has taken it away.
+            else p_ownership.is_unset or p_ownership.was_owned or id = any (p_ownership.once_owned)
+        end
+    ) as judged (is_delegated)
+    where watched.has_finding or not judged.is_delegated and (present.differs or v_needs_owners);
+end;
+$$;
+
+create or replace function kl_internal.ownership_of(
+    p_origin   kl_internal.reading_origin,
+    p_object   kl_internal.compared_object,
+    p_argument text
+)
+returns kl_internal.ownership
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+begin
+    return (
+        with claims as (
+            select
+                claim.element, claim.ended_at > p_origin.read_at as is_current,
+                -- An owner that has ended since the object was last read explains what is gone.
+                claim.ended_at >= greatest(p_object.last_read_at, written.created_at) as is_recent
+            from kl_internal.object_of(p_object.state_id, p_object.stored_id) as stored
+            cross join lateral kl_internal.version_of(p_object.state_id, stored.opened_no)
+                as written
+            cross join kl_internal.claims_on(
+                p_object.state_id, p_object.live_id, p_object.live, p_object.shared -> p_argument
+            ) as claim
+        )
+        select (
+            kl_internal.is_unset(p_object.set_arguments, p_argument, p_object.shared),
+            count(*) filter (where claim.is_current and claim.element is null) > 0,
+            coalesce(array_agg(claim.element) filter (
+                where claim.is_current and claim.element is not null
+            ), '{}'),
+            count(*) filter (where claim.is_recent and claim.element is null) > 0,
+            coalesce(array_agg(claim.element) filter (
+                where claim.is_recent and claim.element is not null
+            ), '{}')
+        )::kl_internal.ownership
+        from claims as claim
+    );
+end;
+$$;

@@ -1,0 +1,264 @@
+-- What the views and the webhook show of some findings of an object, by their IDs:
+--
+--     changes       masked, as in kl.findings
+--     name          the field, without indexes and keys of maps
+--     is_hidden     no plan shows it
+--     plan_problem  why a finding that needs a plan has had none
+--
+-- p_settled_at: see kl_internal.sibling_findings. A deletion has no entry.
+create or replace function kl_internal.shown_findings(
+    p_state_id   uuid,
+    p_path       text,
+    p_settled_at timestamptz,
+    p_kinds      text[]
+)
+returns jsonb
+language plpgsql stable
+security definer  -- analysts call it through views
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = on  -- the caller may turn it off
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+begin
+    return (
+        select jsonb_object_agg(finding.id, finding.shown)
+        from (
+            select array_agg(sibling)
+            from kl_internal.sibling_findings(p_state_id, p_path, p_settled_at) as sibling
+            where sibling.kind = any (p_kinds) and sibling.kind <> 'deleted'
+            group by sibling.before_id, sibling.after_id
+        ) as together (findings)
+        cross join kl_internal.show_together(together.findings) as finding
+    );
+end;
+$$;
+
+-- The same for findings that name the same two objects.
+create or replace function kl_internal.show_together(p_findings kl_internal.drift[])
+returns table (id bigint, shown jsonb)
+language plpgsql stable rows 2
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_any    constant kl_internal.drift := p_findings[1];
+    v_old    constant jsonb := kl_internal.compared_attributes(v_any.state_id, v_any.before_id);
+    v_new    record;
+    v_schema jsonb;
+    v_shared jsonb;
+    v_group  record;
+begin
+    select content.compared, content.type, content.provider into v_new
+    from kl_internal.content_of(v_any.state_id, v_any.after_id) as content;
+    for v_group in
+        select finding.argument, array_agg(finding) as findings
+        from unnest(p_findings) as finding
+        group by finding.argument
+    loop
+        if v_group.argument = '' then
+            return query
+            select finding.id, jsonb_build_object('changes', kl_internal.real_changes(
+                kl_internal.value_changes(
+                    v_any.state_id, v_new.provider, v_new.type, v_old, v_new.compared
+                )
+            ))
+            from unnest(v_group.findings) as finding;
+            continue;
+        end if;
+        if v_shared is null then
+            v_schema := kl_internal.type_block(v_any.state_id, v_new.type, v_new.provider);
+            v_shared := coalesce(kl_internal.shared_arguments_of(v_new.type), '{}');
+        end if;
+        if v_shared ? v_group.argument then
+            return query
+            select *
+            from kl_internal.show_shared(
+                v_group.findings, v_old, v_new.compared, v_schema, v_shared
+            );
+        else
+            return query
+            select *
+            from kl_internal.show_fields(v_group.findings, v_old, v_new.compared, v_schema);
+        end if;
+    end loop;
+end;
+$$;
+
+-- The findings of one argument that is not shared. p_old, p_new: real and masked attributes.
+create or replace function kl_internal.show_fields(
+    p_findings kl_internal.drift[],
+    p_old      jsonb,
+    p_new      jsonb,
+    p_schema   jsonb
+)
+returns table (id bigint, shown jsonb)
+language plpgsql stable rows 2
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_argument constant text := (p_findings[1]).argument;
+    v_fields   constant jsonb := (
+        select jsonb_object_agg(concat(part.field, part.element), to_jsonb(part))
+        from kl_internal.argument_fields(
+            v_argument, p_old, p_new, p_schema,
+            array_remove(array(select finding.element from unnest(p_findings) as finding), null)
+        ) as part
+    );
+begin
+    return query
+    select finding.id, jsonb_build_object(
+        'name', coalesce(part.field ->> 'name', v_argument),
+        'changes', (
+            select coalesce(jsonb_agg(change || case
+                when finding.kind = 'tolerated' then '{"tolerated": true}'::jsonb
+                else '{}'
+            end), '[]')
+            -- Since the finding was opened, a mask or a new element may have made it part of more.
+            from jsonb_array_elements(kl_internal.real_changes(coalesce(
+                part.field -> 'changes',
+                kl_internal.argument_changes(v_argument, p_old, p_new, p_schema)
+            ))) as change
+        ),
+        'is_hidden', finding.kind = 'tolerated',
+        'plan_problem', case
+            when finding.kind = 'changed' and finding.plan_verdict is null
+                and finding.deposed is null then 'it needs a refresh in the root module'
+        end
+    )
+    from unnest(p_findings) as finding
+    cross join lateral (select v_fields -> concat(finding.field, finding.element)) as part (field);
+end;
+$$;
+
+-- The same for a shared argument.
+create or replace function kl_internal.show_shared(
+    p_findings kl_internal.drift[],
+    p_old      jsonb,
+    p_new      jsonb,
+    p_schema   jsonb,
+    p_shared   jsonb
+)
+returns table (id bigint, shown jsonb)
+language plpgsql stable rows 2
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_any       constant kl_internal.drift := p_findings[1];
+    v_entry     constant jsonb := p_shared -> v_any.argument;
+    v_schema    constant jsonb := kl_internal.member_schema(p_schema, v_any.argument);
+    -- No plan is made for an argument that the block leaves to its owners.
+    v_is_hidden constant boolean := (
+        v_entry ? 'key' and not v_entry ? 'has_defaults' or v_schema @> '{"computed": true}'
+    ) and kl_internal.is_unset(
+        kl_internal.arguments_set_for(v_any.state_id, v_any.address), v_any.argument, p_shared
+    );
+    v_elements  constant jsonb := case when v_entry ? 'key' then
+        kl_internal.element_changes(p_findings, p_old, p_new, v_schema, v_entry)
+    end;
+begin
+    return query
+    select finding.id, jsonb_build_object(
+        'name', finding.argument, 'is_hidden', v_is_hidden and finding.kind = 'changed',
+        'changes', case
+            when finding.element is not null then coalesce(v_elements -> finding.id::text, '[]')
+            else kl_internal.real_changes(
+                kl_internal.argument_changes(finding.argument, p_old, p_new, p_schema)
+            )
+        end
+    )
+    from unnest(p_findings) as finding;
+end;
+$$;
+
+-- The masked changes of a whole argument.
+create or replace function kl_internal.argument_changes(
+    p_argument text,
+    p_old      jsonb,
+    p_new      jsonb,
+    p_schema   jsonb
+)
+returns jsonb
+language sql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+    select kl_internal.changes_below(
+        p_argument, kl_internal.argument_in(p_old, 0, p_argument),
+        kl_internal.argument_in(p_new, 0, p_argument),
+        kl_internal.argument_in(p_old, 1, p_argument),
+        kl_internal.argument_in(p_new, 1, p_argument),
+        kl_internal.member_schema(p_schema, p_argument)
+    );
+$$;
+
+-- The changes of elements of a shared collection, by finding. A key is shown only if the masked
+-- element has it, too.
+create or replace function kl_internal.element_changes(
+    p_findings kl_internal.drift[],
+    p_old      jsonb,
+    p_new      jsonb,
+    p_schema   jsonb,
+    p_shared   jsonb
+)
+returns jsonb
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_argument constant text := (p_findings[1]).argument;
+    -- The last index of each key on each side, by the side and the key's digest.
+    v_places   constant jsonb := (
+        select jsonb_object_agg(
+            side.no || ' ' || kl_internal.text_digest(element.key),
+            jsonb_build_object('no', element.no, 'key', element.key) order by element.no
+        )
+        from unnest(array[p_old, p_new]) with ordinality as side (compared, no)
+        cross join kl_internal.elements_of(side.compared -> 0, v_argument, p_shared) as element
+    );
+begin
+    return (
+        select jsonb_object_agg(finding.id, (
+            select coalesce(jsonb_agg(change || jsonb_build_object('element', shown.key)), '[]')
+            from jsonb_array_elements(kl_internal.real_changes(kl_internal.changes_below(
+                format('%s[%s]', v_argument, coalesce(place.new, place.old) -> 'no'),
+                p_old #> array['0', v_argument, place.old ->> 'no'],
+                p_new #> array['0', v_argument, place.new ->> 'no'],
+                masked.old, masked.new, kl_internal.member_schema(p_schema, '0')
+            ))) as change
+        ))
+        from unnest(p_findings) as finding
+        cross join lateral (
+            select
+                case when not finding.is_added then v_places -> ('1 ' || finding.element) end,
+                v_places -> ('2 ' || finding.element)
+        ) as place (old, new)
+        cross join lateral (
+            select
+                kl_internal.masked_element(p_old, v_argument, place.old ->> 'no'),
+                kl_internal.masked_element(p_new, v_argument, place.new ->> 'no')
+        ) as masked (old, new)
+        cross join lateral (
+            select case
+                when coalesce(place.new, place.old) ->> 'key' = any (kl_internal.element_keys(
+                    coalesce(masked.new, masked.old), p_shared ->> 'key', p_new #>> '{0,id}'
+                )) then coalesce(place.new, place.old) ->> 'key'
+                else '(sensitive value)'
+            end
+        ) as shown (key)
+        where coalesce(place.new, place.old) is not null
+    );
+end;
+$$;
+
+-- The collection may be masked as a whole. Null without an index. Inlined.
+create or replace function kl_internal.masked_element(p_compared jsonb, p_argument text, p_no text)
+returns jsonb
+language sql immutable
+as $$
+    select case when p_no is not null then
+        coalesce(p_compared #> array['1', p_argument, p_no], '"(sensitive value)"')
+    end;
+$$;

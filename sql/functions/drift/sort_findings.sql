@@ -1,0 +1,297 @@
+-- The rule: plans decide what a finding is, and no schema can (about_drift.sql has the table).
+--
+-- 1. The first plan starts from the live values. If it would undo the finding, that is "changed".
+-- 2. Otherwise the block may have adopted the live value, or may leave the field alone. A second
+--    plan tells which, because it starts from the value before the drift.
+--
+-- Example: retention drifts from 30 to 90.
+--
+--     the block has    first plan  second plan  verdict
+--     retention = 30   90 -> 30                 undone
+--     retention = 90   90          30 -> 90     adopted
+--     no retention     90          30           tolerated
+--
+-- A deletion and a shared argument are never tolerated, so they get only the second plan.
+
+create or replace function kl.sort_findings(p_state text, p_plans jsonb, p_slice text default '')
+returns table (address text, kind text, needs_second_plan boolean)
+language plpgsql volatile security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_state  constant kl_internal.states := kl_internal.lock_state_row(p_state);
+    v_origin constant kl_internal.reading_origin := (
+        v_state.id, v_state.version_no, false, null, false, clock_timestamp(), clock_timestamp()
+    );
+    v_object record;
+begin
+    for v_object in
+        select object.*
+        from kl_internal.objects_to_plan(v_state.id, p_slice) as object
+        -- Another refresh may have read the object since.
+        where p_plans -> object.address -> 'reading' = to_jsonb(object.reading)
+    loop
+        address := v_object.address;
+        needs_second_plan := not kl_internal.sort_object(
+            v_origin, v_object.findings, v_object.applied, p_plans -> address
+        );
+        kind := kl_internal.listed_kind(v_state.id, (v_object.findings[1]).path);
+        return next;
+    end loop;
+    perform kl_internal.remember_named_fields(v_state.id);
+end;
+$$;
+
+comment on function kl.sort_findings(text, jsonb, text) is
+'Decide from plans whether findings are changed, adopted or tolerated.
+
+p_plans has an entry for some addresses of kl.findings_to_plan. "reading": from that row.
+"from_live", "from_earlier": the attributes that a plan from those values gives, with
+{"(unknown)": true} for an unknown value; null if it removes the object, and for "from_live" also if
+it replaces it. "problem": why a plan cannot be made. "inputs": a digest of all that decides the
+plans, or null. "reads_data": data sources decide them, too. kind: the object''s most serious one, or
+"settled". needs_second_plan: call again with both plans. The values are not stored.
+Locks: state row. Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
+
+-- Record the verdicts for the findings of one object. p_applied: those that end if they are
+-- adopted. p_plans: an entry as for kl.sort_findings. Returns whether it lacks no plan.
+create or replace function kl_internal.sort_object(
+    p_origin   kl_internal.reading_origin,
+    p_findings kl_internal.drift[],
+    p_applied  bigint[],
+    p_plans    jsonb
+)
+returns boolean
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+as $$
+declare
+    v_first       constant kl_internal.drift := p_findings[1];
+    v_with        constant record := kl_internal.comparison_for(
+        v_first.state_id, v_first.before_id, v_first.address
+    );
+    -- The values of the objects by ID, and those of the plans by name.
+    v_values      constant jsonb := coalesce(
+        kl_internal.watched_values(v_first.state_id, v_first.path, v_with.shared) - 'ignored', '{}'
+    ) || kl_internal.judged_plans(p_findings, p_plans, v_with.shared);
+    v_finding     kl_internal.drift;
+    v_verdict     text;
+    v_is_complete boolean := true;
+begin
+    foreach v_finding in array p_findings loop
+        v_verdict := case
+            when v_finding.kind = 'deleted' then kl_internal.deletion_verdict(v_finding, p_plans)
+            else kl_internal.plan_verdict(v_finding, v_values, v_with.schema, v_with.shared)
+        end;
+        if v_verdict = 'adopted' and v_finding.id = any (p_applied) then
+            perform kl_internal.end_findings(p_origin, array(  -- with the accepted ones before it
+                select same.id
+                from kl_internal.watched_findings(v_finding.state_id, v_finding.path) as same
+                where (same.argument, same.field) = (v_finding.argument, v_finding.field)
+                    and same.element is not distinct from v_finding.element
+            ), 'adopted');
+        else
+            perform kl_internal.record_verdict(v_finding, v_verdict, p_plans);
+        end if;
+        v_is_complete := v_is_complete and coalesce(v_verdict, p_plans ->> 'problem') is not null;
+    end loop;
+
+    -- A block may turn out to set no element of a collection, as with an empty dynamic block. Then
+    -- the stored elements need owners, too.
+    perform kl_internal.judge_readings(p_origin, array[(
+        max(finding.after_id), max(finding.after_id), array_agg(finding.argument), false, false
+    )::kl_internal.reading], p_are_unset => true)
+    from unnest(p_findings) as finding
+    where v_with.shared -> finding.argument ? 'key'
+        and v_values -> 'from_earlier' -> finding.argument = '{}'
+    having count(*) > 0;
+    return v_is_complete;
+end;
+$$;
+
+-- The judged values of the plans that were made, and "earlier", from which the second one starts.
+create or replace function kl_internal.judged_plans(
+    p_findings kl_internal.drift[],
+    p_plans    jsonb,
+    p_shared   jsonb
+)
+returns jsonb
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select jsonb_object_agg(plan.name, plan.values)
+    from (values
+        ('earlier', kl_internal.judged_values(
+            kl_internal.plan_start(p_findings, p_shared, p_is_live => false), null
+        )),
+        ('from_live', kl_internal.judged_values(p_plans -> 'from_live', null)),
+        ('from_earlier', kl_internal.planned_arguments(
+            nullif(p_plans -> 'from_earlier', 'null'), p_shared
+        ))
+    ) as plan (name, values)
+    where plan.name = 'earlier' or p_plans ? plan.name;
+$$;
+
+-- "undone", "adopted", "tolerated", or null if a plan is missing.
+create or replace function kl_internal.plan_verdict(
+    p_finding kl_internal.drift,
+    p_values  jsonb,
+    p_schema  jsonb,
+    p_shared  jsonb
+)
+returns text
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_argument  constant text := p_finding.argument;
+    v_is_shared constant boolean := (p_shared ? v_argument) is true;
+    v_part      constant kl_internal.drift := kl_internal.planned_part(p_finding, p_shared);
+    v_intended  constant jsonb := kl_internal.intended_value(v_part, p_values);
+    v_live      constant jsonb := kl_internal.finding_value(v_part, v_part.after_id, p_values);
+    v_has_first constant boolean := p_values ? 'from_live' and not v_is_shared;
+    v_second    constant jsonb := kl_internal.part_of(
+        p_values -> 'from_earlier', v_argument, v_part.field, v_part.element
+    );
+    v_is_given  boolean;
+begin
+    if v_has_first and not (p_values -> 'from_live' ? v_argument and kl_internal.gives_live_value(
+        v_intended, v_live,
+        kl_internal.part_of(p_values -> 'from_live', v_argument, v_part.field, null), p_schema
+    )) then
+        return 'undone';
+    elsif not p_values ? 'from_earlier' then
+        return null;
+    end if;
+
+    v_is_given := case
+        when not p_values -> 'from_earlier' ? v_argument then false
+        when kl_internal.is_unknown(v_second -> v_argument) then false
+        when v_is_shared and v_part.is_added
+            then kl_internal.has_planned_fields(v_live -> v_argument, v_second -> v_argument)
+        when v_is_shared then kl_internal.gives_live_value(v_intended, v_live, v_second, p_schema)
+        -- The block leaves the field as it finds it.
+        when kl_internal.value_change(
+            kl_internal.part_of(p_values -> 'earlier', v_argument, v_part.field, null), v_second,
+            p_schema
+        ) is distinct from 'changed' then false
+        -- The block sets the collection, and the first plan has found the live one right.
+        when p_finding.element is not null and v_has_first then true
+        else kl_internal.gives_live_value(v_intended, v_live, v_second, p_schema)
+    end;
+    return case
+        when v_is_given then 'adopted'
+        when v_has_first then 'tolerated'
+        when v_is_shared then 'undone'
+    end;
+end;
+$$;
+
+-- A deletion is adopted if the block no longer has that instance. But while Terraform's state has
+-- the object, the next refresh would list it anew.
+create or replace function kl_internal.deletion_verdict(p_finding kl_internal.drift, p_plans jsonb)
+returns text
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select case
+        when not p_plans ? 'from_earlier' then null
+        when p_plans -> 'from_earlier' <> 'null' then 'undone'
+        when exists (
+            select from kl_internal.open_object(p_finding.state_id, p_finding.path)
+            union all
+            select
+            from kl_internal.removed_imports(
+                p_finding.state_id, (kl_internal.current_version(p_finding.state_id)).version_no,
+                kl_internal.exact_paths(array[p_finding.path])
+            )
+        ) then 'undone'
+        else 'adopted'
+    end;
+$$;
+
+-- Without a verdict, the finding keeps its kind, and the next refresh tries again.
+create or replace function kl_internal.record_verdict(
+    p_finding kl_internal.drift,
+    p_verdict text,
+    p_plans   jsonb
+)
+returns void
+language sql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+    update kl_internal.drift as finding
+    set plan_verdict = coalesce(p_verdict, finding.plan_verdict),
+        kind = case
+            when finding.kind = 'deleted' or p_verdict is null then finding.kind
+            else kl_internal.sorted_kind('changed', p_verdict)
+        end,
+        plan_problem = case when p_verdict is null then p_plans ->> 'problem' end,
+        -- A data source can change unseen, and a finding must not stay tolerated because of that.
+        plan_inputs = case
+            when p_verdict = 'tolerated' and p_plans -> 'reads_data' = 'true' then null
+            when p_verdict is not null then p_plans ->> 'inputs'
+        end,
+        is_announced = finding.is_announced
+            and (p_verdict = 'undone' and finding.plan_verdict <> 'undone') is not true
+    where finding.state_id = p_finding.state_id and finding.id = p_finding.id;
+$$;
+
+-- The kind of a finding, from that of its change and from its verdict. Inlined.
+create or replace function kl_internal.sorted_kind(p_kind text, p_verdict text)
+returns text
+language sql immutable
+as $$
+    select case when p_kind = 'changed' and p_verdict = 'tolerated' then p_verdict else p_kind end;
+$$;
+
+-- A finding as it is compared with a plan. An element is known by its content, of which a plan may
+-- have only a part. So its whole collection is compared, unless that is shared and has keys.
+create or replace function kl_internal.planned_part(p_finding kl_internal.drift, p_shared jsonb)
+returns kl_internal.drift
+language plpgsql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if (p_shared ? p_finding.argument) is not true then
+        p_finding.element := null;
+        p_finding.is_added := false;
+    end if;
+    return p_finding;
+end;
+$$;
+
+-- Whether a planned or written value has all that the live one has instead of the intended one.
+create or replace function kl_internal.gives_live_value(
+    p_intended jsonb,
+    p_live     jsonb,
+    p_given    jsonb,
+    p_schema   jsonb
+)
+returns boolean
+language sql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+    select not kl_internal.overwrites(p_intended, p_live, p_given, p_schema, p_is_argument => true)
+        and kl_internal.value_change(p_intended, p_given, p_schema) is not distinct from 'changed';
+$$;
+
+-- Whether a plan has an element of a shared collection, given as {key: element}. The provider may
+-- fill in the fields that the block leaves out.
+create or replace function kl_internal.has_planned_fields(p_live jsonb, p_planned jsonb)
+returns boolean
+language sql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+    select not kl_internal.is_empty(p_planned) and not exists (
+        select
+        from jsonb_each(nullif(p_planned, 'null')) as element
+        cross join jsonb_each(element.value) as field
+        where not field.value @? '$.**."(unknown)"' and not coalesce(
+            kl_internal.overwritten_form(p_live -> element.key -> field.key)
+                @> kl_internal.overwritten_form(kl_internal.plain_form(field.value, null, false)),
+            field.value in ('false', '0')
+        )
+    );
+$$;
