@@ -207,7 +207,7 @@ create table kl_internal.deployed_functions (
     constraint deployed_functions_only_row_check check (only_row)
 );
 
--- One finding: a changed argument, an element of a shared collection, or a deletion. See
+-- One finding: a changed value, an element of a collection, or a deletion. See
 -- functions/drift/about_drift.sql.
 -- before_id: the object with the intended value. after_id: the object as its provider last
 -- returned it. kind: only changed and deleted need attention.
@@ -253,15 +253,27 @@ create table kl_internal.drift (
     -- state_id while the finding is open, or accepted and not yet over.
     watched_state  uuid generated always as (case when settled_no is null then state_id else
         null::uuid end) stored,
+    -- A finding becomes a field, and a plan sorts it. functions/drift/about_drift.sql has the
+    -- model. The installer divides the open and the accepted findings (split_stored_drift.sql). The
+    -- digests of the steps from the argument to a value or a collection in it.
+    field          uuid[] not null default '{}'::uuid[],
+    -- What the last plan has shown. Null: there was none.
+    plan_verdict   text,
+    -- The client's digest of that plan's inputs. Null: the next refresh plans again.
+    plan_inputs    text,
     constraint drift_pkey primary key (state_id, id),
-    constraint drift_kind_check check (kind = any (array['changed', 'deleted', 'computed',
-        'normalized', 'ignored'])),
+    constraint drift_kind_check check (kind = any (array['changed', 'deleted', 'tolerated',
+        'computed', 'normalized', 'ignored'])),
+    constraint drift_plan_verdict_check check (plan_verdict = any (array['undone', 'adopted',
+        'tolerated'])),
     constraint drift_state_id_fkey foreign key (state_id) references kl_internal.states(id) on
         delete cascade
 );
 create index drift_listed_idx on kl_internal.drift (state_id) where settled_at is null and (kind =
         any (array['changed', 'deleted']));
-create index drift_open_idx on kl_internal.drift (open_state, path);
+create index drift_open_idx on kl_internal.drift (open_state, path,
+        array_position('{deleted,changed,tolerated,ignored,computed,normalized}'::text[], kind),
+        (left_no is not null), id);
 create index drift_settled_idx on kl_internal.drift (state_id, path, settled_at) where settled_at
         is not null;
 create index drift_watched_idx on kl_internal.drift (watched_state, path) where watched_state is
@@ -434,6 +446,15 @@ create table kl_internal.migrations (
     checksum    text not null,
     applied_at  timestamptz not null default now(),
     constraint migrations_pkey primary key (name)
+);
+
+-- The tolerated fields that a webhook has named. See functions/drift/drift_news.sql.
+create table kl_internal.named_fields (
+    state_id  uuid not null,
+    digest    uuid not null,
+    constraint named_fields_pkey primary key (state_id, digest),
+    constraint named_fields_state_id_fkey foreign key (state_id) references kl_internal.states(id)
+        on delete cascade
 );
 
 -- One object, alive from the version that opened it until the one that closed it. Its content never

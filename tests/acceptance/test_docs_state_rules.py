@@ -148,7 +148,7 @@ GROUP = "aws_security_group.web"
 RULE = "aws_vpc_security_group_ingress_rule.https"
 # The objects of `prod` before any drift.
 PROD = {
-    "aws_db_instance.main": {"id": "db-1", "publicly_accessible": False},
+    "aws_db_instance.main": {"id": "db-1", "publicly_accessible": False, "allocated_storage": 20},
     "aws_instance.web": {"id": "i-1", "public_ip": "192.0.2.1"},
     "aws_s3_bucket.assets": {"id": "assets", "arn": None, "tags": {"team": "web"}},
     "aws_s3_bucket.logs": {"id": "logs", "arn": None, "tags": None},
@@ -168,7 +168,9 @@ def test_refresh_rules(reader, server, tmp_path):
     aws.change("aws_instance.web", public_ip="192.0.2.2")
     aws.delete("aws_s3_bucket.logs")
     tags = {"team": "web", "owner": "finance"}
+    grown = {"publicly_accessible": True, "allocated_storage": 30}
     before = {
+        "a-plan-sorts-the-findings": lambda: aws.change("aws_db_instance.main", **grown),
         "drift-that-an-apply-stores": lambda: aws.change("aws_s3_bucket.assets", tags=tags),
         "unconfirmed-deletions": lambda: aws.delete("aws_sqs_queue.orders"),
         "shared-arguments": lambda: aws.change(GROUP, ingress=[_open(22), _open(443)]),
@@ -222,7 +224,9 @@ class SimulatedAws:
         ports = {"from_port": "number", "to_port": "number"}
         rule = {"protocol": "string", "cidr_blocks": ["list", "string"], **ports}
         schemas = {
-            "aws_db_instance": _schema(id="string", publicly_accessible="bool"),
+            "aws_db_instance": _schema(
+                id="string", publicly_accessible="bool", allocated_storage="number"
+            ),
             "aws_instance": _schema(id="string", public_ip="string"),
             "aws_s3_bucket": _schema(id="string", arn="string", tags=["map", "string"]),
             "aws_security_group": _schema(id="string", ingress=["set", ["object", rule]]),
@@ -254,7 +258,7 @@ def _schema(**types):
             "name": name,
             "type": kind,
             "optional": name not in ("arn", "public_ip"),
-            "computed": name in ("id", "arn", "public_ip", "ingress"),
+            "computed": name in ("id", "arn", "public_ip", "ingress", "allocated_storage"),
         }
         for name, kind in types.items()
     ]

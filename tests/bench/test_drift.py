@@ -1,4 +1,4 @@
-"""What findings and their owners cost, in CPU time with PostgreSQL, beside release 0.9.5."""
+"""What findings and their owners cost, in CPU time with PostgreSQL, beside the last release."""
 
 import resource as usage
 import statistics
@@ -6,6 +6,7 @@ import subprocess
 import sys
 from contextlib import contextmanager
 from dataclasses import dataclass
+from itertools import pairwise
 from pathlib import Path
 
 import boto3
@@ -14,14 +15,14 @@ import psutil
 import pytest
 
 from pyengine.provider.discovery import SearchPath
-from tests.bench.table import SizeTable
+from tests.bench.table import SizeTable, Table
 from tests.provider_stub.install import install_program
 from tests.support import releases
 from tests.support.cloud import find_mirror, running_cloud
 from tests.support.clusters import Database, running_cluster
 from tests.support.company import cloud_variables
 from tests.support.documents import encoded, instance, resource, state
-from tests.support.findings import ANYWHERE, AWS
+from tests.support.findings import ANYWHERE, AWS, Team, aws, port
 from tests.support.live_cloud import PROVIDER
 from tests.support.measuring import settle, sizes
 from tests.support.service import running_server
@@ -29,13 +30,13 @@ from tests.support.terraform import Terraform, environment, programs
 
 pytestmark = pytest.mark.bench
 
-_BEFORE_FINDINGS = "1139e41"
 _PORTS = range(1, 10)
 _ROUNDS = 3
 _LIMITS = {
-    "refresh / 0.9.5": 1.15,
+    "refresh / last release": 1.05,
+    "refresh with ten unchanged findings / without": 1.15,
     "refresh beside 20,000 / 2,000 rules": 1.1,
-    "upload / 0.9.5": 1.05,
+    "upload / last release": 1.05,
 }
 _BLOCKS = """
 resource "aws_security_group" "a" { count = %d }
@@ -109,6 +110,8 @@ def _measure(old, new, cloud, directory, size):
     pairs = [(old.refresh(roots["old"]), new.refresh(roots["new"])) for _ in range(_ROUNDS)]
     before, few = map(statistics.median, zip(*pairs, strict=True))
 
+    with_findings = _refresh_with_findings(new, roots["new"], cloud, document)
+
     uploads = [
         (old.upload(f"many{no}", rules), new.upload(f"many{no}", rules))
         for no in range(9)
@@ -118,17 +121,62 @@ def _measure(old, new, cloud, directory, size):
     many = statistics.median(new.refresh(roots["new"]) for _ in range(_ROUNDS))
     return {
         "refresh": few,
-        "refresh / 0.9.5": few / before,
+        "refresh / last release": few / before,
+        "refresh that plans ten findings": with_findings[0],
+        "refresh with ten unchanged findings / without": statistics.median(with_findings[1:]) / few,
         "refresh beside 20,000 / 2,000 rules": many / few,
         "the first refresh after 18,000 new rules": first,
-        "upload / 0.9.5": statistics.median(now / earlier for earlier, now in uploads),
+        "upload / last release": statistics.median(now / earlier for earlier, now in uploads),
     }
+
+
+def _refresh_with_findings(release, root, cloud, document):
+    """Tag ten groups for a while. Return the CPU seconds of each refresh meanwhile."""
+    groups = [group["attributes"]["id"] for group in document["resources"][0]["instances"][:10]]
+    tagged = {"Resources": groups, "Tags": [{"Key": "owner", "Value": "finance"}]}
+    _ec2(cloud).create_tags(**tagged)
+    seconds = [release.refresh(root) for _ in range(1 + _ROUNDS)]
+    with release.database.connect("postgres") as conn:
+        problems = conn.execute("select plan_problem from kl.list_findings()").fetchall()
+    assert problems == [(None,)] * len(groups)
+    _ec2(cloud).delete_tags(**tagged)
+    release.refresh(root)
+    return seconds
+
+
+def test_many_findings_of_one_object():
+    shapes = {
+        "rules": lambda count: {"ingress": [port(no) for no in range(count)]},
+        "tags": lambda count: {"tags": {f"key{no}": "value" for no in range(count)}},
+    }
+    table = Table()
+    with running_cluster() as cluster, cluster.clone() as database, running_server(database) as own:
+        for name, attributes in shapes.items():
+            teams = [Team(own.backend()), Team(own.backend())]
+            for team, count in zip(teams, (50, 500), strict=True):
+                team.apply(aws("aws_security_group.web", **attributes(0)))
+                team.refresh(aws("aws_security_group.web", **attributes(count)))
+                assert len(team.findings()) == count
+            for function in ("list_findings", "list_drift"):
+                few, many = (_listing_seconds(database, function, team) for team in teams)
+                table.ratio(f"{function}: 500 / 50 {name}", many / few, 12)
+    table.show()
+
+
+def _listing_seconds(database, function, team):
+    with database.connect("postgres") as conn:
+        counters = Path(f"/proc/{conn.info.backend_pid}/schedstat")  # finer than psutil's 10 ms
+        spent = []
+        for _ in range(2 * _ROUNDS):
+            conn.execute(f"select * from kl.{function}(%s)", [team.backend.name]).fetchall()
+            spent.append(int(counters.read_text("ascii").split()[0]) / 1e9)
+    return statistics.median(later - earlier for earlier, later in pairwise(spent))
 
 
 @contextmanager
 def _releases(directory):
     directory.mkdir()
-    checkout = releases.Checkout(_BEFORE_FINDINGS, directory)
+    checkout = releases.Checkout(releases.LATEST, directory)
     with running_cluster() as cluster, cluster.empty_database() as empty, cluster.clone() as own:
         checkout.run("kld migrate", directory, KL_DATABASE_URL=empty.conninfo("postgres"))
         with checkout.serving(empty) as url, running_server(own) as server:
@@ -149,10 +197,14 @@ def _cpu_seconds():
     return seconds
 
 
+def _ec2(cloud):
+    keys = {"aws_access_key_id": "test", "aws_secret_access_key": "test"}
+    return boto3.client("ec2", "eu-west-1", endpoint_url=cloud, **keys)
+
+
 def _create_groups(cloud, groups):
     """Create security groups with nine rules each, and return a state that has them."""
-    keys = {"aws_access_key_id": "test", "aws_secret_access_key": "test"}
-    ec2 = boto3.client("ec2", "eu-west-1", endpoint_url=cloud, **keys)
+    ec2 = _ec2(cloud)
     permissions = [
         {"IpProtocol": "tcp", "FromPort": no, "ToPort": no, "IpRanges": [{"CidrIp": ANYWHERE}]}
         for no in _PORTS

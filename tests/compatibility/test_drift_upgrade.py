@@ -1,4 +1,4 @@
-"""The drift of release 0.9.5 becomes findings, and its acceptances and ignore rules still hold."""
+"""The drift of earlier releases becomes findings, and acceptances and ignore rules still hold."""
 
 import asyncio
 
@@ -58,3 +58,36 @@ def test_each_kind_of_drift_survives(newest_cluster, old_database, tmp_path):
                 assert team.findings() == [f"ingress + tcp 22 {ANYWHERE}", 'note "old" -> "new"']
                 assert team.news() == []
                 team.refresh()
+
+
+def test_the_findings_of_arguments_become_fields(newest_cluster, old_database, tmp_path):
+    def thing(name, path="/old", code=200, users=("ann",)):
+        return aws(f"x_thing.{name}", check=[{"path": path, "code": code}], users=list(users))
+
+    def drifted(name, path="/"):
+        return thing(name, path, 499, ["ann", "bob"])
+
+    release, names = "a4c855e", NAMES[:3]
+    with newest_cluster.clone(old_database(newest_cluster, release)) as database:
+        with (
+            Checkout(release, tmp_path).serving(database) as url,
+            httpx.Client(base_url=url, timeout=60) as client,
+            database.connect("postgres") as superuser,
+            database.connect() as conn,
+        ):
+            team = Team(Server(url, database, client, superuser, conn).backend("app"))
+            team.apply(*map(thing, names))
+            team.call("ignore_drift", address="*.ignored", attribute="*", reason="a test")
+            team.refresh(*map(drifted, names))
+            team.call("accept_drift", addresses=["x_thing.accepted"], reason="known")
+            assert team.news() == ["check", "users"]
+
+        asyncio.run(install.migrate(database.conninfo("postgres")))
+        with running_server(database) as server:
+            team = Team(server.backend("app"))
+            fields = ["check[0].code 200 -> 499", 'check[0].path "/old" -> "/"', 'users[1] + "bob"']
+            for _ in range(2):
+                assert (team.findings(), team.news()) == (fields, [])
+                team.refresh()
+            ignored = [row["address"] for row in team.call("list_drift", all=True)]
+            assert ignored == ["x_thing.ignored", "x_thing.open"]

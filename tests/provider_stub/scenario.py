@@ -65,6 +65,13 @@ LOGGED: dict[str, Callable[[Any], Any]] = {
 }
 
 
+def plan_as_proposed(encoded: bytes, _context: Any) -> bytes:
+    from tf.gen import tfplugin_pb2 as pb  # only a few tests plan, and this takes time to import
+
+    proposed = pb.PlanResourceChange.Request.FromString(encoded).proposed_new_state
+    return pb.PlanResourceChange.Response(planned_state=proposed).SerializeToString()
+
+
 class Scenario(grpc.GenericRpcHandler):
     """Answers all calls of one provider."""
 
@@ -84,6 +91,8 @@ class Scenario(grpc.GenericRpcHandler):
             return None
         if name == "GetResourceIdentitySchemas" and "identity_schemas" not in self.scenario:
             return None
+        if name == "PlanResourceChange":
+            return grpc.unary_unary_rpc_method_handler(plan_as_proposed)
         message = getattr(tfplugin, name, None)
         if message is None:  # such as validation of resources, with which all is well
             return grpc.unary_unary_rpc_method_handler(lambda _request, _context: b"")

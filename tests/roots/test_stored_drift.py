@@ -4,41 +4,11 @@ import json
 
 import pytest
 
-from tests.support.disk import REQUIRED, install_disk, item
+from tests.support.disk import App, item
 from tests.support.scoped_plans import install_providers, is_native
 from tests.support.terraform import programs
 
 pytestmark = pytest.mark.slow
-
-
-class App:
-    """The root module `app`, whose objects a test can change by hand."""
-
-    def __init__(self, repository):
-        self.repository = repository
-        self.disk = install_disk(repository.terraform)
-
-    def create(self, *blocks):
-        self.repository.root("app", "\n".join(blocks))
-        self.repository.write("app/versions.tf", REQUIRED)
-        self.repository.apply()
-
-    def change(self, name, **values):
-        path = self.disk / f"{name}.json"
-        path.write_text(json.dumps(json.loads(path.read_text()) | values))
-
-    def kl(self, line):
-        return self.repository.kl_in("app", line)
-
-    def drift(self):
-        """Return the kind and the changed attributes by name."""
-        return {
-            row["address"].removeprefix("disk_item."): (
-                row["drift_kind"],
-                *(change["path"] for change in row["changes"] or ()),
-            )
-            for row in json.loads(self.kl("drift -all -json").out)
-        }
 
 
 @pytest.fixture
@@ -86,6 +56,7 @@ def test_stored_drift_has_the_kinds_and_masks_of_a_refresh(app):
     app.kl("refresh")
     del expected["open"]
     del expected["dropped"]  # its block has no instance any more
+    expected |= {"renamed": ("tolerated", "policy"), "secret": ("tolerated", "secret")}
     assert app.drift() == expected
 
 
@@ -133,7 +104,7 @@ def test_drift_ends_once_a_plan_shows_that_the_block_has_adopted_it(app):
     assert "its block needs var.size" in app.kl("drift").out
     app.kl("refresh -var size=2")
     assert app.drift() == {"kept": ("changed", "size")}
-    assert "not checked" not in app.kl("drift").out
+    assert "not planned" not in app.kl("drift").out
 
 
 @pytest.mark.costly

@@ -1,5 +1,6 @@
 """Use the disk provider, for tests that need objects in an account but no particular cloud."""
 
+import json
 import sys
 from pathlib import Path
 
@@ -29,3 +30,33 @@ def use_account(terraform: Terraform, name: str) -> Path:
 
 def item(name: str, more: str = "") -> str:
     return f'resource "disk_item" "{name}" {{\nname = "{name}"\nsize = 1\n{more}\n}}\n'
+
+
+class App:
+    """The root module `app`, whose objects a test can change by hand."""
+
+    def __init__(self, repository):
+        self.repository = repository
+        self.disk = install_disk(repository.terraform)
+
+    def create(self, *blocks):
+        self.repository.root("app", "\n".join(blocks))
+        self.repository.write("app/versions.tf", REQUIRED)
+        self.repository.apply()
+
+    def change(self, name, **values):
+        path = self.disk / f"{name}.json"
+        path.write_text(json.dumps(json.loads(path.read_text()) | values))
+
+    def kl(self, line):
+        return self.repository.kl_in("app", line)
+
+    def drift(self):
+        """Return the kind and the changed attributes by name."""
+        return {
+            row["address"].removeprefix("disk_item."): (
+                row["drift_kind"],
+                *(change["path"] for change in row["changes"] or ()),
+            )
+            for row in json.loads(self.kl("drift -all -json").out)
+        }

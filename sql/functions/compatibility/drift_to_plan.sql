@@ -10,7 +10,9 @@ declare
 begin
     return query
     select object.address, kl_internal.plan_start(array(
-        select finding from unnest(object.findings) as finding where finding.id = any (object.applied)
+        select finding
+        from unnest(object.findings) as finding
+        where finding.id = any (object.applied)
     ), object.shared, p_is_live => false)
     from kl_internal.objects_to_plan(v_state_id, p_slice, p_blocks) as object
     where object.applied <> '{}' and p_blocks ? kl_internal.without_keys(object.address);

@@ -49,8 +49,8 @@ p_plans has an entry for some addresses of kl.findings_to_plan. "reading": from 
 "from_live", "from_earlier": the attributes that a plan from those values gives, with
 {"(unknown)": true} for an unknown value; null if it removes the object, and for "from_live" also if
 it replaces it. "problem": why a plan cannot be made. "inputs": a digest of all that decides the
-plans, or null. "reads_data": data sources decide them, too. kind: the object''s most serious one, or
-"settled". needs_second_plan: call again with both plans. The values are not stored.
+plans, or null. "reads_data": data sources decide them, too. The values are not stored. kind: the
+object''s most serious one, or "settled". needs_second_plan: call again with both plans.
 Locks: state row. Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
 
 -- Record the verdicts for the findings of one object. p_applied: those that end if they are
