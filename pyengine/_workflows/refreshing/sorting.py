@@ -25,7 +25,6 @@ from pyengine._workflows.reporter import Reporter
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.prior_state import PriorState
 from pyengine._workflows.text import shorten
-from pyengine.errors import KilolockError
 from pyengine.refresh.result import Result
 
 
@@ -68,7 +67,7 @@ def sort_findings(
     """
     try:
         kinds = _Sorting(reporter, module, flags, target).run()
-    except (KilolockError, OSError) as exc:
+    except Exception as exc:  # noqa: BLE001 - the webhook must still hear of the drift
         reporter.notice(f"cannot plan the drift of {target.state}: {exc}")
         return
     result.changes = [
