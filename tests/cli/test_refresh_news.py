@@ -54,16 +54,16 @@ def test_an_open_port_comes_before_the_changes_of_any_state(team, service):
 
 def test_the_next_message_names_what_did_not_fit(team):
     def thing(value):
-        return aws("x_thing.a", **{f"field_{no:02}": value for no in range(12)})
+        return aws("x_thing.a", **{f"field_{no:02}": value for no in range(32)})
 
     team.apply(thing(1))
     team.refresh(thing(2))
     _, *named, last = message(team)
     assert (len(named), last) == (
-        10,
+        30,
         "2 more findings will follow in the next message; see kl drift",
     )
-    assert message(team)[1:] == [f"- s0: x_thing.a field_{no} 1 → 2" for no in (10, 11)]
+    assert message(team)[1:] == [f"- s0: x_thing.a field_{no} 1 → 2" for no in (30, 31)]
 
 
 def test_the_page_has_a_section_for_tolerated_changes(team, service):

@@ -71,3 +71,17 @@ def test_a_plan_that_replaces_or_destroys_the_object_undoes_the_change(app):
     assert "not drift: 2 tolerated" in app.kl("refresh").out
     kinds = {name: kind for name, (kind, _) in app.drift().items()}
     assert kinds == dict(zip(names, ["tolerated"] * 2 + ["changed"] * 2, strict=True))
+
+
+def test_a_value_that_follows_a_drifted_dependency_is_not_adopted(app):
+    app.create(item("a"), item("b").replace("size = 1", "size = disk_item.a.size"), item("c"))
+    for name in "ab":
+        app.change(name, size=2)
+        app.kl("refresh")
+    app.repository.plain("app", "apply", "-auto-approve", "-target=disk_item.c")
+    app.kl("refresh")
+    assert app.drift() == {"a": ("changed", "size"), "b": ("changed", "size")}
+
+    app.repository.edit("app/main.tf", 'name = "a"\nsize = 1', 'name = "a"\nsize = 2')
+    app.kl("refresh")
+    assert app.drift() == {}

@@ -66,8 +66,8 @@ def test_each_new_element_of_a_set_is_a_finding(team):
     team.refresh(aws(A, users=["ann", "bob", "eve"]))
     assert team.findings() == ['users[1] + "bob"', 'users[2] + "eve"']
     assert team.news() == ["users + an element"]
-    team.refresh(aws(A, users=["ann", "eve", "joe"]))
-    assert team.findings() == ['users[1] + "eve"', 'users[2] + "joe"']
+    team.refresh(aws(A, users=["ann", "eve"]))
+    assert (team.findings(), team.news()) == (['users[1] + "eve"'], [])
     team.refresh(aws(A, users=["eve"]))
     assert team.findings() == ['users[0] + "eve"', 'users[0] - "ann"']
     team.refresh(aws(A, users=["ann"]))
@@ -79,10 +79,13 @@ def test_each_statement_of_a_policy_is_a_finding(team):
     team.refresh(policy("get", "*"))
     assert team.findings() == ['policy.Statement[1].Action "put" -> "*"']
     assert team.news() == ["policy"]
-    team.refresh(policy("get", "*", "drop"))
-    assert team.news() == ["policy + an element"]
-    team.refresh(policy("get", ["put"], "drop"))
-    assert team.findings() == ['policy.Statement[2] + {"Action": "drop", "Effect": "Allow"}']
+    team.refresh(policy("get", ["put"]))
+    assert team.findings() == []
+    for actions in (["drop"], ["drop", "list"]):
+        team.refresh(policy("get", "put", *actions))
+        assert (len(team.findings()), team.news()) == (len(actions), ["policy + an element"])
+    team.refresh(policy("drop", "get", "put"))
+    assert team.findings() == ['policy.Statement[0] + {"Action": "drop", "Effect": "Allow"}']
     team.apply(policy("get", "put"))
     assert team.findings() == []
 
@@ -110,6 +113,69 @@ def test_a_set_without_certain_partners_is_one_finding(team):
     assert team.findings() == ["disk[0].code 1 -> 3"]
     team.apply(disks(1, 1, path="/new"))
     assert team.findings() == []
+
+
+def test_a_removed_statement_is_not_shown_as_an_edit_of_the_next(team):
+    team.apply(policy("get", "deny", "list"))
+    team.refresh(policy("*", "list"))
+    (summary,) = team.findings()
+    assert 'policy.Statement[1] - {"Action": "deny"' in summary
+    assert "list" not in summary
+
+
+def disk(name, code=1, **more):
+    return {"name": name, "code": code} | more
+
+
+@pytest.mark.parametrize(
+    "nights",
+    [
+        [policy("get", "put"), policy("get", "*"), policy("get")],
+        [policy("get"), policy("get", "put"), policy("get", "*")],
+        [aws(A, users=users) for users in (["ann"], ["ann", "bob"], ["eve"], ["ann", "bob"])],
+        [aws(A, disk=disks) for disks in ([disk("b")], [disk("b", 2)], [disk("a"), disk("b", 2)])],
+        [
+            aws(A, check=[disk("a", seen=1)]),
+            aws(A, check=[disk("a", seen=1), disk("b", seen=1)]),
+            aws(A, check=[disk("a", seen=2), disk("b", seen=2)]),
+        ],
+    ],
+)
+def test_drift_outlasts_a_new_shape_of_its_list_until_the_repair(team, nights):
+    intended, *drifted = nights
+    team.apply(intended)
+    for found in drifted:
+        team.refresh(found)
+        assert len(team.findings()) == 1
+    team.news()
+    team.refresh(intended)
+    assert (team.findings(), team.news()) == ([], [])
+
+
+def test_a_write_that_shifts_an_element_leaves_its_finding(team):
+    team.apply(aws(A, disk=[disk("b")]))
+    team.refresh(aws(A, disk=[disk("b", 2)]))
+    team.news()
+    team.apply(aws(A, disk=[disk("a"), disk("b", 2)]))
+    team.refresh()
+    assert (len(team.findings()), team.news()) == (1, [])
+
+    team.refresh(aws(A, disk=[disk("a"), disk("b")]))
+    assert team.sort(lambda _: {"disk": [disk("a"), disk("b")]}) == {A: "settled"}
+
+
+@pytest.mark.parametrize(("index", "count"), [(0, 1), (1, 0)])
+def test_an_index_in_an_ignore_rule_selects_that_element(team, index, count):
+    team.apply(aws(A, check=[disk("a")]))
+    team.call("ignore_drift", address=A, attribute=f"check[{index}]", reason="expected")
+    team.refresh(aws(A, check=[disk("a"), disk("b")]))
+    assert len(team.findings()) == count
+
+
+def test_many_new_elements_are_one_finding(team):
+    team.apply(aws(A, users=[]))
+    team.refresh(aws(A, users=[f"user{no}" for no in range(51)]))
+    assert len(team.findings()) == 1
 
 
 def test_a_computed_or_new_empty_field_is_no_finding(team):

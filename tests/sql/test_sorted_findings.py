@@ -183,6 +183,14 @@ def test_a_tolerated_field_is_named_only_the_first_time(team):
     assert night(B, setting(size=1), size=4, note="new") == []
 
 
+def test_a_further_tolerated_element_is_news(team):
+    team.apply(thing(users=[]))
+    for users, news in ((["bob"], 1), (["bob", "eve"], 1), ([], 0), (["eve"], 0)):
+        team.refresh(thing(users=users))
+        team.sort(setting())
+        assert len(team.news()) == news
+
+
 def test_a_field_that_no_message_has_named_is_still_news(team):
     for size in (2, 1, 2):
         team.refresh(thing(size=size))

@@ -7,6 +7,7 @@ objects and their dependencies. It reads no resource, and needs no lock.
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Set as AbstractSet
 from typing import Any, Final
 
 from msgspec import Raw, Struct
@@ -48,15 +49,18 @@ def present_blocks(module: MirroredModule, stored: Iterable[Node]) -> frozenset[
 
 
 def plan_from(
-    module: MirroredModule, starts: Overrides, flags: Sequence[str]
+    module: MirroredModule, starts: Overrides, drifted: AbstractSet[Node], flags: Sequence[str]
 ) -> dict[str, PlannedObject]:
-    """Plan objects whose stored attributes are overridden by `starts`. Raises NoPlanError."""
+    """Plan objects whose stored attributes are overridden by `starts`. Raises NoPlanError.
+
+    Their dependencies keep their stored values, except the `drifted` ones, which an apply may undo.
+    """
     blocks = present_blocks(module, map(node_of, starts))
     if not blocks:
         return dict.fromkeys(starts, PlannedObject())
     try:
         chosen, plan_flags = cut_with_flags(module, Scope(blocks), flags)
-        held = {node for node in chosen.keep - blocks if node.kind == "resource"}
+        held = {node for node in chosen.keep - blocks - drifted if node.kind == "resource"}
         with module.scratch(chosen, held, starts) as scratch:
             plan = module.plan_changes(scratch, plan_flags)
     except FallbackError as exc:

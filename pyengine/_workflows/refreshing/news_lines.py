@@ -9,7 +9,7 @@ from pyengine._workflows.client.webhook import literal
 from pyengine._workflows.refreshing.news import Finding, News
 from pyengine.wording import count, listed
 
-_MOST_LINES: Final = 10  # of one state
+_MOST_LINES: Final = 30  # of one state
 _MOST_ADDRESSES: Final = 5  # in one line
 _HEADING_BYTES: Final = 250
 

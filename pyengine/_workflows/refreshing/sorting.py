@@ -91,6 +91,8 @@ class _Sorting:
         self._reporter, self._module, self._target = reporter, module, target
         self._flags = flags
         self._all_flags = terraform_flags.collect("plan", flags)
+        # The blocks that have findings.
+        self._drifted: frozenset[Node] = frozenset()
         # The argument `plans` of kl.sort_findings.
         self._plans: dict[str, dict[str, Any]] = {}
         # The objects that cannot be planned, by the message that says why.
@@ -98,7 +100,11 @@ class _Sorting:
 
     def run(self) -> dict[str, str]:
         """Return the kind of each object that was planned."""
-        wanted = self._choose(self._target.call(list[_ToPlan], "findings_to_plan"))
+        rows = self._target.call(list[_ToPlan], "findings_to_plan")
+        if not rows:
+            return {}
+        self._drifted = present_blocks(self._module, {node_of(row.address) for row in rows})
+        wanted = self._choose(rows)
         self._plan("from_live", {row.address: row.live for row in wanted if row.live is not None})
         first = self._send([row.address for row in wanted])
 
@@ -138,15 +144,22 @@ class _Sorting:
         return None
 
     def _read_inputs(self, block: Node) -> _Inputs:
-        """Hash a block's configuration, its own objects, and the stored values that it reads."""
-        if block not in self._module.configuration:
+        """Hash the configuration, the objects and the stored values that a block reads.
+
+        The same goes for its dependencies with findings, because those are planned with it.
+        """
+        configuration = self._module.configuration
+        if block not in configuration:
             return _Inputs(None)
-        fingerprint = self._fingerprints.of(block)
-        if fingerprint.volatile:
-            return _Inputs(None)
-        values = [self._state.digest(*read) for read in ((block, ALL), *fingerprint.reads)]
-        reads_data = any(node.kind == "data" for node, _ in fingerprint.reads)
-        return _Inputs(with_values(fingerprint.digest, values).hex(), reads_data)
+        parts, reads_data = [], False
+        for planned in sorted({block} | self._drifted & configuration.closure([block])):
+            fingerprint = self._fingerprints.of(planned)
+            if fingerprint.volatile:
+                return _Inputs(None)
+            parts.append(fingerprint.digest)
+            parts += [self._state.digest(*read) for read in ((planned, ALL), *fingerprint.reads)]
+            reads_data = reads_data or any(node.kind == "data" for node, _ in fingerprint.reads)
+        return _Inputs(with_values(b"", parts).hex(), reads_data)
 
     @cached_property
     def _fingerprints(self) -> Fingerprints:
@@ -172,7 +185,7 @@ class _Sorting:
         while waiting:
             together = waiting.pop()
             try:
-                planned = plan_from(self._module, together, self._flags)
+                planned = plan_from(self._module, together, self._drifted, self._flags)
             except NoPlanError as exc:
                 if len(apart := _by_block(together)) > 1:  # one block must not hold up the others
                     waiting += apart

@@ -1,7 +1,7 @@
 -- Drift is a set of findings. A finding is one changed value at any depth, one element of a
--- collection (fields.sql), or a deletion. It is a row of kl_internal.drift, and holds no values:
--- before_id names the object with the intended value, and after_id the object as its provider last
--- returned it. So the views mask a finding as they mask those objects.
+-- collection (fields.sql, widen_findings.sql), or a deletion. It is a row of kl_internal.drift, and
+-- holds no values: before_id names the object with the intended value, and after_id the object as
+-- its provider last returned it. So the views mask a finding as they mask those objects.
 --
 -- 1. Only a provider's read opens a finding (judge_readings.sql): in a refresh, in kl apply
 --    (announce_drift.sql), or in a pushed document. A failed refresh opens them, too.

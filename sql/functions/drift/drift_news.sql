@@ -43,7 +43,7 @@ begin
             end as change,
             case
                 when finding.kind = 'tolerated' then 3
-                when finding.kind = 'deleted' or finding.is_added then 1
+                when finding.kind = 'deleted' or finding.element is not null then 1
                 when own.shown -> 'is_hidden' = 'true' then 1  -- such as a bucket's new policy
                 else 2
             end as urgency
@@ -72,8 +72,8 @@ comment on function kl.drift_news(text, text) is
 
 field: its name, without indexes and keys of maps. change: the same, with values only if they are
 unmasked numbers or Booleans, or the key of a shared element. is_inherited: a state''s first refresh
-found it in the stored values, so it is only counted. urgency: 1 for a deletion or a hand-made
-element, 3 for a tolerated field, or else 2. line: the same number for the same type, field and
+found it in the stored values, so it is only counted. urgency: 1 for a deletion or an element,
+3 for a tolerated field, or else 2. line: the same number for the same type, field and
 element, in the order of urgency. Afterwards, call kl.mark_findings_announced.
 Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
 
@@ -108,7 +108,7 @@ as $$
         select finding.id, finding.is_announced, kl_internal.text_digest(concat_ws(
             ' ', kl_internal.type_of(p_state_id, finding.after_id),
             coalesce(nullif(live.attributes ->> 'arn', ''), live.attributes ->> 'id', finding.path),
-            finding.argument, finding.field
+            finding.argument, finding.field, finding.element
         )) as digest
         from kl_internal.drift as finding
         cross join kl_internal.real_attributes(p_state_id, finding.after_id) as live (attributes)

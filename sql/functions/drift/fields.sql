@@ -10,18 +10,18 @@
 -- A policy counts as the list of its statements. A masked value is not divided. A field is stored
 -- as the digests of its keys and indexes, and an element as the digest of its content.
 
--- The parameters are those of kl_internal.changes_below. p_known: the elements that have findings.
+-- The parameters are those of kl_internal.changes_below.
 -- name: the field without indexes, and only up to the first key of a map. changes: masked.
+-- is_part: false for an element that another row covers.
 create or replace function kl_internal.changed_fields(
     p_path     text,
     p_real_old jsonb,
     p_real_new jsonb,
     p_old      jsonb,
     p_new      jsonb,
-    p_schema   jsonb,
-    p_known    uuid[]
+    p_schema   jsonb
 )
-returns table (field uuid[], element uuid, name text, changes jsonb)
+returns table (field uuid[], element uuid, name text, changes jsonb, is_part boolean)
 language plpgsql immutable rows 2
 set search_path = pg_catalog, pg_temp
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
@@ -42,7 +42,8 @@ begin
         return query
         select
             kl_internal.text_digest(key) || below.field, below.element,
-            case when v_is_map is not true then concat_ws('.', key, below.name) end, below.changes
+            case when v_is_map is not true then concat_ws('.', key, below.name) end, below.changes,
+            below.is_part
         from unnest(v_keys) as key
         cross join lateral kl_internal.changed_fields(
             p_path || case
@@ -50,7 +51,7 @@ begin
                 else '[' || to_json(key) || ']'
             end,
             p_real_old -> key, p_real_new -> key, p_old -> key, p_new -> key,
-            kl_internal.member_schema(p_schema, key), p_known
+            kl_internal.member_schema(p_schema, key)
         ) as below
         where p_real_old -> key is distinct from p_real_new -> key
         order by key collate "C";
@@ -59,13 +60,11 @@ begin
     then
         return query
         select *
-        from kl_internal.changed_elements(
-            p_path, p_real_old, p_real_new, p_old, p_new, p_schema, p_known
-        );
+        from kl_internal.changed_elements(p_path, p_real_old, p_real_new, p_old, p_new, p_schema);
     else
         return query
         select '{}'::uuid[], null::uuid, null::text,
-            kl_internal.changes_below(p_path, p_real_old, p_real_new, p_old, p_new, p_schema);
+            kl_internal.changes_below(p_path, p_real_old, p_real_new, p_old, p_new, p_schema), true;
     end if;
 end;
 $$;
@@ -77,10 +76,9 @@ create or replace function kl_internal.changed_elements(
     p_real_new jsonb,
     p_old      jsonb,
     p_new      jsonb,
-    p_schema   jsonb,
-    p_known    uuid[]
+    p_schema   jsonb
 )
-returns table (field uuid[], element uuid, name text, changes jsonb)
+returns table (field uuid[], element uuid, name text, changes jsonb, is_part boolean)
 language plpgsql immutable rows 2
 set search_path = pg_catalog, pg_temp
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
@@ -100,9 +98,10 @@ declare
     v_added       constant uuid[] := array(
         select unnest(v_new_ids) except all select unnest(v_old_ids)
     );
-    -- No new element can be an edit of a removed one, and none is merely repeated.
-    v_are_apart   constant boolean := v_removed || v_added <> '{}'
-        and (v_removed <@ p_known or v_added <@ p_known)
+    -- No new element can be an edit of a removed one, and none is merely repeated. Each finding
+    -- searches the list, so many new elements stay together.
+    v_are_apart   constant boolean := (v_removed = '{}' or v_added = '{}')
+        and cardinality(v_removed || v_added) between 1 and 50
         and not (v_removed && v_new_ids or v_added && v_old_ids);
     -- They are blocks or statements, and none has moved. A set may change its order at any time.
     v_are_aligned constant boolean := cardinality(v_old_ids) = cardinality(v_new_ids)
@@ -118,12 +117,11 @@ begin
     select '{}'::uuid[], single.id, null::text, kl_internal.changes_below(
         format('%s[%s]', v_path, coalesce(index.new, index.old)), null, null, v_old -> index.old,
         v_new -> index.new, null
-    )
+    ), v_are_apart
     from unnest(v_removed || v_added) as single (id)
     cross join lateral (
         select array_position(v_old_ids, single.id) - 1, array_position(v_new_ids, single.id) - 1
     ) as index (old, new)
-    where v_are_apart or single.id = any (p_known)
     order by coalesce(index.new, index.old);
 
     if v_are_apart then
@@ -131,12 +129,12 @@ begin
     elsif not v_are_aligned then
         return query
         select '{}'::uuid[], null::uuid, null::text,
-            kl_internal.changes_below(p_path, p_real_old, p_real_new, p_old, p_new, p_schema);
+            kl_internal.changes_below(p_path, p_real_old, p_real_new, p_old, p_new, p_schema), true;
         return;
     end if;
     return query
     select kl_internal.text_digest(no::text) || below.field, below.element, below.name,
-        below.changes
+        below.changes, below.is_part
     from generate_series(0, cardinality(v_new_ids) - 1) as no
     cross join lateral kl_internal.changed_fields(
         format('%s[%s]', v_path, no), v_real_old -> no, v_real_new -> no, v_old -> no, v_new -> no,
@@ -144,8 +142,7 @@ begin
         case
             when v_is_policy then '{"type": "dynamic"}'
             else kl_internal.member_schema(p_schema, '0')
-        end,
-        p_known
+        end
     ) as below
     where v_real_old -> no <> v_real_new -> no;
 end;
@@ -243,7 +240,12 @@ begin
 
     v_list := kl_internal.as_list(p_value);
     if p_field = '{}' then
-        v_member := v_list -> (array_position(kl_internal.element_ids(v_list), v_step) - 1);
+        v_no := array_position(kl_internal.element_ids(v_list), v_step) - 1;
+        v_member := v_list -> v_no;
+        -- An element that has only moved is the same, unless an ignore rule names an index.
+        if (p_ignored ~ '[?][0-9]') is not true then
+            v_no := null;
+        end if;
     else
         select no into v_no
         from generate_series(0, jsonb_array_length(v_list) - 1) as no
@@ -271,19 +273,19 @@ create or replace function kl_internal.argument_fields(
     p_argument text,
     p_old      jsonb,
     p_new      jsonb,
-    p_schema   jsonb,
-    p_known    uuid[]
+    p_schema   jsonb
 )
-returns table (field uuid[], element uuid, name text, changes jsonb)
+returns table (field uuid[], element uuid, name text, changes jsonb, is_part boolean)
 language sql immutable rows 2
 as $$
-    select part.field, part.element, concat_ws('.', p_argument, part.name), part.changes
+    select
+        part.field, part.element, concat_ws('.', p_argument, part.name), part.changes, part.is_part
     from kl_internal.changed_fields(
         p_argument, kl_internal.argument_in(p_old, 0, p_argument),
         kl_internal.argument_in(p_new, 0, p_argument),
         kl_internal.argument_in(p_old, 1, p_argument),
         kl_internal.argument_in(p_new, 1, p_argument),
-        kl_internal.member_schema(p_schema, p_argument), p_known
+        kl_internal.member_schema(p_schema, p_argument)
     ) as part;
 $$;
 

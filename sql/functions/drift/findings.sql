@@ -142,7 +142,8 @@ begin
                     given.value || '{"old": "(sensitive value)", "new": "(sensitive value)"}'
                 )
             when old.document <> new.document then kl_internal.changes_below(
-                given.value ->> 'path', old.document, new.document, old.document, new.document, null
+                given.value ->> 'path', old.document, new.document, old.document, new.document,
+                '{"type": ["object", {"Statement": ["set", "dynamic"]}]}'  -- they have no order
             )
             else jsonb_build_array(given.value)
         end) with ordinality as change (value, no)

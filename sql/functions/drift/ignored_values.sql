@@ -96,7 +96,10 @@ begin
         );
     elsif jsonb_typeof(p_value) = 'array' then
         return (
-            select coalesce(jsonb_agg(rest.value order by item.no), '[]')
+            select case
+                when bool_or(rest.value <> 'null') then jsonb_agg(rest.value order by item.no)
+                else '[]'  -- at most the padding of kl_internal.only_at is left
+            end
             from jsonb_array_elements(p_value) with ordinality as item (value, no)
             cross join kl_internal.without_ignored(
                 item.value, p_pattern, p_path || chr(1) || item.no - 1

@@ -44,7 +44,6 @@ declare
         else p_part.stored
     end;
     v_kind     text := kl_internal.part_change(v_intended, p_part.live, p_schema, p_ignored);
-    v_finding  kl_internal.drift%rowtype;
     v_is_over  constant boolean := p_part.is_delegated or v_kind is null
         or v_kind = 'computed' and v_last.kind <> 'computed';
 begin
@@ -65,18 +64,46 @@ begin
         return true;
     elsif v_open_ids <> '{}' then
         perform kl_internal.update_finding(
-            p_origin, p_reading, v_last, p_part.live, p_schema, p_values, p_ignored
+            p_origin, p_reading, v_last, p_part, p_schema, p_values, p_ignored
         );
         return true;
     end if;
 
-    -- A new finding. After an accepted one, it starts from the accepted value.
-    v_finding.is_added := p_part.element is not null
-        and kl_internal.is_empty(v_intended -> p_part.argument);
-    if v_finding.is_added and v_last.id is null
-        and not kl_internal.is_empty(p_part.stored -> p_part.argument)
-    then
-        select stored.opened_no into v_finding.left_no  -- an apply has stored the element
+    perform kl_internal.open_finding(
+        p_origin, p_reading, p_object, p_part, v_kind,
+        -- After an accepted finding, the new one starts from the accepted value.
+        coalesce(v_last.after_id, kl_internal.object_before(p_origin, p_object, p_part, p_values)),
+        p_is_added => p_part.element is not null
+            and kl_internal.is_empty(v_intended -> p_part.argument)
+    );
+    return true;
+end;
+$$;
+
+-- p_before_id: the object with the intended value, if it is not the stored one.
+create or replace function kl_internal.open_finding(
+    p_origin    kl_internal.reading_origin,
+    p_reading   kl_internal.reading,
+    p_object    kl_internal.objects,
+    p_part      kl_internal.part,
+    p_kind      text,
+    p_before_id bigint,
+    p_is_added  boolean
+)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_left_no bigint;
+begin
+    if p_is_added and not kl_internal.is_empty(p_part.stored -> p_part.argument) and not exists (
+        select
+        from kl_internal.watched_findings(p_origin.state_id, p_object.path) as accepted
+        where (accepted.argument, accepted.element) = (p_part.argument, p_part.element)
+    ) then
+        select stored.opened_no into v_left_no  -- an apply has stored the element
         from kl_internal.object_of(p_origin.state_id, p_reading.stored_id) as stored;
     end if;
     insert into kl_internal.drift (
@@ -84,13 +111,45 @@ begin
         after_id, found_no, found_at, run_id, is_stored, left_no, is_inherited
     )
     values (
-        p_origin.state_id, p_object.path, p_object.address, p_object.deposed, v_kind,
-        p_part.argument, p_part.field, p_part.element, v_finding.is_added,
-        coalesce(v_last.after_id, p_reading.stored_id), p_reading.live_id, p_origin.version_no,
+        p_origin.state_id, p_object.path, p_object.address, p_object.deposed, p_kind,
+        p_part.argument, p_part.field, p_part.element, p_is_added,
+        coalesce(p_before_id, p_reading.stored_id), p_reading.live_id, p_origin.version_no,
         p_origin.judged_at, p_origin.run_id, p_origin.is_stored and p_reading.arguments is null,
-        v_finding.left_no, v_finding.left_no is not null and p_origin.is_first
+        v_left_no, v_left_no is not null and p_origin.is_first
     );
-    return true;
+end;
+$$;
+
+-- The object before the other drift of a part's argument, if it has the stored value of the part.
+-- The findings may later become one (widen_findings.sql), which must not take drift as intended.
+create or replace function kl_internal.object_before(
+    p_origin kl_internal.reading_origin,
+    p_object kl_internal.objects,
+    p_part   kl_internal.part,
+    p_values jsonb
+)
+returns bigint
+language plpgsql stable strict
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+declare
+    v_id constant bigint := (
+        select finding.before_id
+        from kl_internal.watched_findings(p_origin.state_id, p_object.path) as finding
+        where finding.argument = p_part.argument and finding.settled_at is null
+            and finding.kind <> 'computed'
+        order by finding.id
+        limit 1
+    );
+begin
+    if p_values ? v_id::text and p_part.stored = kl_internal.part_of(
+        p_values -> v_id::text, p_part.argument, p_part.field, p_part.element,
+        p_values ->> 'ignored'
+    ) then
+        return v_id;
+    end if;
+    return null;
 end;
 $$;
 
@@ -101,7 +160,7 @@ create or replace function kl_internal.update_finding(
     p_origin  kl_internal.reading_origin,
     p_reading kl_internal.reading,
     p_finding kl_internal.drift,
-    p_live    jsonb,
+    p_part    kl_internal.part,
     p_schema  jsonb,
     p_values  jsonb,
     p_ignored text
@@ -115,23 +174,33 @@ as $$
 declare
     v_intended constant jsonb := kl_internal.intended_value(p_finding, p_values);
     v_earlier  constant jsonb := kl_internal.finding_value(p_finding, p_finding.after_id, p_values);
+    v_live     constant jsonb := p_part.live;
     v_kind     constant text := coalesce(
-        kl_internal.part_change(v_intended, p_live, p_schema, p_ignored), 'computed'
+        kl_internal.part_change(v_intended, v_live, p_schema, p_ignored), 'computed'
     );
     v_sorted   constant text := kl_internal.sorted_kind(v_kind, p_finding.plan_verdict);
-    v_step     constant text := kl_internal.part_change(v_earlier, p_live, p_schema, p_ignored);
+    v_is_new   boolean :=
+        kl_internal.part_change(v_earlier, v_live, p_schema, p_ignored) in ('changed', v_kind);
+    v_before   text[];
+    v_now      text[];
 begin
-    if v_step in ('changed', v_kind) then
+    if v_is_new then
+        v_before := kl_internal.drifted_places(v_intended, v_earlier, p_schema, p_ignored);
+        v_now := kl_internal.drifted_places(v_intended, v_live, p_schema, p_ignored);
+        -- Neither a partial repair of a collection counts, nor Terraform's edit of another part.
+        v_is_new := v_sorted <> p_finding.kind or not (
+            v_now <@ v_before and not v_before <@ v_now
+            or p_part.stored = v_live
+                and kl_internal.gives_live_value(v_intended, v_earlier, v_live, p_schema)
+        );
+    end if;
+    if v_is_new then
         update kl_internal.drift as finding
         set kind = v_sorted, after_id = p_reading.live_id, found_no = p_origin.version_no,
             found_at = p_origin.judged_at, run_id = p_origin.run_id, left_no = null,
             is_stored = p_origin.is_stored and p_reading.arguments is null, is_inherited = false,
             plan_problem = null, plan_inputs = null,
-            is_announced = finding.is_announced and (
-                v_sorted = 'tolerated'
-                or kl_internal.drifted_places(v_intended, p_live, p_schema, p_ignored)
-                    <@ kl_internal.drifted_places(v_intended, v_earlier, p_schema, p_ignored)
-            )
+            is_announced = finding.is_announced and (v_sorted = 'tolerated' or v_now <@ v_before)
         where finding.state_id = p_finding.state_id and finding.id = p_finding.id;
     elsif (v_sorted, p_reading.live_id) <> (p_finding.kind, p_finding.after_id) then
         update kl_internal.drift as finding

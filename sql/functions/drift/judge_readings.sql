@@ -114,6 +114,9 @@ begin
         from kl_internal.watched_findings(v_state_id, p_live.path) as finding
         where finding.kind = 'deleted'
     ));
+    if v_values is not null then
+        perform kl_internal.widen_findings(v_state_id, p_live.path, p_reading.live_id);
+    end if;
     for v_part in
         select part.*
         from kl_internal.parts_to_judge(p_origin, v_compared) as part

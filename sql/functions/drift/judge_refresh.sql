@@ -207,6 +207,7 @@ as $$
                 finding.run_id = p_origin.run_id and finding.settled_at is null
                 or finding.settled_at = p_origin.judged_at or judged.is_kept
             )
+        -- What kl drift lists comes first, also if it has just ended.
         order by
             finding.path, finding.kind not in ('changed', 'deleted'),
             finding.kind <> 'tolerated', finding.settled_at is not null,

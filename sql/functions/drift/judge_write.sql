@@ -52,6 +52,8 @@ begin
     end if;
 
     if p_version.source not in ('edit', 'rollback') then
+        perform kl_internal.widen_findings(object.state_id, object.path, object.id)
+        from kl_internal.written_with_findings(p_version) as object;
         perform kl_internal.end_findings(
             v_origin, kl_internal.rewritten_findings(p_version), p_version.source
         );
@@ -85,6 +87,23 @@ as $$
     );
 $$;
 
+-- The objects of a version that are new, and have findings.
+create or replace function kl_internal.written_with_findings(p_version kl_internal.state_versions)
+returns table (state_id uuid, id bigint, path text, address text)
+language plpgsql stable rows 2
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set jit = off
+as $$
+begin
+    return query
+    select object.state_id, object.id, object.path::text, object.address::text
+    from kl_internal.objects as object
+    where object.state_id = p_version.state_id and object.opened_no = p_version.version_no
+        and (select count(*) > 0 from kl_internal.watched_findings(object.state_id, object.path));
+end;
+$$;
+
 -- The findings to which a version has given a new value.
 create or replace function kl_internal.rewritten_findings(p_version kl_internal.state_versions)
 returns bigint[]
@@ -98,13 +117,8 @@ begin
     return array(
         with written as materialized (
             select object.id, object.path, object.address, link.previous_id, link.relation
-            from kl_internal.objects as object
+            from kl_internal.written_with_findings(p_version) as object
             left join lateral kl_internal.link_to(p_version.state_id, object.id) as link on true
-            where object.state_id = p_version.state_id and object.opened_no = p_version.version_no
-                and (
-                    select count(*) > 0
-                    from kl_internal.watched_findings(p_version.state_id, object.path)
-                )
         ),
         compared as materialized (
             select written.*, comparison.*, kl_internal.watched_values(

@@ -100,7 +100,7 @@ begin
         )) || jsonb_build_object('ignored', (
             select kl_internal.ignored_pattern(p_state_id, finding.address)
             from kl_internal.watched_findings(p_state_id, p_path) as finding
-            where finding.field <> '{}'
+            where finding.field <> '{}' or finding.element is not null
             limit 1
         ))
         from (

@@ -67,10 +67,10 @@ begin
         select divided.field, divided.element, divided.no
         from kl_internal.argument_fields(
             p_argument, kl_internal.compared_attributes(p_object.state_id, p_object.stored_id),
-            kl_internal.compared_attributes(p_object.state_id, p_object.live_id), p_object.schema,
-            array(select watched.element from watched where watched.element is not null)
-        ) with ordinality as divided (field, element, name, changes, no)
-        where p_object.stored -> p_argument is distinct from p_object.live -> p_argument
+            kl_internal.compared_attributes(p_object.state_id, p_object.live_id), p_object.schema
+        ) with ordinality as divided (field, element, name, changes, is_part, no)
+        where divided.is_part
+            and p_object.stored -> p_argument is distinct from p_object.live -> p_argument
     ),
     parts as (
         select watched.field, watched.element, 0 as no from watched

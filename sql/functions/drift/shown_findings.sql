@@ -101,10 +101,7 @@ declare
     v_argument constant text := (p_findings[1]).argument;
     v_fields   constant jsonb := (
         select jsonb_object_agg(concat(part.field, part.element), to_jsonb(part))
-        from kl_internal.argument_fields(
-            v_argument, p_old, p_new, p_schema,
-            array_remove(array(select finding.element from unnest(p_findings) as finding), null)
-        ) as part
+        from kl_internal.argument_fields(v_argument, p_old, p_new, p_schema) as part
     );
 begin
     return query
@@ -115,7 +112,7 @@ begin
                 when finding.kind = 'tolerated' then '{"tolerated": true}'::jsonb
                 else '{}'
             end), '[]')
-            -- Since the finding was opened, a mask or a new element may have made it part of more.
+            -- Since the finding was opened, a mask may have made it a part of a larger value.
             from jsonb_array_elements(kl_internal.real_changes(coalesce(
                 part.field -> 'changes',
                 kl_internal.argument_changes(v_argument, p_old, p_new, p_schema)

@@ -147,10 +147,13 @@ as $$
 declare
     v_argument  constant text := p_finding.argument;
     v_is_shared constant boolean := (p_shared ? v_argument) is true;
-    v_part      constant kl_internal.drift := kl_internal.planned_part(p_finding, p_shared);
+    v_has_first constant boolean := p_values ? 'from_live' and not v_is_shared;
+    -- Without the first plan, as from an older client, only a whole argument can be adopted.
+    v_part      constant kl_internal.drift := kl_internal.planned_part(
+        p_finding, p_shared, p_is_whole => not v_has_first
+    );
     v_intended  constant jsonb := kl_internal.intended_value(v_part, p_values);
     v_live      constant jsonb := kl_internal.finding_value(v_part, v_part.after_id, p_values);
-    v_has_first constant boolean := p_values ? 'from_live' and not v_is_shared;
     v_second    constant jsonb := kl_internal.part_of(
         p_values -> 'from_earlier', v_argument, v_part.field, v_part.element
     );
@@ -228,8 +231,10 @@ as $$
             else kl_internal.sorted_kind('changed', p_verdict)
         end,
         plan_problem = case when p_verdict is null then p_plans ->> 'problem' end,
-        -- A data source can change unseen, and a finding must not stay tolerated because of that.
         plan_inputs = case
+            -- It only waits for Terraform's state to lose the object.
+            when finding.kind = 'deleted' and p_plans -> 'from_earlier' = 'null' then null
+            -- A data source can change unseen, and no finding may stay tolerated because of that.
             when p_verdict = 'tolerated' and p_plans -> 'reads_data' = 'true' then null
             when p_verdict is not null then p_plans ->> 'inputs'
         end,
@@ -248,7 +253,11 @@ $$;
 
 -- A finding as it is compared with a plan. An element is known by its content, of which a plan may
 -- have only a part. So its whole collection is compared, unless that is shared and has keys.
-create or replace function kl_internal.planned_part(p_finding kl_internal.drift, p_shared jsonb)
+create or replace function kl_internal.planned_part(
+    p_finding  kl_internal.drift,
+    p_shared   jsonb,
+    p_is_whole boolean default false
+)
 returns kl_internal.drift
 language plpgsql immutable
 set search_path = pg_catalog, pg_temp
@@ -257,6 +266,9 @@ begin
     if (p_shared ? p_finding.argument) is not true then
         p_finding.element := null;
         p_finding.is_added := false;
+    end if;
+    if p_is_whole then
+        p_finding.field := '{}';
     end if;
     return p_finding;
 end;
