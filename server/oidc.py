@@ -5,7 +5,6 @@ The server contacts only the issuer of a rule, never an address that a token nam
 
 import asyncio
 import math
-import ssl
 import time
 from collections import defaultdict
 from contextlib import suppress
@@ -16,8 +15,8 @@ from urllib.parse import quote_plus
 import httpx
 import jwt
 import msgspec
-import truststore
 
+from pyengine._network import CA_ADVICE, client_options, is_untrusted
 from pyengine.errors import KilolockError
 from pyengine.pkce import challenge_of
 from pyengine.settings import is_loopback
@@ -188,15 +187,15 @@ async def _request(method: str, address: object, **options: Any) -> Json:  # noq
     try:
         async with (
             asyncio.timeout(_TIMEOUT_SECONDS),
-            httpx.AsyncClient(
-                verify=truststore.SSLContext(ssl.PROTOCOL_TLS_CLIENT),
-                trust_env=not is_loopback(url.host),
-                timeout=_TIMEOUT_SECONDS,
-            ) as client,
+            httpx.AsyncClient(timeout=_TIMEOUT_SECONDS, **client_options(url)) as client,
         ):
             response = await client.request(method, url, **options)
+    except KilolockError as exc:  # the server's own proxy or CA settings
+        raise _unavailable(exc.message) from exc
     except (httpx.HTTPError, OSError) as exc:
-        reason = exc if isinstance(exc, httpx.ConnectError) else type(exc).__name__
+        reason = str(exc) if isinstance(exc, httpx.ConnectError) else type(exc).__name__
+        if is_untrusted(exc):
+            reason += f". {CA_ADVICE}, in the environment of kld"
         raise _unavailable(f"cannot reach {url}: {reason}") from exc
     with suppress(msgspec.DecodeError, UnicodeDecodeError):
         body = msgspec.json.decode(response.content, type=Json)

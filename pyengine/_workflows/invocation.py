@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from types import TracebackType
 from typing import Any, Final, Self
 
+from pyengine._variables import read_trimmed
 from pyengine._workflows.client.connections import Connections
 from pyengine._workflows.reporter import Reporter
 
@@ -96,13 +97,13 @@ class Invocation:
 
 def find_job_url(env: Mapping[str, str]) -> str | None:
     """Return the http or https URL of the CI job, without a user name or password."""
-    urls = [env.get(name, "") for name in _JOB_VARIABLES]
+    urls = [read_trimmed(env, name) for name in _JOB_VARIABLES]
 
     # GitHub Actions has no variable with the whole URL.
     run = env.get("GITHUB_RUN_ID")
     repository = env.get("GITHUB_REPOSITORY")
     if run and repository:
-        url = f"{env.get('GITHUB_SERVER_URL', '')}/{repository}/actions/runs/{run}"
+        url = f"{read_trimmed(env, 'GITHUB_SERVER_URL')}/{repository}/actions/runs/{run}"
         attempt = env.get("GITHUB_RUN_ATTEMPT") or "1"
         urls.append(url if attempt == "1" else f"{url}/attempts/{attempt}")
 

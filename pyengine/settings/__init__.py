@@ -13,6 +13,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, Literal, get_args
 
+from pyengine._variables import read_trimmed
 from pyengine.backend_block import (
     backend_settings,
     connection_settings,
@@ -188,7 +189,7 @@ def load(
     cwd = Path.cwd() if cwd is None else cwd
     places: dict[Source, dict[str, Any]] = {
         "flag": {key: value for key, value in (flags or {}).items() if value is not None},
-        "env": {key: env[name] for key, name in _VARIABLES.items() if env.get(name)},
+        "env": _read_variables(env),
         "file": read_project_file(cwd),
     }
     named = next((place["state_url"] for place in places.values() if "state_url" in place), "")
@@ -224,6 +225,16 @@ def load(
     if not values.get("token"):
         values |= sign_in_settings(values.get("state_url"), recorded or {}, env)
     return _validated(values, sources)
+
+
+def _read_variables(env: Mapping[str, str]) -> dict[str, str]:
+    """Return the settings in the environment. An empty variable counts as unset."""
+    found = {}
+    for key, name in _VARIABLES.items():
+        value = read_trimmed(env, name) if name.endswith("_URL") else env.get(name)
+        if value:
+            found[key] = value
+    return found
 
 
 def _validated(values: dict[str, Any], sources: Mapping[str, Source]) -> Settings:

@@ -3,6 +3,7 @@
 import re
 from typing import Final
 
+from pyengine._variables import trimmed
 from pyengine.errors import KilolockError
 from pyengine.state_url import SERVER_PATH, split
 
@@ -75,7 +76,7 @@ def parse_public_url(url: str) -> str:
 
 def parse_token(value: str) -> str:
     """Return a token without surrounding white space, such as the newline that `echo` adds."""
-    token = str(value).strip().removeprefix("\ufeff")
+    token = trimmed(str(value))
     if not token.isprintable():
         raise invalid("the token contains a line break or another control character")
     return token

@@ -14,8 +14,8 @@ import httpx
 import pytest
 
 from cli.terminal import Terminal
+from pyengine._network import proxy_for
 from pyengine._workflows.client import http_client, retries
-from pyengine._workflows.client.http_transport import proxy_for
 from pyengine.errors import KilolockError
 from pyengine.settings import load
 from tests.support.certificates import self_signed
@@ -251,7 +251,7 @@ def test_a_proxy_is_used_except_for_loopback(kl, gateway, service, monkeypatch):
     monkeypatch.setenv("HTTP_PROXY", proxy.url.removeprefix("http://"))
     assert kl("list", "-state-url", service.url).exit_code == 0
     assert proxy.requests == []
-    monkeypatch.setattr("pyengine._workflows.client.http_transport.is_loopback", lambda _: False)
+    monkeypatch.setattr("pyengine._network.is_loopback", lambda _: False)
     assert kl("list", "-state-url", service.url).exit_code == 0
     assert [path for path, _ in proxy.requests] == [f"{service.url}/v1/call/list_states"]
     monkeypatch.setenv("HTTP_PROXY", proxy.url.replace("http://", "ftp://ann:hunter2@"))
@@ -377,7 +377,7 @@ def test_a_forked_process_knows_that_the_server_has_responded(service, tmp_path)
     assert process.communicate("\n")[1] == "kl: the server is unavailable; retrying in 1 s\n"
 
 
-@pytest.mark.parametrize("place", ["KL_STATE_URL", "TF_HTTP_ADDRESS", ".kl.toml", "backend"])
+@pytest.mark.parametrize("place", ["TF_HTTP_ADDRESS", ".kl.toml", "backend"])
 def test_a_space_after_the_address_selects_no_state(kl, backend, monkeypatch, place):
     address = f"{backend.address} "
     if place == "backend":

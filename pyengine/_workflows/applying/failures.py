@@ -17,6 +17,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import Final
 
+from pyengine._variables import read_trimmed
 from pyengine._workflows import git
 from pyengine._workflows.applying.apply_run import actor_of
 from pyengine._workflows.applying.diagnosis import without_keys
@@ -113,7 +114,7 @@ def announcing(invocation: Invocation, *, is_unattended: bool) -> Iterator[None]
         has_raised = True
         raise
     finally:
-        url = os.environ.get("KL_WEBHOOK")
+        url = read_trimmed(os.environ, "KL_WEBHOOK")
         if url and is_unattended and (failures or has_raised):
             try:
                 webhook.post(url, message_for(failures), "Nobody was told about this apply")

@@ -22,6 +22,7 @@ from urllib.parse import quote, urlsplit
 import httpx
 import msgspec
 
+from pyengine._network import CA_ADVICE, is_untrusted
 from pyengine._workflows.client import retries
 from pyengine._workflows.client.http_transport import Transport
 from pyengine._workflows.client.token_advice import advice_for
@@ -330,11 +331,7 @@ def _translating_errors(client: httpx.AsyncClient) -> Iterator[None]:
         server = client.base_url.copy_with(userinfo=b"")
         reason = str(exc) or type(exc).__name__
         if isinstance(exc, httpx.ConnectError | httpx.ConnectTimeout):
-            hint = (
-                "If a private CA signed its certificate, set SSL_CERT_FILE to the CA certificate"
-                if "CERTIFICATE_VERIFY_FAILED" in reason
-                else "Is the server running?"
-            )
+            hint = CA_ADVICE if is_untrusted(exc) else "Is the server running?"
             message = f"cannot reach {server}: {reason}. {hint}"
         else:
             required = "a client certificate" if server.scheme == "https" else "https"

@@ -1,25 +1,17 @@
-"""Open connections as Terraform does: with the backend's TLS settings and Go's proxy rules.
+"""Open connections to the server as Terraform does, with the backend's TLS settings.
 
-`kl` and Terraform talk to the same server, so a setup that works for Terraform must also work for
-`kl`. Python's defaults differ from Go's in how they read NO_PROXY and which CAs they trust.
+The proxy rules and the system's CAs are those of all clients, in pyengine/_network.py.
 """
 
 import os
-import re
 import ssl
 import tempfile
-from collections.abc import Mapping
-from contextlib import suppress
-from ipaddress import ip_address, ip_network
-from pathlib import Path
-from typing import Final
 
 import httpx
 
-from pyengine.settings import Settings, is_loopback
+from pyengine._network import open_proxy, proxy_for, system_trust
+from pyengine.settings import Settings
 from pyengine.settings.values import invalid
-
-_CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----")
 
 
 class Transport(httpx.AsyncBaseTransport):
@@ -47,51 +39,8 @@ class Transport(httpx.AsyncBaseTransport):
         verify = _tls(self._settings) if scheme == "https" else False
         if proxy is None:
             return httpx.AsyncHTTPTransport(verify=verify)
-        tls = _tls(self._settings) if proxy.startswith("https:") else None
-        try:
-            via = httpx.Proxy(proxy, ssl_context=tls)
-        except (ValueError, httpx.InvalidURL):  # its message may repeat a password
-            raise invalid(
-                f"invalid {scheme.upper()}_PROXY or ALL_PROXY: use an http://, https:// or"
-                " socks5:// URL"
-            ) from None
+        via = open_proxy(proxy, scheme, lambda: _tls(self._settings))
         return httpx.AsyncHTTPTransport(verify=verify, proxy=via)
-
-
-def proxy_for(url: httpx.URL, env: Mapping[str, str]) -> str | None:
-    """Return the proxy that Terraform (Go) would use for a URL, or else ALL_PROXY."""
-
-    def variable(name: str) -> str:
-        return env.get(name.upper()) or env.get(name, "")
-
-    proxy = variable(f"{url.scheme}_proxy") or variable("all_proxy")
-    if not proxy or is_loopback(url.host):
-        return None
-
-    port = url.port or (443 if url.scheme == "https" else 80)
-    exceptions = [entry.strip() for entry in variable("no_proxy").lower().split(",")]
-    if any(_covers(entry, url.host, port) for entry in exceptions if entry):
-        return None
-    return proxy if "://" in proxy else f"http://{proxy}"
-
-
-def _covers(entry: str, host: str, port: int) -> bool:
-    """Return whether an entry of NO_PROXY applies: *, a network, an address or a domain."""
-    if entry == "*":
-        return True
-    if with_port := re.fullmatch(r"(\[.*\]|[^:]+):(\d+)", entry):
-        if int(with_port[2]) != port:
-            return False
-        entry = with_port[1].strip("[]")
-    try:
-        address = ip_address(host)
-    except ValueError:
-        if entry.startswith((".", "*.")):  # subdomains only
-            return host.endswith(entry.removeprefix("*"))
-        return f".{host}".endswith(f".{entry}")
-    with suppress(ValueError):
-        return address in ip_network(entry, strict=False)
-    return False
 
 
 def _tls(settings: Settings) -> ssl.SSLContext:
@@ -114,34 +63,6 @@ def _tls(settings: Settings) -> ssl.SSLContext:
     if settings.client_certificate or settings.client_key:
         _load_client_certificate(context, settings)
     return context
-
-
-def system_trust() -> ssl.SSLContext:
-    """Return a context that trusts the system's CAs, SSL_CERT_FILE and SSL_CERT_DIR."""
-    import truststore
-
-    context = truststore.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    # On macOS, truststore does not read these variables.
-    if file := os.environ.get("SSL_CERT_FILE"):
-        try:
-            context.load_verify_locations(file)
-        except OSError as exc:
-            raise invalid(f"cannot use SSL_CERT_FILE {file}: {exc}") from exc
-    for certificate in _certificates_in(os.environ.get("SSL_CERT_DIR", "")):
-        with suppress(ssl.SSLError):
-            context.load_verify_locations(cadata=certificate)
-    return context
-
-
-def _certificates_in(directories: str) -> set[str]:
-    """Read every file, and skip unreadable ones, as Go does. OpenSSL reads only hashed names."""
-    found: set[str] = set()
-    for directory in filter(None, directories.split(os.pathsep)):
-        for path in Path(directory).glob("*"):
-            with suppress(OSError):
-                if path.is_file():
-                    found.update(_CERTIFICATE.findall(path.read_text("ascii", "ignore")))
-    return found
 
 
 def _load_client_certificate(context: ssl.SSLContext, settings: Settings) -> None:

@@ -8,6 +8,7 @@ accepted and which permissions that token has.
 import queue
 import secrets
 import threading
+import time
 import webbrowser
 from collections.abc import Mapping
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -17,7 +18,8 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 
 import httpx
 
-from pyengine._workflows.client.http_transport import proxy_for, system_trust
+from pyengine._network import client_options, describe_failure, is_untrusted
+from pyengine._variables import read_trimmed
 from pyengine._workflows.reporter import Reporter
 from pyengine.errors import KilolockError
 from pyengine.pkce import challenge_of
@@ -25,6 +27,7 @@ from pyengine.settings.values import invalid, parse_token
 from pyengine.textfile import read_text
 
 _SIGN_IN_SECONDS: Final = 600
+_PAUSES: Final = (0.1, 1, 3)  # seconds between the attempts to get a token from GitHub Actions
 
 
 def find_id_token(audience: str, file: Path | None, env: Mapping[str, str]) -> str:
@@ -35,8 +38,8 @@ def find_id_token(audience: str, file: Path | None, env: Mapping[str, str]) -> s
         return parse_token(env["KL_ID_TOKEN"])
 
     # GitHub Actions does not put the token into the environment, but issues it on request.
-    address = env.get("ACTIONS_ID_TOKEN_REQUEST_URL")
-    bearer = env.get("ACTIONS_ID_TOKEN_REQUEST_TOKEN")
+    address = read_trimmed(env, "ACTIONS_ID_TOKEN_REQUEST_URL")
+    bearer = read_trimmed(env, "ACTIONS_ID_TOKEN_REQUEST_TOKEN")
     if not address or not bearer:
         raise invalid(
             "this job has no identity token. In GitHub Actions, add the permission id-token: write;"
@@ -44,22 +47,30 @@ def find_id_token(audience: str, file: Path | None, env: Mapping[str, str]) -> s
         )
     try:
         url = httpx.URL(address).copy_set_param("audience", audience)
-        response = httpx.get(
-            url,
-            headers={"Authorization": f"Bearer {bearer}"},
-            verify=system_trust(),
-            proxy=proxy_for(url, env),
-            trust_env=False,
-            timeout=30,
-        )
+        response = _request_token(url, bearer, env)
         if response.is_success:
             return str(response.json()["value"])
-        reason = f"status {response.status_code}"
+        problem = f"(status {response.status_code}); run the job again"
     except (httpx.HTTPError, httpx.InvalidURL, ValueError, LookupError, TypeError) as exc:
-        reason = type(exc).__name__  # its message may repeat the bearer token
-    raise KilolockError(
-        "sign_in_failed", f"GitHub Actions issued no identity token ({reason}); run the job again"
-    )
+        reason = describe_failure(exc)
+        problem = f"because {reason}" if is_untrusted(exc) else f"({reason}); run the job again"
+    raise KilolockError("sign_in_failed", f"GitHub Actions issued no identity token {problem}")
+
+
+def _request_token(url: httpx.URL, bearer: str, env: Mapping[str, str]) -> httpx.Response:
+    """Return the response of GitHub Actions. A failure that may be temporary is retried."""
+    headers = {"Authorization": f"Bearer {bearer}"}
+    with httpx.Client(headers=headers, timeout=30, **client_options(url, env)) as client:
+        for pause in _PAUSES:
+            try:
+                response = client.get(url)
+                if not response.is_server_error and response.status_code != 429:
+                    return response
+            except (httpx.NetworkError, httpx.RemoteProtocolError, httpx.TimeoutException) as exc:
+                if is_untrusted(exc):
+                    raise
+            time.sleep(pause)
+        return client.get(url)
 
 
 def authorize(reporter: Reporter, server: str, rule: str) -> dict[str, str]:

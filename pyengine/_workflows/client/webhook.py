@@ -11,7 +11,8 @@ from typing import Final
 
 import httpx
 
-from pyengine._workflows.client.http_transport import system_trust
+from pyengine._network import client_options, describe_failure, is_untrusted
+from pyengine._variables import trimmed
 from pyengine._workflows.text import escaped
 from pyengine.errors import KilolockError
 
@@ -36,33 +37,31 @@ def post(webhook: str, text: str, advice: str) -> None:
     No later run repeats the message, so failures are retried for about a minute. After that, this
     raises `webhook_failed`, whose message ends with `advice`.
     """
-    problem: Exception | None = None
-    trust = system_trust()
-    for pause in PAUSES:
+    try:
+        _send(httpx.URL(trimmed(webhook)), text)
+    except (httpx.HTTPError, httpx.InvalidURL, KilolockError) as exc:
+        reason = exc.message if isinstance(exc, KilolockError) else describe_failure(exc)
+        raise KilolockError(
+            "webhook_failed", f"cannot post the summary to the webhook: {reason}. {advice}"
+        ) from exc
+
+
+def _send(url: httpx.URL, text: str) -> None:
+    """Raise the error of the last attempt."""
+    options = client_options(url)
+    for attempt, pause in enumerate(PAUSES, 1):
         time.sleep(pause)
         try:
-            httpx.post(webhook, json={"text": text}, timeout=10, verify=trust).raise_for_status()
-        except (httpx.HTTPError, httpx.InvalidURL) as exc:
-            problem = exc
-            if _is_permanent(exc):
-                break
+            httpx.post(url, json={"text": text}, timeout=10, **options).raise_for_status()
+        except httpx.HTTPError as exc:
+            if attempt == len(PAUSES) or _is_permanent(exc):
+                raise
         else:
             return
-    raise KilolockError(
-        "webhook_failed", f"cannot post the summary to the webhook: {_describe(problem)}. {advice}"
-    ) from problem
-
-
-def _describe(error: Exception | None) -> str:
-    """Name a failure without its message, which would quote the URL."""
-    if isinstance(error, httpx.HTTPStatusError):
-        status = error.response.status_code
-        return f"HTTP status {status} {httpx.codes.get_reason_phrase(status)}".rstrip()
-    return type(error).__name__
 
 
 def _is_permanent(error: Exception) -> bool:
-    """Return whether the URL is wrong or revoked, so that a retry would only cost time."""
+    """Return whether the URL is wrong, revoked or untrusted, so that a retry cannot help."""
     if isinstance(error, httpx.HTTPStatusError):
         return error.response.status_code in (401, 403, 404, 410)
-    return isinstance(error, httpx.InvalidURL | httpx.UnsupportedProtocol)
+    return isinstance(error, httpx.UnsupportedProtocol) or is_untrusted(error)

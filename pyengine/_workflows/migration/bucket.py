@@ -21,9 +21,9 @@ from typing import Any, Final
 
 import boto3
 import msgspec
-from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
+from pyengine._workflows.migration.aws_clients import open_client
 from pyengine._workflows.migration.bucket_listing import Item, Listing
 from pyengine._workflows.migration.store import (
     START_BYTES,
@@ -101,20 +101,15 @@ class Bucket:
         self._listed: dict[str, list[Revision]] = {}
 
         session = boto3.Session()
-        # Many S3-compatible stores reject AWS's newer checksums. Uploads carry Content-MD5 instead.
-        config = Config(
-            retries={"mode": "standard"},
-            request_checksum_calculation="when_required",
-            response_checksum_validation="when_required",
-        )
-        options = {"endpoint_url": endpoint, "config": config}
-        self._s3 = session.client("s3", **options)
+        self._s3 = open_client(session, "s3", endpoint_url=endpoint)
         self._listing = Listing(self._s3, self._bucket, reporter)
         self._dynamodb: Any = None
         if tables:
             # The backend has one region for the bucket and the table. S3 redirects a request from
             # any other, but DynamoDB would answer from another table of the same name.
-            self._dynamodb = session.client("dynamodb", region_name=self._region(), **options)
+            self._dynamodb = open_client(
+                session, "dynamodb", endpoint_url=endpoint, region_name=self._region()
+            )
 
     def find(self, origins: Collection[str]) -> Iterator[Entry]:
         sizes: dict[str, int | None] = {}

@@ -17,6 +17,7 @@ from urllib.parse import parse_qsl, urlsplit
 import msgspec
 from msgspec import Struct
 
+from pyengine._variables import read_trimmed
 from pyengine._workflows.configuration.data_files import repository_of
 from pyengine._workflows.invocation import Invocation
 from pyengine._workflows.planning.state_client import StateClient
@@ -71,7 +72,7 @@ class Servers:
         self._env = dict(os.environ)
         self._runs_terraform = runs_terraform
         # The URL of the server that the user has named explicitly, or "".
-        self.named = str(options.get("state_url") or self._env.get("KL_STATE_URL") or "")
+        self.named = str(options.get("state_url") or read_trimmed(self._env, "KL_STATE_URL"))
         if self.named and split(self.named)[1]:
             raise KilolockError(
                 "invalid_configuration",
