@@ -5,6 +5,7 @@ import re
 import shutil
 import subprocess
 import sys
+from contextlib import suppress
 from functools import cache
 from pathlib import Path
 from typing import Any, Final
@@ -24,6 +25,7 @@ _BIN_PATTERNS: Final = (
     "usr/local/opt/postgresql@*/bin",
     "home/linuxbrew/.linuxbrew/opt/postgresql@*/bin",
 )
+_DOWNLOADS: Final = "kilolock-postgresql"
 _VERSION: Final = re.compile(r"\(PostgreSQL\) (\d+)")
 
 
@@ -44,12 +46,13 @@ def installed(program: str = "postgres") -> dict[int, Path]:
     return dict(sorted(found.items(), reverse=True))
 
 
-def find_server(version: int | None = None) -> tuple[int, Path]:
+def find_server(version: int | None = None, *, data_dir: Path | None = None) -> tuple[int, Path]:
     """Return version and path of `postgres`: this version, or the newest one that we support.
 
-    An installed one comes before an earlier download.
+    An installed one comes before an earlier download. `data_dir` is the embedded database's
+    directory, which may have a download. Its default is KL_DATA_DIR.
     """
-    for found in (installed(), _downloaded("postgres")):
+    for found in (installed(), _downloaded("postgres", data_dir)):
         # The sort is stable: the newest tested version, or else the newest one.
         for each in sorted(found, key=lambda each: each not in SUPPORTED):
             if each == version or (version is None and each >= SUPPORTED[0]):
@@ -57,29 +60,23 @@ def find_server(version: int | None = None) -> tuple[int, Path]:
     raise _not_installed(version)
 
 
-def get_server(version: int | None = None) -> tuple[int, Path]:
+def get_server(version: int | None = None, *, data_dir: Path | None = None) -> tuple[int, Path]:
     """Like `find_server`, but download a missing PostgreSQL from conda-forge for this user."""
     try:
-        return find_server(version)
+        return find_server(version, data_dir=data_dir)
     except KilolockError:
         if version is not None and version < SUPPORTED[0]:
             raise
-    from pyengine import _conda_forge
-
-    major = str(version or SUPPORTED[-1])
-    prefix = _download_directory() / major
-    try:
-        _conda_forge.install("postgresql", major, prefix)
-    except _conda_forge.DownloadError as exc:
-        raise _not_installed(version, f" Cannot download it: {exc}.") from exc
-    if int(major) not in _downloaded("postgres"):
+    major = version or SUPPORTED[-1]
+    prefix = _download(major, version, data_dir)
+    if major not in _downloaded("postgres", data_dir):
         raise _not_installed(version, f" {prefix} is incomplete; remove it to download it again.")
-    return find_server(version)
+    return find_server(version, data_dir=data_dir)
 
 
-def find_client(program: str) -> Path:
+def find_client(program: str, *, data_dir: Path | None = None) -> Path:
     """Return the path of a client such as `psql`. The newest one works with all servers."""
-    if found := _downloaded(program) | installed(program):
+    if found := _downloaded(program, data_dir) | installed(program):
         return found[max(found)]
     raise KilolockError(
         "invalid_configuration",
@@ -87,7 +84,9 @@ def find_client(program: str) -> Path:
     )
 
 
-def client(program: str, conninfo: str, *words: str) -> dict[str, Any]:
+def client(
+    program: str, conninfo: str, *words: str, data_dir: Path | None = None
+) -> dict[str, Any]:
     """Return the arguments with which `subprocess` runs a PostgreSQL client.
 
     The connection is in the environment, so that `ps` does not show a password.
@@ -110,7 +109,8 @@ def client(program: str, conninfo: str, *words: str) -> dict[str, Any]:
     if program != "psql":  # a dump must hold every character; psql follows the terminal
         environment["PGCLIENTENCODING"] = "UTF8"
     more = ["-d", make_conninfo("", **rest)] if rest else []
-    return {"args": [str(find_client(program)), *more, *words], "env": environment}
+    binary = find_client(program, data_dir=data_dir)
+    return {"args": [str(binary), *more, *words], "env": environment}
 
 
 def missing() -> str | None:
@@ -122,23 +122,56 @@ def missing() -> str | None:
     return None
 
 
-def _download_directory() -> Path:
-    """Return the directory with one download for each major version.
+def _download(major: int, wanted: int | None, data_dir: Path | None) -> Path:
+    """Install a major version in the first download directory that is writable. Return its path."""
+    from pyengine import _conda_forge
 
-    It is outside the default data directory, whose owner could otherwise give root a binary to run.
+    problems = []
+    for directory in _download_directories(data_dir):
+        try:
+            _conda_forge.install("postgresql", str(major), directory / str(major))
+        except _conda_forge.NotWritableError as exc:
+            problems.append(str(exc))
+        except _conda_forge.DownloadError as exc:
+            raise _not_installed(wanted, f" Cannot download it: {exc}.") from exc
+        else:
+            return directory / str(major)
+    problems.append("set KL_DATA_DIR to a writable directory whose path no other user owns")
+    raise _not_installed(wanted, f" Cannot download it: {'; '.join(problems)}.")
+
+
+def _download_directories(data_dir: Path | None) -> list[Path]:
+    """Return the directories that have one download for each major version.
+
+    The first is beside the default data directory. The second, for a read-only home, is inside the
+    chosen one. It counts only if no other user owns a part of its path, because that user could
+    give us a binary to run.
     """
     from pyengine.settings import default_data_dir
 
-    return default_data_dir().with_name("kilolock-postgresql")
+    directories = [default_data_dir().with_name(_DOWNLOADS)]
+    if chosen := data_dir or os.environ.get("KL_DATA_DIR"):
+        inside = Path(chosen).expanduser().resolve() / _DOWNLOADS
+        if not any(map(_has_other_owner, (inside, *inside.parents))):
+            directories.append(inside)
+    return directories
 
 
-def _downloaded(program: str) -> dict[int, Path]:
-    """Return the path of a binary for each downloaded major version, newest first."""
+def _has_other_owner(path: Path) -> bool:
     try:
-        paths = list(_download_directory().glob(f"[1-9][0-9]/bin/{program}"))
-    except OSError:  # HOME may be another user's
-        return {}
-    return {int(path.parents[1].name): path for path in sorted(paths, reverse=True)}
+        return path.lstat().st_uid not in (0, os.geteuid())
+    except OSError as exc:
+        return not isinstance(exc, FileNotFoundError)
+
+
+def _downloaded(program: str, data_dir: Path | None) -> dict[int, Path]:
+    """Return the path of a binary for each downloaded major version, newest first."""
+    found: dict[int, Path] = {}
+    for directory in _download_directories(data_dir):
+        with suppress(OSError):  # HOME may be another user's
+            for path in directory.glob(f"[1-9][0-9]/bin/{program}"):
+                found.setdefault(int(path.parents[1].name), path)
+    return dict(sorted(found.items(), reverse=True))
 
 
 def _not_installed(version: int | None, about_download: str = "") -> KilolockError:

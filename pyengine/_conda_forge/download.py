@@ -15,6 +15,7 @@ from typing import Final
 from urllib.parse import unquote, urlsplit
 
 from rattler import Client, Gateway, VirtualPackage, install, solve
+from rattler.networking import RetryMiddleware
 
 _REQUEST_SECONDS: Final = 600
 
@@ -57,7 +58,15 @@ def _open_channel() -> tuple[str, Client]:
     headers = {}
     if login:
         headers["Authorization"] = f"Basic {base64.b64encode(unquote(login).encode()).decode()}"
-    return url._replace(netloc=host).geturl(), Client(headers=headers, timeout=_REQUEST_SECONDS)
+    # The library's default client also retries, but would send the user's stored conda logins.
+    try:
+        client = Client([RetryMiddleware()], headers=headers, timeout=_REQUEST_SECONDS)
+    except Exception as exc:  # the library says only "builder error"
+        raise ValueError(
+            f"cannot load the trusted CAs ({exc}). Install the system's CA certificates, or set"
+            " SSL_CERT_FILE to a file that has them"
+        ) from exc
+    return url._replace(netloc=host).geturl(), client
 
 
 def main(package: str, version: str, staging: str, prefix: str) -> None:

@@ -197,7 +197,7 @@ class EmbeddedServer:
         """Return version and path of the `postgres` for this directory."""
         if self._pgdata.exists():  # only the major version that created it can read it
             self._version = int((self._pgdata / "PG_VERSION").read_text(encoding="ascii"))
-        return programs.get_server(self._version)
+        return programs.get_server(self._version, data_dir=self.data_dir)
 
     def _launch(self, server_lock: int) -> None:
         run_as = system_user.find(self._pgdata)

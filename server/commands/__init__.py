@@ -185,7 +185,7 @@ def psql(context: click.Context, args: tuple[str, ...]) -> int:
 
     async def run() -> int:
         async with administrator(settings) as conninfo:
-            command = programs.client("psql", conninfo, *args)
+            command = programs.client("psql", conninfo, *args, data_dir=settings.data_dir)
             done = await asyncio.to_thread(lambda: subprocess.run(**command, check=False))
             return done.returncode
 

@@ -57,7 +57,7 @@ async def _backup(settings: Settings, file: Path) -> list[str]:
             raise _failed(f"cannot write to {file.parent}: {exc.strerror}") from exc
         try:
             with os.fdopen(descriptor, "wb") as target:
-                await asyncio.to_thread(_dump, conninfo, target)
+                await asyncio.to_thread(_dump, conninfo, target, settings.data_dir)
                 os.fsync(descriptor)
             Path(unfinished).replace(file)
         finally:
@@ -116,7 +116,7 @@ async def _restore(settings: Settings, file: Path) -> tuple[int, tuple[str, ...]
                 " new --data-dir"
             )
         await install.prepare(conn)
-        await asyncio.to_thread(_load, conninfo, file)
+        await asyncio.to_thread(_load, conninfo, file, settings.data_dir)
         # This grants all privileges, and installs the functions of this release.
         migrate = install.migrate_embedded(server) if server else install.migrate(conninfo)
         warnings = (await migrate).warnings
@@ -141,9 +141,9 @@ async def _verify(conn: db.Connection) -> int:
         return int(await db.fetch_value(conn, "select count(*) from kl.states"))
 
 
-def _dump(conninfo: str, target: IO[bytes]) -> None:
+def _dump(conninfo: str, target: IO[bytes], data_dir: Path) -> None:
     options = ["--format=custom", "--schema=kl", "--schema=kl_internal", "--role=kl_owner"]
-    command = programs.client("pg_dump", conninfo, *options)
+    command = programs.client("pg_dump", conninfo, *options, data_dir=data_dir)
     done = subprocess.run(**command, check=False, stdout=target, stderr=subprocess.PIPE)
     if b"set role" in done.stderr:
         raise KilolockError("forbidden", "a backup needs the role that may run kld migrate")
@@ -151,10 +151,13 @@ def _dump(conninfo: str, target: IO[bytes]) -> None:
         raise _failed(done.stderr.decode())
 
 
-def _load(conninfo: str, file: Path) -> None:
+def _load(conninfo: str, file: Path, data_dir: Path) -> None:
     """Run the script of pg_restore in a transaction that commits only if the script is complete."""
-    reader = [str(programs.find_client("pg_restore")), "--file=-", "--no-owner", "--no-privileges"]
-    writer = programs.client("psql", conninfo, "-Xqo", os.devnull, "-v", "ON_ERROR_STOP=1")
+    pg_restore = programs.find_client("pg_restore", data_dir=data_dir)
+    reader = [str(pg_restore), "--file=-", "--no-owner", "--no-privileges"]
+    writer = programs.client(
+        "psql", conninfo, "-Xqo", os.devnull, "-v", "ON_ERROR_STOP=1", data_dir=data_dir
+    )
     writer["args"] += ["-v", "VERBOSITY=terse"]  # a more verbose error could show values of a state
     with (
         tempfile.TemporaryFile() as errors,

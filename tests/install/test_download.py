@@ -1,14 +1,18 @@
 """The embedded database downloads PostgreSQL on a machine that has none."""
 
+import os
 import shutil
 import signal
 import socket
+import ssl
 import sys
 
 import pytest
 
 from pyengine import programs
 from pyengine.errors import KilolockError
+from tests.support import prerequisites
+from tests.support.certificates import self_signed
 from tests.support.clusters import NEWEST
 from tests.support.conda_channel import running_channel
 from tests.support.new_machine import PUSH, new_machine
@@ -72,9 +76,9 @@ def test_concurrent_first_starts_download_once_however_long_it_takes(machine, ch
         "import time; now = time.monotonic; get = programs.get_server; from unittest import mock\n"
         "from pyengine.embedded import server\n"
         "server.time = mock.Mock(monotonic=now, sleep=time.sleep)\n"
-        "def get_server(version):\n"
+        "def get_server(version, **options):\n"
         "    server.time.monotonic = lambda: now() + 3600\n"
-        "    return get(version)\n"
+        "    return get(version, **options)\n"
         "programs.get_server = get_server"
     )
     starts = [machine.start(*PUSH, name, patch=slow) for name in "abc"]
@@ -200,3 +204,66 @@ def test_a_partly_removed_download_is_named(downloads):
     (downloads / "18/lib").mkdir(parents=True)
     with pytest.raises(KilolockError, match="18 is incomplete; remove it"):
         programs.get_server()
+
+
+@pytest.mark.parametrize("fault", ["status 503", "broken body"])
+def test_a_failed_request_is_repeated(downloads, channel, fault):
+    channel.faults.append(fault)
+    assert programs.get_server() == (18, downloads / "18/bin/postgres")
+    assert channel.faults == []
+
+
+def test_a_mirrors_url_is_trimmed_and_loopback_gets_no_proxy(downloads, channel, monkeypatch):
+    monkeypatch.setenv("KL_CONDA_CHANNEL", f"\ufeff{channel.url} \n")
+    with running_channel() as proxy:
+        for name in ("NO_PROXY", "no_proxy"):
+            monkeypatch.delenv(name, raising=False)
+        monkeypatch.setenv("HTTP_PROXY", proxy.url)
+        assert programs.get_server() == (18, downloads / "18/bin/postgres")
+        assert proxy.requests == []
+
+
+def test_an_unknown_ca_names_its_variable(downloads, monkeypatch, tmp_path):
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(*self_signed(tmp_path).values())
+    with running_channel(tls) as private:
+        monkeypatch.setenv("KL_CONDA_CHANNEL", private.url)
+        assert "set SSL_CERT_FILE" in failure(downloads)
+
+
+def test_missing_cas_name_their_variable(downloads, monkeypatch, tmp_path):
+    for name in ("SSL_CERT_FILE", "SSL_CERT_DIR"):
+        monkeypatch.setenv(name, str(tmp_path / "missing"))
+    assert "set SSL_CERT_FILE" in failure(downloads)
+
+
+def test_with_a_read_only_home_the_download_is_in_the_data_directory(machine, channel):
+    (machine.home / "share").touch()  # not even root can create a directory below a file
+    data = machine.home / "data"
+    machine.kl(*PUSH, "app", KL_DATA_DIR=str(data))
+    assert (data / f"kilolock-postgresql/{NEWEST}/bin/postgres").exists()
+    query = "select 'has ' || min(state_name) from kl.inventory"
+    printed = machine.kl("psql", f"--data-dir={data}", "-c", query, module="server.commands")
+    assert "has app" in printed
+    assert channel.downloads == [channel.package]
+
+
+def test_a_download_in_another_users_data_directory_is_not_run(downloads, monkeypatch, tmp_path):
+    planted = tmp_path / "data/kilolock-postgresql/18/bin/psql"
+    planted.parent.mkdir(parents=True)
+    planted.touch()
+    assert programs.find_client("psql", data_dir=tmp_path / "data") == planted
+    if os.geteuid() == 0:
+        os.chown(tmp_path / "data", 1, 1)
+    else:
+        monkeypatch.setattr(os, "geteuid", lambda: os.getuid() + 1)
+    with pytest.raises(KilolockError, match="psql was not found"):
+        programs.find_client("psql", data_dir=tmp_path / "data")
+    assert not downloads.exists()
+
+
+def test_make_setup_names_the_licence_of_terraform(monkeypatch, tmp_path, capsys):
+    monkeypatch.setattr(prerequisites, "TERRAFORM", tmp_path / "terraform")
+    monkeypatch.setattr(prerequisites._conda_forge, "install", lambda *_: None)
+    prerequisites.get_terraform()
+    assert "Business Source License" in capsys.readouterr().err

@@ -18,6 +18,7 @@ class Channel:
         self.url = ""
         self.records, self.archives = {}, {}  # by file name
         self.requests = []  # the path and the Authorization header of each
+        self.faults = []  # for the next downloads of packages: "status 503" or "broken body"
         self.is_open = threading.Event()  # while it is clear, downloads of packages hang
         self.is_open.set()
 
@@ -56,21 +57,24 @@ class Channel:
 
 
 @contextmanager
-def running_channel():
+def running_channel(tls=None):
     channel = Channel()
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self):
             channel.requests.append((self.path, self.headers["Authorization"]))
             body = channel.read(self.path)
+            fault = channel.faults.pop(0) if channel.faults and ".tar" in self.path else None
             with suppress(ConnectionError):  # a test has killed the client
-                self.send_response(200 if body else 404)
+                self.send_response(503 if fault == "status 503" else 200 if body else 404)
                 self.send_header("Content-Length", str(len(body or b"")))
                 self.end_headers()
-                self.wfile.write(body or b"")
+                self.wfile.write(b"" if fault == "broken body" else body or b"")
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
-        channel.url = f"http://127.0.0.1:{server.server_port}/conda-forge"
+        if tls:
+            server.socket = tls.wrap_socket(server.socket, server_side=True)
+        channel.url = f"{'https' if tls else 'http'}://127.0.0.1:{server.server_port}/conda-forge"
         threading.Thread(target=server.serve_forever, args=[0.02], daemon=True).start()
         try:
             yield channel

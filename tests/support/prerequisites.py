@@ -11,6 +11,10 @@ from pyengine import _conda_forge, programs
 from pyengine.errors import KilolockError
 
 TERRAFORM = Path(__file__).parents[2] / ".venv" / "terraform"
+LICENCE = (
+    "The tests need Terraform, which comes under the Business Source License 1.1 (BUSL-1.1)."
+    " That is not an open-source licence. To avoid the download, put terraform on PATH."
+)
 
 
 def get_postgresql(version):
@@ -22,11 +26,17 @@ def get_postgresql(version):
         link.symlink_to(path)
 
 
+def get_terraform():
+    if not TERRAFORM.exists():
+        print(LICENCE, file=sys.stderr)
+    _conda_forge.install("terraform", "1.15", TERRAFORM)
+
+
 if __name__ == "__main__":
     try:
         get_postgresql(programs.SUPPORTED[-1] if "--newest" in sys.argv else None)
         if not shutil.which("terraform"):
-            _conda_forge.install("terraform", "1.15", TERRAFORM)
+            get_terraform()
     except KilolockError as exc:
         sys.exit(exc.message)
     except _conda_forge.DownloadError as exc:
