@@ -191,6 +191,15 @@ def test_equal_names_or_one_shared_object_make_no_copy(mirror):
     assert "copy of" not in mirror.update().err
 
 
+def test_constant_ids_make_no_copy(mirror):
+    shared = resource("shared", instance({"id": str(uuid4())}))
+    passwords = [resource(name, instance({"id": "none"}), type="random_password") for name in "ab"]
+    for environment in ("dev", "prod"):
+        own = resource("own", instance({"id": str(uuid4())}))
+        mirror.save(f"{environment}.tfstate", state(1, shared, own, *passwords))
+    assert "copy of" not in mirror.update().err
+
+
 def test_an_export_keeps_the_names_of_gcs_and_azurerm(mirror):
     keys = {
         "default.tfstate",

@@ -21,6 +21,23 @@ def test_the_plan_of_another_workspace_is_refused(server, check):
     assert "other shows none of its plan's IDs" in check({"other": destroying}).lines[0]
 
 
+def test_a_constant_id_neither_confirms_a_state_nor_contradicts_it(server, check):
+    password = resource("p", instance({"id": "none"}), type="random_password")
+    server.backend("app").post(state(1, password))
+    rotating = change("random_password.p", "delete", {"id": "none"})
+    assert check({"app": plan(rotating)}).lines == ["No policies are stored."]
+    foreign = plan(rotating, change("queue.a", "delete", {"id": "of-prod"}))
+    assert "app shows none of its plan's IDs" in check({"app": foreign}).lines[0]
+
+
+def test_an_imported_password_is_not_the_one_that_another_plan_destroys(server, check):
+    none = {"id": "none"}
+    server.backend("app").post(state(1, resource("p", instance(none), type="random_password")))
+    destroying = plan(change("random_password.p", "delete", none))
+    importing = plan(change("random_password.q", "no-op", none, none, importing=none))
+    assert check({"app": destroying, "new": importing}).exit_code == 0
+
+
 def test_a_location_before_its_first_apply_is_a_new_state(kl, sign_in, check):
     sign_in("state:read", "state:write")
     Path("old").mkdir()

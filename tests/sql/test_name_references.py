@@ -48,6 +48,12 @@ def test_a_word_of_the_argument_ends_the_type(database):
         assert rows(conn, "select * from kl.object_users('app', null, true)") == []
 
 
+def test_a_constant_id_is_no_name(database):
+    password = make("random_password", id="none")
+    put(database, "app", state(1, password, make("login", id="a", password_reset="none")))
+    assert links(database) == []
+
+
 def test_an_equal_name_alone_is_no_reference(database):
     policy = instance({"id": "p", "bucket": "shop"})
     mark = [[{"type": "get_attr", "value": "bucket"}]]

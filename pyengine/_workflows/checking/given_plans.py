@@ -20,6 +20,7 @@ from urllib.parse import unquote
 import msgspec
 
 from pyengine._workflows.client import Call
+from pyengine._workflows.conflicts.identity import TYPES_WITH_CONSTANT_ID
 from pyengine._workflows.migration.store import gcs_state_name, state_name
 from pyengine._workflows.notices import as_warning
 from pyengine._workflows.policies.plan_json import PlanJson, ResourceChange
@@ -114,6 +115,8 @@ def _shares_objects(call: Call, state: str, plan: PlanJson, file: str) -> bool:
     """
     ids = {}
     for resource in islice(stored_objects(plan), _MOST_COMPARED):
+        if resource.type in TYPES_WITH_CONSTANT_ID:
+            continue
         before = msgspec.json.decode(resource.change.before)
         if isinstance(before, dict) and isinstance(before.get("id"), str):
             ids[resource.previous_address or resource.address] = before["id"]

@@ -7,6 +7,8 @@ from typing import Final, Self
 from pyengine._workflows.configuration.addresses import node_of
 
 _IDENTIFYING: Final = ("id", "arn", "self_link", "name")
+# All objects of such a type have the same ID, as in kl_internal.has_constant_id.
+TYPES_WITH_CONSTANT_ID: Final = ("random_password", "random_shuffle")
 
 
 @dataclass(frozen=True)
@@ -21,11 +23,14 @@ class Identity:
     @classmethod
     def of(cls, address: str, attributes: Mapping[str, object] | None) -> Self:
         """Return the identity in an object's attributes, which the server may have masked."""
+        resource_type = node_of(address).type
+        if resource_type in TYPES_WITH_CONSTANT_ID:
+            return cls(address, resource_type, {})
         values = {}
         for name, value in (attributes or {}).items():
             if name in _IDENTIFYING and value and value != "(sensitive value)":
                 values[name] = str(value)
-        return cls(address, node_of(address).type, values)
+        return cls(address, resource_type, values)
 
     @property
     def identifiers(self) -> list[str]:

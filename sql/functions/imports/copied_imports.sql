@@ -83,7 +83,9 @@ begin
     with objects as (
         select
             r.state_id, r.address, r.resource_id, r.arn,
-            count(*) over (partition by r.state_id) as total
+            kl_internal.has_constant_id(r.type) as is_constant,
+            count(*) filter (where not kl_internal.has_constant_id(r.type))
+                over (partition by r.state_id) as total
         from kl.resources as r
         where r.state_id = any (p_state_ids) and r.mode = 'managed' and r.deposed_key is null
     ),
@@ -94,7 +96,7 @@ begin
                 nullif(first_value(o.state_id) over newest_first, o.state_id),
                 lead(o.state_id) over newest_first
             ) as other_id,
-            coalesce(o.resource_id, o.arn) <> '(sensitive value)' as has_id
+            coalesce(o.resource_id, o.arn) <> '(sensitive value)' and not o.is_constant as has_id
         from objects as o
         window newest_first as (
             partition by o.address, o.resource_id, o.arn

@@ -13,6 +13,7 @@ begin
         select count(*)
         from kl_internal.current_resources as object
         where object.state_id = member.id and p_ids ? object.address
+            and not kl_internal.has_constant_id(object.type)
             and p_ids ->> object.address = case
                 when object.resource_id <> '(sensitive value)' then object.resource_id
                 -- A caller who may download the state learns nothing from this comparison.
@@ -35,5 +36,5 @@ comment on function kl.match_workspaces(text, jsonb) is
 
 p_ids: the id of each existing object of the plan, by address. Returns p_state and the other states
 NAME and NAME@WORKSPACE, the best match first. A masked id is compared only in the states that the
-caller may read in full.
+caller may read in full. A constant id, such as that of a random_password, is not compared.
 Raises: KL001, KL101, KL102, KL201, KL206.';

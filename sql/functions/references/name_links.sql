@@ -32,6 +32,7 @@ begin
         from kl.resources as object
         where object.mode = 'managed' and object.deposed_key is null and object.resource_id <> ''
             and object.resource_id <> '(sensitive value)'
+            and not kl_internal.has_constant_id(object.type)
             and object.resource_id not ilike '/subscriptions/%'
             and not exists (
                 select

@@ -33,7 +33,8 @@ comment on function kl.same_objects(text, jsonb, jsonb, text) is
 
 Both lists have the form [{"type", "attributes"}], and the result has positions that start at 1.
 Only the attributes id, arn, self_link and name count. Two elements without "attributes" are a pair
-if their types can manage the same object. Nothing is stored.
+if their types can manage the same object. A type with a constant ID, such as random_password, is in
+no pair. Nothing is stored.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 -- The keys of each object in a list. is_unique: no other object of its kind can have this key.
@@ -63,5 +64,15 @@ as $$
         union all
         select '', false
         where given.attributes is null
-    ) as found (key, is_unique);
+    ) as found (key, is_unique)
+    where not kl_internal.has_constant_id(given.type);
+$$;
+
+-- Whether all objects of a type have the same ID, such as "none" or "-", and no other name. Such an
+-- ID identifies nothing. The type decides, because a bucket can also be named "none". Inlined.
+create or replace function kl_internal.has_constant_id(p_type text)
+returns boolean
+language sql immutable parallel safe
+as $$
+    select p_type in ('random_password', 'random_shuffle');
 $$;
