@@ -207,6 +207,7 @@ def abort(ctx: click.Context, run_id: UUID, reason: str | None) -> None:
     """Stop a running kl apply as Ctrl-C would. kl status shows its RUN_ID.
 
     Terraform finishes the operations that have begun, saves the state and releases its lock.
+    If its process was killed, the lock remains; use kl recover or kl unlock.
     Aborting another token's run requires the admin permission.
     """
     run = call(ctx, "abort_apply_run", apply_id=str(run_id), reason=reason)
@@ -222,7 +223,8 @@ def abort(ctx: click.Context, run_id: UUID, reason: str | None) -> None:
 def recover(ctx: click.Context) -> None:
     """Recover from an interrupted apply: save errored.tfstate, and release the locks.
 
-    Run this in the root module. It does not affect an apply that is still running.
+    Run this in the root module. It does not affect an apply that is still running. It names
+    any other lock, and the command that releases it.
     """
     refuse_other_state(ctx)
     recovery.recover(root_module_of(ctx))

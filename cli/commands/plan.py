@@ -45,6 +45,8 @@ from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.rounds import CHANGES
 from pyengine._workflows.planning.terragrunt import require_unit_arguments
 from pyengine._workflows.terraform import flags
+from pyengine._workflows.terraform.backend import RECORD
+from pyengine.backend_block import written_backend
 from pyengine.module_directory import configuration_files
 
 _SWITCHES: Final = {
@@ -241,6 +243,11 @@ def plan(
 def pass_through(ctx: click.Context, name: str, *args: str) -> int:
     """Run Terraform's own command, for a directory whose backend is not Kilolock."""
     binary = binary_of(ctx)
+    is_uninitialized = (
+        not (binary.data / RECORD).exists() and written_backend(Path.cwd()) is not None
+    )
+    cause = "is not initialized" if is_uninitialized else "is not Kilolock"
+    print_notice(f"the backend of this directory {cause}, so no guard or policy applies")
     print_notice(f"running {binary.name} {name}")
     status = binary.run((name, *flags_of(ctx), *args))
     if status and not configuration_files(Path.cwd()):

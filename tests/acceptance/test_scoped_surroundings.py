@@ -118,6 +118,27 @@ def test_unsaved_state_outlives_the_folder_of_terraform(
     assert "nothing to recover" in program.attempt("recover").err
 
 
+def test_recovery_names_a_lock_that_it_leaves(terraform: Terraform, backend: Backend) -> None:
+    terraform.write(WORKING)
+    lock = {"ID": "killed", "Operation": "OperationTypePlan", "Who": "ann@ci"}
+    backend.server.call("lock_state", state=backend.name, lock_info=lock)
+    done = kl(terraform).attempt("recover")
+    assert done.exit_code == 0
+    assert "a lock remains: ann@ci" in done.err
+    assert f"run: kl unlock {backend.name} killed" in done.err
+    assert _lock_id(backend) == "killed"
+
+
+def test_another_backend_has_no_guard_or_policy(terraform: Terraform) -> None:
+    terraform.write('terraform {\n  backend "local" {}\n}\n', "backend.tf")
+    shutil.rmtree(terraform.folder / ".terraform")
+    terraform("init")
+    for words in (("plan", "-out=saved"), ("apply", "saved"), ("apply", "-auto-approve")):
+        done = kl(terraform).attempt(*words)
+        assert done.exit_code == 0
+        assert "is not Kilolock, so no guard or policy applies" in done.err
+
+
 def test_recovery_overwrites_nothing(terraform: Terraform, backend: Backend) -> None:
     """Somebody else frees the lock and applies the same part."""
     terraform.write(WORKING)

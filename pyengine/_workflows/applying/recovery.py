@@ -22,13 +22,27 @@ from pyengine._workflows.applying import apply_run
 from pyengine._workflows.applying.withheld_outputs import WithheldOutputs
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.runs import ERRORED, Run
+from pyengine._workflows.planning.unfinished_runs import report_remaining_locks
 from pyengine.errors import KilolockError
 from pyengine.wording import count
 
 
 def recover(root: RootModule) -> None:
-    """Finish the runs of this directory whose process has ended."""
+    """Finish the runs of this directory whose process has ended, and name the other locks.
+
+    Those locks stay, because their holders may be alive.
+    """
     root.runs.lock_directory()
+    try:
+        _finish_runs(root)
+    except KilolockError as exc:
+        if exc.code != "server_unavailable":  # a lock would also block the advice in the error
+            report_remaining_locks(root.state)
+        raise
+    report_remaining_locks(root.state)
+
+
+def _finish_runs(root: RootModule) -> None:
     errored = root.directory / ERRORED
     unfinished = root.runs.unfinished()
     statuses = _read_statuses(unfinished)
@@ -38,7 +52,7 @@ def recover(root: RootModule) -> None:
         errored.unlink()
         root.reporter.notice(f"saved {ERRORED} to the state")
     elif not unfinished:
-        root.reporter.notice("nothing to recover")
+        root.reporter.notice("nothing to recover in this directory")
 
     for apply_id, status in statuses.items():
         error = None if status == "committed" else "the apply was cut off; ended by kl recover"

@@ -21,12 +21,9 @@ UnfinishedRun = Mapping[str, Any]
 def read_unfinished(state: StateClient) -> list[UnfinishedRun]:
     """Return a state's unfinished runs, or none if the server cannot tell."""
     try:
-        (row,) = state.call_server(
-            "unfinished_runs", states=[state.name], slices=[state.slice_name]
-        )
+        return _fetch_unfinished(state)
     except KilolockError:  # the result is only advice, and must not hide another error
         return []
-    return list(row["runs"])
 
 
 def warn_of_unfinished(state_name: str, runs: Iterable[UnfinishedRun]) -> list[str]:
@@ -58,6 +55,24 @@ def name_blocking_lock(state: StateClient, output: bytes) -> str | None:
             holder = f"{run['actor']} has held the lock for {age(run['age_seconds'])}"
             return f"{holder}. {_advise_unlock(state.name, run)}"
     return None
+
+
+def report_remaining_locks(state: StateClient) -> None:
+    """Name each lock that can block a run on the state, with the command that releases it."""
+    try:
+        runs = _fetch_unfinished(state)
+    except KilolockError as exc:
+        state.reporter.notice(f"cannot tell whether a lock remains: {exc.message}")
+        return
+    for run in runs:
+        if run["lock_id"]:
+            holder = f"{run['actor']} has held it for {age(run['age_seconds'])}"
+            state.reporter.notice(f"a lock remains: {holder}. {_advise_unlock(state.name, run)}")
+
+
+def _fetch_unfinished(state: StateClient) -> list[UnfinishedRun]:
+    (row,) = state.call_server("unfinished_runs", states=[state.name], slices=[state.slice_name])
+    return list(row["runs"])
 
 
 def _advise_unlock(state_name: str, run: UnfinishedRun) -> str:
