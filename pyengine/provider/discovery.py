@@ -2,6 +2,7 @@
 
 import os
 import re
+import shutil
 import tempfile
 import zipfile
 import zlib
@@ -155,7 +156,7 @@ class SearchPath(Struct, frozen=True):
                 f" verified; to record them, run: terraform providers lock -platform={platform}"
                 " (with a local mirror, add -fs-mirror=DIR)",
             )
-        for package in packages:
+        for package in sorted(packages, key=_is_broken):
             found, hashes = self._open(package)
             if locked.hashes & hashes:
                 return found
@@ -232,9 +233,16 @@ def _version_order(package: _Package) -> tuple[Any, ...]:
     return "-" not in package.version, [int(p) if p.isdecimal() else p for p in parts]
 
 
+def _is_broken(package: _Package) -> bool:
+    """Return whether an unpacked package cannot run, although its checksum may match."""
+    return package.path.is_dir() and not can_run(package.path, package.address)
+
+
 def _unpack(package: _Package, target: Path) -> None:
     if target.is_dir():
-        return
+        if can_run(target, package.address):
+            return
+        shutil.rmtree(target, ignore_errors=True)
     target.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=target.parent) as work:
         unpacked = Path(work) / "package"
@@ -243,6 +251,14 @@ def _unpack(package: _Package, target: Path) -> None:
         find_executable(unpacked, package.address).chmod(0o755)
         with suppress(OSError):  # another process may have been faster
             unpacked.rename(target)
+
+
+def can_run(folder: Path, address: SourceAddress) -> bool:
+    """Return whether an unpacked package has a plugin that this user may read and execute."""
+    try:
+        return os.access(find_executable(folder, address), os.R_OK | os.X_OK)
+    except (ProviderError, OSError):
+        return False
 
 
 def find_executable(folder: Path, address: SourceAddress) -> Path:

@@ -65,6 +65,11 @@ def package_hash(folder: Path, cache: Path) -> str:
     return found
 
 
+def record_package_hash(folder: Path, cache: Path, digest: str) -> None:
+    """Spare `package_hash` from reading a new copy of a package whose hash is known."""
+    write_cache_file(cache / "hashes" / package_stamp(folder), digest.encode(), _MOST_HASHES)
+
+
 def _read_hash(path: Path) -> str | None:
     with suppress(OSError):
         if re.fullmatch(rb"h1:[\w+/]{43}=", cached := path.read_bytes()):

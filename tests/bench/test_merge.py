@@ -28,7 +28,7 @@ from tests.support.live_cloud import LiveCloud
 from tests.support.measuring import sizes
 from tests.support.monorepo import Monorepo
 from tests.support.rest_cloud import running_rest_cloud
-from tests.support.scoped_plans import install_providers, skip_checksums
+from tests.support.scoped_plans import install_providers, mirror_of, skip_checksums
 from tests.support.service import running_server
 from tests.support.switching import block
 from tests.support.terraform import Terraform, programs
@@ -55,6 +55,16 @@ WORKFLOW = (
     'kl plan -recursive -changed -values -out "$ARTIFACTS/review.json" -summary "$HOME/plan.md"',
     'kl apply -recursive "$ARTIFACTS/review.json"',
 )
+# The cache gets a real package, as from a registry, so each root gets a copy. The loop has only
+# links to the mirror, and unpacks nothing. The last line checks that.
+WITH_COPIES = f"""
+unset CI
+mkdir -p "$XDG_CACHE_HOME/kilolock/plugins"
+host=$(sed -n 's|^provider "\\([^/]*\\)/.*|\\1|p' r0/{LOCK_FILE})
+cp -RL "{{mirror}}/$host" "$XDG_CACHE_HOME/kilolock/plugins"
+{WORKFLOW[0]}
+test "$(find */.terraform/providers -type f -name 'terraform-provider-*' | wc -l)" -eq 10
+"""
 NIGHTLY = "kl refresh -recursive; kl plan -recursive -changed -verify"
 COLUMNS = ("plan job, CPU s", "apply job, CPU s", "merge, CPU s", "requests", "downstream")
 
@@ -277,7 +287,9 @@ def test_plan_of_ten_aws_roots(pipeline: Pipeline) -> None:
         review = json.loads((pipeline.terraform.folder / "review.json").read_text())
         assert [len(root["changes"]) for root in review["roots"]] == [2] * len(TEN_ROOTS)
         loop = pipeline.run(IN_ALL_ROOTS % "plan -lock=false", may_write=False)
-    _show_beside_loop(ours, loop)
+        mirror = mirror_of(pipeline.terraform)
+        with_copies = pipeline.run(WITH_COPIES.format(mirror=mirror), may_write=False)
+    _show_beside_loop(ours, loop, with_copies)
 
 
 def test_refresh_of_ten_mirrored_aws_roots(pipeline: Pipeline) -> None:
@@ -320,11 +332,14 @@ def _create_aws_roots(pipeline: Pipeline, url: str, write_root: Callable[[str, s
     pipeline.edit_all(TEN_ROOTS, "first")
 
 
-def _show_beside_loop(ours: Spent, loop: Spent) -> None:
+def _show_beside_loop(ours: Spent, loop: Spent, with_copies: Spent | None = None) -> None:
     table = Table()
     table.note("loop, CPU s", loop.cpu)
     table.note("kl, CPU s", ours.cpu)
     table.ratio("kl / loop, CPU", ours.cpu / loop.cpu, 0.35)
+    if with_copies:
+        table.note("kl with copies, CPU s", with_copies.cpu)
+        table.ratio("kl with copies / loop, CPU", with_copies.cpu / loop.cpu, 0.35)
     table.show()
 
 

@@ -136,11 +136,15 @@ def test_the_oldest_releases_get_links(program, tmp_path, backend):
     _check_one_download(Monorepo(terraform, backend.server.url, backend.name))
 
 
-def test_a_job_hashes_a_package_and_requests_its_schema_once(job):
+@pytest.mark.parametrize("with_copies", [False, True])
+def test_a_job_hashes_a_package_and_requests_its_schema_once(job, with_copies):
     for name in "abc":
         job.root(name, NULL)
+    if with_copies:
+        shutil.copytree(mirror_of(job.repository.terraform), job.cache / "kilolock/plugins")
     client = relaying(job.repository.terraform, COUNTING)
     printed = client(f"-chdir={job.top}", "plan", "-recursive", "-jobs=3")
+    assert job.plugin("c").is_relative_to(job.top) == with_copies
     assert printed.count("calling file_hash") == 1
     assert printed.count("calling _request") == 1
 
@@ -205,6 +209,7 @@ def test_a_package_whose_checksum_the_lock_file_lacks_does_not_run(second):
 @pytest.mark.costly
 def test_a_changed_package_is_neither_linked_nor_applied(repository):
     job = Job(repository)
+    repository.terraform.variables["CI"] = "true"
     with network_mirror(repository.terraform, "null") as (_, downloads):
         for name in "abc":
             job.root(name, NULL)
@@ -224,7 +229,7 @@ def test_a_changed_package_is_neither_linked_nor_applied(repository):
         assert repository.apply("-only c").results == {"c": "applied"}
         assert len(downloads) == 1
     assert job.skipped("c") == USUAL
-    assert job.plugin("c") != changed
+    assert job.plugin("c").read_bytes()[-1:] != b"!"
 
 
 def test_a_changed_copy_in_the_root_is_left_to_init(second):
@@ -232,6 +237,7 @@ def test_a_changed_copy_in_the_root_is_left_to_init(second):
     own = second.top / "b" / package.relative_to(second.top / "a")
     own.mkdir(parents=True)
     (own / second.plugin("a").name).write_text("truncated")
+    (own / second.plugin("a").name).chmod(0o755)
     assert second.repository.apply("-only b").results == {"b": "applied"}
     assert second.skipped("b") == USUAL
 

@@ -161,7 +161,7 @@ def test_a_damaged_module_manifest(repository, text, code):
 
 
 @pytest.mark.opentofu
-def test_the_configured_cache_is_shared_and_never_overwritten(repository):
+def test_the_configured_cache_is_shared_and_repaired(repository):
     cache = repository.terraform.folder / "plugin-cache"
     with network_mirror(repository.terraform, "null") as (_, downloads):
         with (repository.terraform.folder / "cli.tfrc").open("a") as file:
@@ -181,8 +181,8 @@ def test_the_configured_cache_is_shared_and_never_overwritten(repository):
         repository.root("c", NULL)
         done = repository.plan("-only c")
         assert (repository.top / "c/.terraform.lock.hcl").read_text() == lock_file
-        assert f"{plugin.parent} differs" in done.out + done.err
-        assert plugin.stat().st_size == 100_000
+        assert f"replaced the corrupt {plugin.parent}" in done.out + done.err
+        assert plugin.stat().st_size > 100_000
 
 
 @pytest.mark.costly
@@ -192,7 +192,7 @@ def test_a_run_that_is_killed_while_it_fills_the_cache_leaves_no_partial_package
     killed = """
 import os, shutil
 from cli.main import main
-def copy_half(source, target):
+def copy_half(source, target, **_):
     target.mkdir()
     (target / "terraform-provider-null").touch()
     os.kill(os.getpid(), 9)

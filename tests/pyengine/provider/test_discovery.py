@@ -185,6 +185,21 @@ def test_zip_files(machine: Machine) -> None:
     assert "cannot use" in machine.failure().message
 
 
+def test_a_package_that_cannot_run_is_passed_over(machine: Machine) -> None:
+    first, second = machine.explicit = [machine.root / "first", machine.root / "second"]
+    install(first).chmod(0o644)
+    working = install(second)
+    machine.lock("1.0.0", package_hash(working.parent, machine.root / "cache"))
+    assert machine.find().executable == working
+
+
+def test_a_zip_file_is_unpacked_again_if_its_plugin_cannot_run(machine: Machine) -> None:
+    machine.explicit = [machine.root / "m"]
+    install_zip(machine.root / "m", f"terraform-provider-widget_1.0.0_{os_arch()}")
+    machine.find().executable.chmod(0o644)
+    assert machine.find().executable.stat().st_mode & 0o111
+
+
 @pytest.mark.slow
 def test_a_zip_file_is_unpacked_after_a_kill_and_by_several_at_once(machine, monkeypatch):
     machine.explicit = [machine.root / "m"]

@@ -20,6 +20,8 @@ In a root's own process:
     initialization.py    runs `init` if necessary
     plugin_cache.py      lets those `init` commands share providers
     provider_links.py    links a verified provider, so that `init` does not hash it again
+    root_packages.py     turns those links into copies, where plain Terraform needs that
+    packages.py          finds, checks and copies packages, for the three files above
     plan_root.py         plans or previews the root
     apply_root.py        plans it, checks the plan, and applies it
     unexpected_reads.py  detects that the root has started too early

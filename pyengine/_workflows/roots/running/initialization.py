@@ -32,6 +32,11 @@ from pyengine._workflows.reporter import Reporter
 from pyengine._workflows.roots.root import DiscoveredRoot
 from pyengine._workflows.roots.running.environment import invalidate_shells
 from pyengine._workflows.roots.running.provider_links import install_providers
+from pyengine._workflows.roots.running.root_packages import (
+    links_to_copy,
+    runnable_packages,
+    settle_links,
+)
 from pyengine._workflows.roots.skipping import pins
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.backend import RECORD
@@ -196,7 +201,10 @@ def _initialize(
             reporter.output(output)
             raise KilolockError("terraform_failed", f"{binary.name} init failed")
 
-    install_providers(reporter, _checkout(root), binary, init, terraform_flags.of_init())
+    try:
+        install_providers(reporter, _checkout(root), binary, init, terraform_flags.of_init())
+    finally:  # after a failure, the user is likely to try a plain `init`
+        settle_links(reporter, binary)
 
     if root.recorded_backend() is None:
         raise KilolockError(
@@ -272,7 +280,7 @@ def _init_digest(root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[
         block_digests += [item.digest for item in checkout.items(node)]
 
     written_files = (root.directory / LOCK_FILE, data / RECORD, data / MANIFEST)
-    installed = sorted(path for path in data.glob("providers/*/*/*/*/*") if path.exists())
+    installed = (data, runnable_packages(binary), links_to_copy(binary))
     modules = (checkout.installed, list(pins.downloads(checkout, checkout.variables)))
     facts = (binary.release, modules, block_digests, sorted(checkout.providers.installable))
     contents = [_read(path) for path in (*written_files, *backend_files)]

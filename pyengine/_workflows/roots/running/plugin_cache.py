@@ -2,16 +2,18 @@
 
 For a package that the lock file does not list, Terraform either overwrites the cached copy, which
 another root may be running, or trusts it, although it may be incomplete. So `init` gets a private
-cache with links to the packages that are known to be intact. The shared cache only gains packages.
+cache with links to the packages that are known to be intact. The shared cache gains packages, and
+only a corrupt one is replaced.
 
-A package is intact if it has a hash from the lock file. Without such a hash, it needs a *stamp*: an
-empty file in kl's own cache, which kl writes after it has added or checked that copy.
+A package is intact if it can run, and has a hash from the lock file. For a cached package, `init`
+records only this platform's hash, so a root with a lock file gets no other package from the cache.
+In a root without one, a package needs a *stamp* instead of the hash: an empty file in kl's own
+cache, which kl writes after it has added or checked that copy.
 """
 
 import os
 import shutil
-import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -21,12 +23,24 @@ import platformdirs
 
 from pyengine._workflows.configuration.checkout import Checkout
 from pyengine._workflows.reporter import Reporter
+from pyengine._workflows.roots.running.packages import (
+    is_runnable,
+    list_packages,
+    put_copy,
+    put_link,
+)
 from pyengine._workflows.terraform.binary import TerraformBinary
 from pyengine.provider._platforms import choose_platform
 from pyengine.provider._turns import taking_turns
 from pyengine.provider.cli_config import find_plugin_cache
 from pyengine.provider.discovery import user_cache
-from pyengine.provider.lockfile import package_hash, package_stamp, read_lock_file, write_cache_file
+from pyengine.provider.lockfile import (
+    LockedProvider,
+    package_hash,
+    package_stamp,
+    read_lock_file,
+    write_cache_file,
+)
 
 _MOST_STAMPS: Final = 1000
 
@@ -41,6 +55,11 @@ class CachedPackage:
     path: Path
     # In the lock file's format.
     hash: str
+
+    @property
+    def name(self) -> Path:
+        """Return the package's relative path."""
+        return Path(self.source, self.version, self.platform)
 
 
 @dataclass(frozen=True)
@@ -62,40 +81,31 @@ def plugin_cache(
     Afterwards its downloads are shared. A failed `init` must raise, because they may be incomplete.
     """
     needed = checkout.providers.installable
-    locked = read_lock_file(checkout.directory) or {}
-    kl_cache = platformdirs.user_cache_path("kilolock", appauthor=False)
+    locked = read_lock_file(checkout.directory)
     configured = find_plugin_cache(os.environ, str(Path.home()), tofu=binary.is_tofu)
-    shared = checkout.directory / (configured or kl_cache / "plugins")
-    private = binary.data / "kl/plugins"
+    shared = checkout.directory / (configured or _kl_cache() / "plugins")
+    private = private_cache_of(binary)
     shutil.rmtree(private, ignore_errors=True)
     private.mkdir(parents=True)
 
     with ExitStack() as lock:
         lock.enter_context(taking_turns(shared, mode=0o777))  # other users may share the cache
-        linked, verified = set(), []
-        cached = _packages(shared)
+        cached = list_packages(shared)
         platform = choose_platform((name.name for name in cached), checkout.directory)
-        for name in cached:
-            if name.name != platform:
-                continue
-            source, version = name.parents[1].as_posix(), name.parent.name
-            pin = locked.get(source)
-            if pin and pin.hashes and pin.version == version:
-                digest = package_hash(shared / name, user_cache())
-                is_intact = digest in pin.hashes
-                if is_intact:
-                    verified.append(CachedPackage(source, version, platform, shared / name, digest))
-            else:
-                is_intact = os.access(kl_cache / "intact" / package_stamp(shared / name), os.F_OK)
-            if is_intact:
-                (private / name).parent.mkdir(parents=True)
-                (private / name).symlink_to(shared / name)
-                linked.add(name)
+        runnable = {name for name in cached if name.name == platform and is_runnable(shared, name)}
+        pins = {Path(source, pin.version, platform): pin for source, pin in (locked or {}).items()}
+        verified = _verify(shared, {name: pins[name] for name in runnable & pins.keys()})
+        if locked is None:
+            linked = {name for name in runnable if _has_stamp(shared / name)}
+        else:
+            linked = {package.name for package in verified}
+        for name in linked:
+            (private / name).parent.mkdir(parents=True)
+            (private / name).symlink_to(shared / name)
 
         # Other roots wait for the lock only if this one may download a package that they could use.
-        pinned = {Path(source, pin.version, platform) for source, pin in locked.items()}
-        has_all_packages = pinned <= linked and len(pinned) >= len(needed)
-        modules_may_need_more = not pinned and bool(checkout.remote)
+        has_all_packages = pins.keys() <= linked and len(pins) >= len(needed)
+        modules_may_need_more = not pins and bool(checkout.remote)
         if has_all_packages and not modules_may_need_more:
             lock.close()
 
@@ -104,32 +114,87 @@ def plugin_cache(
             "TF_PLUGIN_CACHE_MAY_BREAK_DEPENDENCY_LOCK_FILE": "1",
         }
         yield PrivateCache(variables, verified)
-        for name in _packages(private) - linked:
+        for name in list_packages(private) - linked:
             with suppress(OSError):  # the root keeps its own copy
-                _share(reporter, private / name, shared / name, kl_cache)
+                _share(reporter, private, shared, name)
 
 
-def _packages(cache: Path) -> set[Path]:
-    """Return the packages of all platforms, each as HOST/NAMESPACE/TYPE/VERSION/PLATFORM."""
-    found = cache.glob("[!.]*/*/*/*/*") if os.access(cache, os.R_OK) else ()
-    return {path.relative_to(cache) for path in found if path.is_dir()}
+def private_cache_of(binary: TerraformBinary) -> Path:
+    """Return the directory of the cache that a root's `init` gets."""
+    return binary.data / "kl/plugins"
 
 
-def _share(reporter: Reporter, installed: Path, cached: Path, kl_cache: Path) -> None:
+def _verify(shared: Path, pins: Mapping[Path, LockedProvider]) -> list[CachedPackage]:
+    """Return those of some cached packages that have a hash from their entry in the lock file."""
+    verified = []
+    for name, pin in pins.items():
+        digest = _hash_of(shared / name) if pin.hashes else None
+        if digest and digest in pin.hashes:
+            source = name.parents[1].as_posix()
+            verified.append(CachedPackage(source, pin.version, name.name, shared / name, digest))
+            _write_stamp(shared / name)
+    return verified
+
+
+def _share(reporter: Reporter, private: Path, shared: Path, name: Path) -> None:
     """Add a package that `init` has just installed to the shared cache, or check the copy there."""
-    cached.parent.mkdir(parents=True, exist_ok=True)
-    if cached.exists():
-        if package_hash(cached, user_cache()) != package_hash(installed, user_cache()):
-            reporter.notice(f"{cached} differs from the provider that init installed; remove it")
-            return
-    elif installed.is_symlink():  # to an unpacked mirror
-        cached.symlink_to(installed.resolve())
-    else:
-        # The rename is atomic, so no other process sees half a package.
-        with tempfile.TemporaryDirectory(prefix=".kl-", dir=cached.parents[4]) as staging:
-            shutil.copytree(installed, Path(staging, "package")).rename(cached)
+    installed, cached = private / name, shared / name
+    if not is_runnable(private, name):
+        return
 
-    write_cache_file(kl_cache / "intact" / package_stamp(cached), b"", _MOST_STAMPS)
-    if not installed.is_symlink():
-        shutil.rmtree(installed)
-        installed.symlink_to(cached)
+    if not os.path.lexists(cached):
+        _put(installed, shared, name)
+    elif not _is_same_package(private, shared, name):
+        if is_runnable(shared, name) and _has_stamp(cached):
+            # This is another build of the same version, and other roots may be running it.
+            reporter.notice(f"not using {cached}, which differs from what init has installed")
+            return
+        try:
+            _put(installed, shared, name)
+        except OSError as exc:
+            reporter.notice(f"cannot replace the corrupt {cached}: {exc}; remove it")
+            return
+        reporter.notice(f"replaced the corrupt {cached}")
+
+    _write_stamp(cached)
+    # The cache may be on a file system that runs no programs.
+    if not installed.is_symlink() and is_runnable(shared, name):
+        put_link(cached, private, name)
+
+
+def _is_same_package(private: Path, shared: Path, name: Path) -> bool:
+    if not is_runnable(shared, name):
+        return False
+    return _hash_of(shared / name) == package_hash(private / name, user_cache())
+
+
+def _put(installed: Path, shared: Path, name: Path) -> None:
+    if installed.is_symlink():  # to an unpacked mirror
+        put_link(installed.resolve(), shared, name)
+    else:
+        put_copy(installed, shared, name)
+
+
+def _hash_of(package: Path) -> str | None:
+    """Return None for a package with a file that cannot be read."""
+    try:
+        return package_hash(package, user_cache())
+    except OSError:
+        return None
+
+
+def _has_stamp(package: Path) -> bool:
+    return os.access(_stamp_file(package), os.F_OK)
+
+
+def _write_stamp(package: Path) -> None:
+    if not _has_stamp(package):
+        write_cache_file(_stamp_file(package), b"", _MOST_STAMPS)
+
+
+def _stamp_file(package: Path) -> Path:
+    return _kl_cache() / "intact" / package_stamp(package)
+
+
+def _kl_cache() -> Path:
+    return platformdirs.user_cache_path("kilolock", appauthor=False)

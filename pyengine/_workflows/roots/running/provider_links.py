@@ -3,7 +3,8 @@
 `init` hashes a provider several times, even if it is in the plugin cache. That takes longer than a
 plan of a large provider's resources. But `init` skips a provider that TF_REATTACH_PROVIDERS names,
 and keeps its entry in the lock file. So kl names each cached package whose hash the root's lock
-file has, and then creates the link that `init` would have created.
+file has, and then creates the link that `init` would have created. root_packages.py may turn that
+into a copy.
 
 For such a provider, `init` checks nothing, so this file checks the version constraints. It can do
 that only after `init` has downloaded the modules. If they do not certainly allow the version, or if
@@ -28,7 +29,9 @@ from pyengine._workflows.configuration.checkout import Checkout
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.provider_graph import without_default_host
 from pyengine._workflows.reporter import Reporter
+from pyengine._workflows.roots.running.packages import put_link
 from pyengine._workflows.roots.running.plugin_cache import CachedPackage, plugin_cache
+from pyengine._workflows.roots.running.root_packages import providers_of, remove_broken_packages
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.binary import TerraformBinary
 from pyengine._workflows.terraform.relay.plugins import allows_version
@@ -66,6 +69,7 @@ def install_providers(
 
     `user_flags` has the flags that `init` takes from the environment.
     """
+    remove_broken_packages(binary)
     try:
         with plugin_cache(reporter, checkout, binary) as cache:
             packages = _choose_packages(cache.verified, checkout, binary, user_flags)
@@ -114,7 +118,7 @@ def _is_tested(release: str) -> bool:
 
 def _can_link(package: CachedPackage, checkout: Checkout, binary: TerraformBinary) -> bool:
     """Return whether `init` would accept the package, and any copy that the root already has."""
-    installed = _installed_path(package, binary)
+    installed = providers_of(binary) / package.name
     return (
         package.platform == binary.platform
         and allows_version(checkout, package.source, package.version)
@@ -136,7 +140,8 @@ def _init_with_links(
     try:
         _check_constraints(packages, checkout.directory, binary)
         for package in packages:
-            _link(package, _installed_path(package, binary))
+            if not (providers_of(binary) / package.name).exists():
+                put_link(package.path, providers_of(binary), package.name)
     except (KilolockError, OSError) as exc:
         raise _UncertainError(exc) from exc
     _LOG.info("linked %s", ", ".join(package.source for package in packages))
@@ -170,15 +175,3 @@ def _check_constraints(
     for package in packages:
         if not allows_version(configuration, package.source, package.version):
             raise _UncertainError(f"a module may not allow {package.source} {package.version}")
-
-
-def _link(package: CachedPackage, installed: Path) -> None:
-    """Link to the shared cache, which outlasts the data directory of every root."""
-    if not installed.exists():
-        installed.parent.mkdir(parents=True, exist_ok=True)
-        installed.unlink(missing_ok=True)  # a link whose target is gone
-        installed.symlink_to(package.path)
-
-
-def _installed_path(package: CachedPackage, binary: TerraformBinary) -> Path:
-    return binary.data / "providers" / package.source / package.version / package.platform

@@ -1,0 +1,103 @@
+"""Keep a root's .terraform/providers in a condition in which plain Terraform can use it.
+
+kl's `init` links each provider to a cache. Since 1.15.4, Terraform refuses to unpack a provider
+over a link, so a later `init` without that cache would fail. Each link therefore becomes a copy,
+except in two cases:
+
+- Terraform would make the same link, to the user's own plugin cache or to an unpacked mirror.
+- The variable CI is set. No person uses a job's directory afterwards, and its disk is small.
+"""
+
+import os
+import shutil
+from pathlib import Path
+
+from pyengine._workflows.reporter import Reporter
+from pyengine._workflows.roots.running.packages import (
+    is_runnable,
+    list_packages,
+    put_copy,
+    put_link,
+)
+from pyengine._workflows.roots.running.plugin_cache import private_cache_of
+from pyengine._workflows.terraform.binary import TerraformBinary
+from pyengine.errors import KilolockError
+from pyengine.provider._platforms import choose_platform
+from pyengine.provider.cli_config import read_cli_config
+
+
+def providers_of(binary: TerraformBinary) -> Path:
+    """Return the directory in which `init` installs the root's providers."""
+    return binary.data / "providers"
+
+
+def runnable_packages(binary: TerraformBinary) -> list[Path]:
+    """Return the names of the root's packages that can run."""
+    providers = providers_of(binary)
+    return sorted(name for name in list_packages(providers) if is_runnable(providers, name))
+
+
+def remove_broken_packages(binary: TerraformBinary) -> None:
+    """Remove the packages that cannot run. `init` would keep those whose checksum matches."""
+    providers = providers_of(binary)
+    names = list_packages(providers)
+    platform = choose_platform((name.name for name in names), binary.directory)
+    for name in names:
+        if name.name != platform or is_runnable(providers, name):
+            continue
+        if (providers / name).is_symlink():
+            (providers / name).unlink()
+        else:
+            shutil.rmtree(providers / name, ignore_errors=True)
+
+
+def links_to_copy(binary: TerraformBinary) -> list[Path]:
+    """Return the names of the root's packages that are links, and must become copies."""
+    providers = providers_of(binary)
+    links = [name for name in runnable_packages(binary) if (providers / name).is_symlink()]
+    if not links or _is_ci_job():
+        return []
+    sources = _linked_by_terraform(binary)
+    return [
+        name
+        for name in links
+        if (providers / name).resolve() not in [(source / name).resolve() for source in sources]
+    ]
+
+
+def settle_links(reporter: Reporter, binary: TerraformBinary) -> None:
+    """After an `init`, copy the packages that need it, and let no link use the private cache."""
+    providers, private = providers_of(binary), private_cache_of(binary).resolve()
+    to_copy = links_to_copy(binary)
+    for name in runnable_packages(binary):
+        link = providers / name
+        if not link.is_symlink():
+            continue
+        target = link.resolve()
+        try:
+            if target.is_relative_to(private):  # the shared cache has not taken this download
+                put_copy(target, providers, name)
+                shutil.rmtree(target)
+            elif name in to_copy:
+                put_copy(target, providers, name)
+            elif link.readlink() != target:
+                put_link(target, providers, name)
+        except OSError as exc:  # the link still works for a plan
+            reporter.notice(
+                f"cannot copy the provider {name.parents[1]}: {exc}; if {binary.name} init fails"
+                f" here, remove {providers}"
+            )
+
+
+def _is_ci_job() -> bool:
+    return os.environ.get("CI", "").strip().lower() not in ("", "0", "false")
+
+
+def _linked_by_terraform(binary: TerraformBinary) -> list[Path]:
+    """Return the plugin caches and the filesystem mirrors that the user has configured."""
+    try:
+        configured = read_cli_config(os.environ, str(Path.home())).folders
+    except KilolockError:  # a copy is always right
+        configured = ()
+    directories = (os.environ.get("TF_PLUGIN_CACHE_DIR"), *configured)
+    return [binary.directory / directory for directory in directories if directory]
