@@ -9,7 +9,13 @@ from cli.output import print_notice, print_table
 from cli.terminal import Terminal
 from pyengine._workflows.planning import summary
 from pyengine._workflows.roots.outcome import RootOutcome, Status
-from pyengine._workflows.roots.reviewing.report import DESTROYS, IGNORES, listed_roots, table_of
+from pyengine._workflows.roots.reviewing.report import (
+    BINDS_NO_VALUES,
+    DESTROYS,
+    IGNORES,
+    listed_roots,
+    table_of,
+)
 from pyengine._workflows.roots.reviewing.review_file import Review
 from pyengine._workflows.text import escaped, shorten
 from pyengine.state_url import name_with_slice
@@ -34,6 +40,8 @@ def print_review(review: Review) -> None:
     Terminal().roots_ended(table_of("plan", outcomes, explain=False))
     if review.is_destroy:
         print_notice(DESTROYS)
+    if review.frees_all_values:
+        print_notice(BINDS_NO_VALUES)
     for name in review.ignored_policies or ():
         print_notice(IGNORES.format(name))
     for root in review.roots:

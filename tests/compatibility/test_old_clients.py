@@ -207,3 +207,17 @@ def test_a_review_needs_a_server_that_binds_masked_values(newest_cluster, checko
             assert "newer release" in old_kl.attempt("apply", "-recursive", "new.json").err
             assert "stopped" in new_kl.attempt("apply", "-recursive", "-var=pin=2", "new.json").out
             assert "1 applied" in new_kl("apply", "-recursive", "-var=pin=2", "old.json")
+
+
+def test_an_older_review_with_a_loop_applies_as_before(service, checkouts, tmp_path):
+    old = checkouts["a4c855e"]  # the last release that binds all that a loop mentions
+    terraform = Terraform(tmp_path / "work", next(iter(programs().values())))
+    old_kl, new_kl = (replace(terraform, program=(*kl, "-chdir=repository")) for kl in (old.kl, KL))
+    app = """variable "job" {}
+        locals { runs = [{ tag = "v1", job = var.job }] }
+        R "queue" {}
+        R "a" { input = jsonencode([T.queue.id, [for run in local.runs : run.tag]]) }"""
+    Monorepo(terraform, service.url, "older-review").root("app", app)
+    old_kl("plan", "-recursive", "-values", "-var=job=1", "-out", "old.json")
+    assert "ones: var.job;" in new_kl.attempt("apply", "-recursive", "-var=job=2", "old.json").out
+    assert "1 applied" in new_kl("apply", "-recursive", "-var=job=1", "old.json")

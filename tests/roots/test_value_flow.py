@@ -6,7 +6,9 @@ import pytest
 
 from pyengine._workflows.configuration.addresses import Node, show
 from pyengine._workflows.configuration.checkout import Checkout
-from pyengine._workflows.configuration.value_flow import FileRead, Part, ValueFlow
+from pyengine._workflows.configuration.function_reads import FileRead, Untraced
+from pyengine._workflows.configuration.value_flow import Read, ValueFlow
+from pyengine._workflows.configuration.value_parts import Part
 
 DECLARATIONS = """
 variable "tag" {}
@@ -18,11 +20,21 @@ locals {
   listed   = [{ größe = var.tag, job = var.job }]
   named    = { größe = var.tag, job = var.job }
   services = { web = local.both }
+  subnets  = values(data.subnet.all)
+  nested   = [{ id = { inner = var.tag }, job = var.job }]
   net      = data.terraform_remote_state.net.outputs
 }
 data "terraform_remote_state" "net" {}
 data "image" "one" { name = var.tag }
 data "image" "many" { count = 2 }
+data "subnet" "all" { for_each = {} }
+ephemeral "token" "t" {}
+module "net" {
+  source   = "./m"
+  settings = {}
+  listed   = local.subnets
+  unique   = local.subnets
+}
 resource "queue" "q" { name = var.job }
 module "m" {
   source   = "./m"
@@ -36,30 +48,44 @@ module "each" {
 """
 MODULE = """
 variable "settings" {}
+variable "listed" { default = [] }
+variable "unique" {
+  type    = set(any)
+  default = []
+}
+output "ids" { value = var.listed[*].id }
+output "keys" { value = [for key, _ in var.unique : key] }
 output "tag" { value = var.settings.tag }
 output "all" { value = merge(var.settings, { text = file("${path.module}/a.txt") }) }
 """
 TAG, BOTH = {"var.tag"}, {"var.tag", "var.job"}
 NET = "data.terraform_remote_state.net.outputs"
+ALL = "data.subnet.all"
+KEYS = {f"{ALL}.(instances)"}
+IDS = {*KEYS, f"{ALL}.id"}
 
 
-def reads(directory, body, omitted=(), file="thing.tf"):
+@pytest.fixture(params=[True, False])
+def follows_loops(request):
+    return request.param
+
+
+def name_of(read):
+    if isinstance(read, FileRead):
+        return read.pattern.rpartition("/")[2] if read.is_literal else read.describe()
+    return read.name if isinstance(read, Untraced) else ".".join([show(read.node), *read.path])
+
+
+def reads(directory, body, omitted=(), file="thing.tf", *, follows_loops=True):
     (directory / ".git").mkdir()
     (directory / "m").mkdir()
     (directory / "m/main.tf").write_text(MODULE)
     (directory / "main.tf").write_text(DECLARATIONS)
     text = body if file.endswith("json") else f'resource "thing" "a" {{\n{body}\n}}\n'
     (directory / file).write_text(text)
-    found = ValueFlow(Checkout(directory)).reads(
-        Node("", "thing.a"), Part(("a",), frozenset(omitted))
-    )
-    return {
-        read.pattern.rpartition("/")[2]
-        if isinstance(read, FileRead)
-        else ".".join([show(read.node), *read.path])
-        for read in found
-        if isinstance(read, FileRead) or not read.node.module
-    }
+    flow = ValueFlow(Checkout(directory), follows_loops=follows_loops)
+    found = flow.reads(Node("", "thing.a"), Part(("a",), frozenset(omitted)))
+    return {name_of(read) for read in found if not (isinstance(read, Read) and read.node.module)}
 
 
 @pytest.mark.parametrize(
@@ -68,7 +94,8 @@ def reads(directory, body, omitted=(), file="thing.tf"):
         ("a = var.tag\nb = var.job", TAG),
         ("a = [var.tag, # var.job\n]", TAG),
         ("a = <<-E\n  run ${var.tag}\n  %{ if var.job }x%{ endif }\nE", BOTH),
-        ("a = var.session", set()),
+        ("a = [var.session, ephemeral.token.t.value]", {"var.session", "ephemeral.token.t"}),
+        ("a = [plantimestamp(), timestamp(), path.cwd]", {"plantimestamp()", "path.cwd"}),
         ('a = "${local.both.tag}-web"', TAG),
         ('a = local.both["tag"]', TAG),
         ('a = lookup(local.both, "tag", "")', TAG),
@@ -76,9 +103,7 @@ def reads(directory, body, omitted=(), file="thing.tf"):
         ("a = values(local.both)[0]", BOTH),
         ("a = local.numbered[1].tag", TAG),
         ("a = local.numbered.1.tag", TAG),
-        ('a = local.listed["0"].größe', BOTH),
         ("a = local.named.größe", TAG),
-        ("a = [for each in local.services : each.tag]\nfor_each = local.services", BOTH),
         ("a = { (var.job) = 1, b = var.tag }", BOTH),
         ("a = var.job ? local.both.tag : 1", BOTH),
         ("a = module.m.tag", TAG),
@@ -92,19 +117,83 @@ def reads(directory, body, omitted=(), file="thing.tf"):
         ("a = data.image.one.id", {"data.image.one.id"}),
         ("a = data.image.many[0].id", {"data.image.many.id"}),
         ("a = data.image.many[*].id", {"data.image.many.id"}),
-        ("a = [for image in data.image.many : image.id]", {"data.image.many"}),
         ("a = local.net.vpc", {f"{NET}.vpc"}),
         ("a = keys(local.net)", {NET}),
         ("for_each = local.net\na = each.value", {NET}),
         ("a = queue.q.id", {"queue.q.id"}),
         ('a = templatefile("b.txt", { tag = var.tag })', {*TAG, "b.txt"}),
-        ('a = file("${var.tag}.txt")', TAG),
+        ('a = file("${var.tag}.txt")', {*TAG, 'file("${var.tag}.txt") in thing.a'}),
+        ('a = "${core::filemd5(var.tag)}"', {*TAG, "filemd5(var.tag) in thing.a"}),
+        ('a = fileset(".", "*.txt")', {'fileset(".", "*.txt") in thing.a'}),
+        ('a = "a file (optional) for ${var.tag}"', TAG),
         ("a {\nb = var.tag\n}\na {\nb {\nc = var.job\n}\n}", BOTH),
         ('dynamic "a" {\nfor_each = var.job\ncontent {\nb = var.tag\n}\n}', BOTH),
     ],
 )
-def test_what_an_argument_reads(tmp_path, body, expected):
+def test_what_an_argument_reads(tmp_path, body, expected, follows_loops):
+    assert reads(tmp_path, body, follows_loops=follows_loops) == expected
+
+
+@pytest.mark.parametrize(
+    ("body", "expected"),
+    [
+        (f"a = [for s in {ALL} : s.id]", IDS),
+        (f'a = "x${{join(",", sort([for s in values({ALL}) : s.id]))}}"', IDS),
+        (f"a = {{ for k, s in {ALL} : k => {{ s = s.id }} if s.az != 1 }}", {*IDS, f"{ALL}.az"}),
+        (f'a = [for s in {ALL} : lookup(s, "id", 1)]', IDS),
+        (f"a = [for s in {ALL} : [for t in s.tags : t.x]]", {*KEYS, f"{ALL}.tags"}),
+        (f"a = [for s in {ALL} : s if s.az][*].id", {*IDS, f"{ALL}.az"}),
+        (f"a = merge([for s in {ALL} : {{ x = s.id }}]...).x", IDS),
+        (f"a = [for k in keys({ALL}) : {ALL}[k].id]", IDS),
+        (f'a = "%{{ for s in {ALL} }}${{s.id}},%{{ endfor }}"', IDS),
+        (f"a = values({ALL})[*].id", IDS),
+        (f"a = values({ALL}).*.id", IDS),
+        (f"a = element(values({ALL}), var.tag).id", {*IDS, *TAG}),
+        (f"a = length({ALL}) > 0", KEYS),
+        ("a = local.subnets[0].id", IDS),
+        ("a = module.net.ids", IDS),
+        (f"for_each = {ALL}\na = each.value.id", {f"{ALL}.id"}),
+        (f"for_each = {{ for k, s in {ALL} : k => s }}\na = each.value.id", IDS),
+        (f"for_each = {ALL}\na = each.key", KEYS),
+        (f'dynamic "a" {{\nfor_each = {ALL}\ncontent {{\nb = [a.key, a.value.id]\n}}\n}}', IDS),
+        (f'dynamic "a" {{\nfor_each = {ALL}\niterator = s\ncontent {{ b = s.value.id }}\n}}', IDS),
+        ("a = one(data.image.many[*]).id", {"data.image.many.id", "data.image.many.(instances)"}),
+        ("a = [for m in module.each : m.tag]", TAG),
+        ("a = [for x in local.nested : x.id]", TAG),
+        ('a = local.listed["0"].größe', TAG),
+        ("a = [for each in local.services : each.tag]\nfor_each = local.services", TAG),
+        ("for_each = { for each in var.tag : 1 => each.value.x }\na = each.value", TAG),
+    ],
+)
+def test_a_loop_reads_only_what_its_body_takes(tmp_path, body, expected):
     assert reads(tmp_path, body) == expected
+
+
+@pytest.mark.parametrize(
+    ("body", "needed"),
+    [
+        (f"a = [for s in {ALL} : s]", ALL),
+        (f"a = [for s in {ALL} : jsonencode(s)]", ALL),
+        (f"a = [for s in {ALL} : s[var.tag]]", ALL),
+        (f"a = {{ for s in {ALL} : s.az => s... }}.x[0].id", ALL),
+        (f"a = [for s in flatten([values({ALL})]) : s.id]", ALL),
+        (f"a = [for k, s in toset(values({ALL})) : k]", ALL),
+        (f"a = length(jsonencode({ALL}))", ALL),
+        (f"a = {ALL}[*].x", ALL),
+        (f"a = values({ALL})", ALL),
+        (f'dynamic "a" {{\nfor_each = {ALL}\ncontent {{\nb = a.value\n}}\n}}', ALL),
+        ("a = module.net.keys", ALL),
+        ("a = [for s in data.image.one : s.id]", "data.image.one"),
+        ("a = local.nested[0][*].id", "var.tag"),
+        ("a = [for x in merge(local.nested...) : x.inner]", "var.tag"),
+    ],
+)
+def test_a_loop_that_may_take_more_reads_the_whole(tmp_path, body, needed):
+    assert needed in reads(tmp_path, body)
+
+
+def test_an_older_review_has_the_whole_objects_of_a_loop(tmp_path):
+    assert reads(tmp_path, f"a = [for s in {ALL} : s.id]", follows_loops=False) == {ALL}
 
 
 @pytest.mark.parametrize(
@@ -124,8 +213,10 @@ def test_what_an_argument_reads(tmp_path, body, expected):
         ('a = "${local.both}x"', BOTH),
     ],
 )
-def test_an_omitted_part_drops_the_inputs_that_reach_only_it(tmp_path, body, expected):
-    assert reads(tmp_path, body, ["job"]) == expected
+def test_an_omitted_part_drops_the_inputs_that_reach_only_it(
+    tmp_path, body, expected, follows_loops
+):
+    assert reads(tmp_path, body, ["job"], follows_loops=follows_loops) == expected
 
 
 def test_a_block_in_json_counts_as_a_whole(tmp_path):

@@ -17,7 +17,7 @@ def test_only_the_reviewed_value_is_applied(repository):
     assert '~     tag = "v1" -> "v2"' in summary(repository).partition("<details>")[2]
     assert f"big = {big}" in summary(repository)
     assert 'tag = "v1" -> "v2"' in repository.kl("show ../review.json").out
-    assert json.loads(review(repository))["version"] == 4  # which earlier releases refuse
+    assert json.loads(review(repository))["version"] == 5  # which earlier releases refuse
 
     result, detail = repository.kl(APPLY, 1, TF_VAR_tag="latest").table["app"]
     assert result == "stopped"
@@ -37,7 +37,7 @@ def test_an_attribute_is_unbound_only_if_the_review_says_so(repository):
     repository.write(".kl.toml", 'unbound_attributes = ["input.by"]')
     assert repository.kl(APPLY, 1, TF_VAR_tag="job2").results == {"app": "stopped"}
     repository.plan(PLAN)
-    assert "the apply may set any input.by" in summary(repository)
+    assert "may differ in the apply: input.by (unbound_attributes)" in summary(repository)
     assert repository.kl(APPLY, TF_VAR_tag="job2").results == {"app": "applied"}
 
 

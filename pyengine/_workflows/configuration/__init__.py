@@ -15,6 +15,8 @@ call. A node is an item's address.
   depends on them.
 - Changes: `fingerprints` hashes the inputs of each block. `computed_paths`, `named_files` and
   `data_files` connect blocks to the files that they read.
+- Reads: `value_flow` follows an argument to its inputs, with `value_leaves`, `value_parts` and
+  `function_reads`. `secret_flow` follows secrets with it.
 - Other states: `remote_states` finds the outputs that are read, and `remote_state_urls` the states.
 - Refreshes: `providers` and `arguments` let Terraform evaluate provider blocks. `ignore_changes`
   finds the ignored attributes, and `block_arguments` those that each block sets.

@@ -21,6 +21,7 @@ from pyengine._workflows.configuration.expressions import ANY, FILE_CALL, MODULE
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.items import Item, UnreadableError
 from pyengine._workflows.configuration.syntax import NativeFile
+from pyengine._workflows.configuration.value_flow import native_texts
 from pyengine._workflows.configuration.variables import Variables
 
 if TYPE_CHECKING:
@@ -75,6 +76,14 @@ class ComputedPaths:
         """Return the files that an optional argument of a resource names."""
         given = arguments(self._configuration.module(node.module), node.key)
         return [("file", path) for path in self._paths(node, given.get(name, "null"))]
+
+    def of_expression(self, node: Node, expression: str) -> list[str] | None:
+        """Return the paths that an expression in an item has, or None if they are not certain."""
+        texts = native_texts(self._configuration, node)
+        if not texts or any(map(_SHADOWING.search, texts)):
+            return None
+        paths = self._paths(node, f"({expression}\n)")
+        return None if any(ANY in path for path in paths) else paths
 
     def _parse_calls(self, node: Node, item: Item) -> list[tuple[str, str]] | None:
         """Return each file function in an item, with the expression of its path.

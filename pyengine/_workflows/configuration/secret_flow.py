@@ -21,7 +21,8 @@ from pyengine._workflows.configuration.graph import ORDER, Configuration
 from pyengine._workflows.configuration.remote_states import is_remote_state
 from pyengine._workflows.configuration.reverse_graph import Dependents
 from pyengine._workflows.configuration.syntax import NativeElement, NativeFile
-from pyengine._workflows.configuration.value_flow import Part, Read, ValueFlow, native_texts
+from pyengine._workflows.configuration.value_flow import Read, ValueFlow, native_texts
+from pyengine._workflows.configuration.value_parts import Part
 
 _OBJECT: Final = re.compile(r"(?s)\{.*\}")
 

@@ -1,8 +1,8 @@
 """Find what an argument reads: variables, attributes of objects, and files.
 
 The search follows local values and modules, and stops at resources and data sources. Nothing is
-evaluated. Where an expression only assembles a value, as a literal map or `merge` does, the search
-follows just the wanted `Part`. Any other expression counts with all that it mentions:
+evaluated. Where an expression only assembles a value (value_leaves.py), the search follows just the
+wanted `Part`. Any other expression counts with all that it mentions:
 
     locals { job = { id = var.job_id, stage = var.stage } }
     name = "${local.job.stage}-web"       reads var.stage
@@ -12,37 +12,43 @@ follows just the wanted `Part`. Any other expression counts with all that it men
 import re
 from collections.abc import Iterator
 from functools import cache
-from itertools import takewhile
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyengine import hcl
-from pyengine._workflows.configuration.addresses import Node, parent
-from pyengine._workflows.configuration.expressions import ANY, DOTTED, file_calls, reference_at
+from pyengine._workflows.configuration.addresses import Node, parent, show
+from pyengine._workflows.configuration.expressions import DOTTED, reference_at
+from pyengine._workflows.configuration.function_reads import (
+    FileRead,
+    Untraced,
+    files_in_item,
+    files_in_leaf,
+    untraced_calls,
+)
 from pyengine._workflows.configuration.graph import ALL, Configuration
 from pyengine._workflows.configuration.items import Reference
 from pyengine._workflows.configuration.remote_states import without_comments
+from pyengine._workflows.configuration.value_leaves import Leaf, Leaves, members_of, name_of
+from pyengine._workflows.configuration.value_parts import (
+    INDEXES,
+    KEYS,
+    NO_FIELD,
+    SPLAT,
+    WHOLE,
+    Part,
+    leading_keys,
+    steps_after,
+)
 
 if TYPE_CHECKING:
     from tree_sitter import Node as Syntax
 
+# The path of a read that takes no attribute of a block, but only which instances it has.
+INSTANCES: Final = ("(instances)",)
 # These give no value to an attribute, except for_each through `each`.
 _META_ARGUMENTS: Final = frozenset(
     {"count", "for_each", "depends_on", "provider", "lifecycle", "provisioner", "connection"}
 )
-# Functions whose result has each field of their arguments in the same place.
-_ASSEMBLING: Final = re.compile(
-    rb"merge|concat|flatten|try|coalesce|to(?:map|list|set)|(?:json|yaml)encode|sensitive"
-)
-# Syntax that only groups its children.
-_CONTAINERS: Final = ("config_file", "body", "collection_value", "object", "tuple")
-# Terraform converts numbers to keys and to list indexes, so no key that starts with one counts.
-_NAME: Final = rb"([A-Za-z_\x80-\xff][\w\x80-\xff-]*)"
-_QUOTED: Final = rb'"(?!\d)([^"\\$%]+)"'
-_CONSTANT_KEY: Final = re.compile(_NAME + b"|" + _QUOTED)
-# A name, a constant key, or an index that may select any element.
-_STEP: Final = re.compile(
-    rb'\s*(?:\.\s*%s|\[\s*%s\s*\]|\[(?:[^]["]*|"\d[^"]*")\]|\.\s*(?:\d+|\*))' % (_NAME, _QUOTED)
-)
+_SET_TYPE: Final = re.compile(rb"\bset\s*\(")
 
 
 class Read(NamedTuple):
@@ -53,52 +59,33 @@ class Read(NamedTuple):
     path: tuple[str, ...] = ()
 
 
-class FileRead(NamedTuple):
-    """A file with a literal path."""
-
-    module: str
-    pattern: str
-
-
-class Part(NamedTuple):
-    """The part of a value that matters. Its paths have no list indexes."""
-
-    # The keys that lead to it. ALL stands for each key.
-    path: tuple[str, ...] = ()
-    # The dotted paths below it that do not matter.
-    omitted: frozenset[str] = frozenset()
-
-    def below(self, key: str) -> "Part | None":
-        """Return the part of one field, or None if that field does not matter."""
-        if self.path:
-            return Part(self.path[1:], self.omitted) if self.path[0] in (key, ALL) else None
-        if key in self.omitted:
-            return None
-        inner = (
-            path.removeprefix(f"{key}.") for path in self.omitted if path.startswith(f"{key}.")
-        )
-        return Part((), frozenset(inner))
-
-
-Reads = set[Read | FileRead]
-_WHOLE: Final = Part()
-# The text of an expression that the search cannot take apart, and the part of it that matters.
-_Leaf = tuple[bytes, Part]
+AnyRead = Read | FileRead | Untraced
+Reads = set[AnyRead]
+# A read, or the part of an item in which the search goes on.
+_Target = AnyRead | tuple[Node, Part]
 
 
 class ValueFlow:
     """The reads of one configuration."""
 
-    def __init__(self, configuration: Configuration, *, with_counts: bool = True) -> None:
-        """`with_counts`: the outputs of a module also read its `count`."""
+    def __init__(
+        self, configuration: Configuration, *, with_counts: bool = True, follows_loops: bool = False
+    ) -> None:
+        """Prepare the search.
+
+        `with_counts`: the outputs of a module also read its `count`.
+        `follows_loops`: a loop or an index may take only a part of each element.
+        """
         self._configuration, self._with_counts = configuration, with_counts
+        self._follows_loops = follows_loops
+        self._leaves = Leaves(follows_loops=follows_loops)
         self._members = cache(self._parse)
         self._direct = cache(self._find_direct)
 
     def arguments(self, block: Node) -> set[str]:
         """Return the names of a block's arguments and nested blocks. In JSON, that is ALL."""
         members = self._members(block)
-        return {ALL} if members is None else set(map(_name_of, members)) - _META_ARGUMENTS
+        return {ALL} if members is None else set(map(name_of, members)) - _META_ARGUMENTS
 
     def is_opaque(self, call: Node) -> bool:
         """Return whether an item calls a module that is not downloaded."""
@@ -112,85 +99,141 @@ class ValueFlow:
         seen = set(todo)
         while todo:
             for target in self._direct(*todo.pop()):
-                if isinstance(target, Read | FileRead):
+                if isinstance(target, Read | FileRead | Untraced):
                     found.add(target)
                 elif target not in seen:
                     seen.add(target)
                     todo.append(target)
         return found
 
-    def _find_direct(self, node: Node, part: Part) -> list[Read | FileRead | tuple[Node, Part]]:
+    def _find_direct(self, node: Node, part: Part) -> list[_Target]:
         """Return the reads of one item, and the parts of other items that it takes."""
-        found: list[Read | FileRead | tuple[Node, Part]] = []
         members = self._members(node)
         if members is None:
-            files = [call for item in self._configuration.items(node) for call in item.files]
-            for item in self._configuration.items(node):
-                for reference in item.needs:
-                    steps = [reference.first, reference.second]
-                    steps = [step if step.isidentifier() else ALL for step in steps]
-                    found += self._follow(node.module, reference, steps, _WHOLE)
-            if node.kind == "argument":  # it may read `each`
-                found.append((node.call, _WHOLE))
-        else:
-            files = []
-            for text, inner in (leaf for member in members for leaf in _leaves(member, part)):
-                files += file_calls(text)
-                found += self._scan(node, text, inner)
-        return found + [FileRead(node.module, path) for _, path in files if ANY not in path]
+            return list(self._scan_json(node))
+        found: list[_Target] = []
+        for member in members:
+            for leaf in self._leaves.of(member, part):
+                found += files_in_leaf(node, leaf)
+                found += untraced_calls(node, leaf.text, is_tofu=self._configuration.is_tofu)
+                found += self._scan(node, leaf)
+        return found
 
-    def _scan(self, node: Node, text: bytes, part: Part) -> Iterator[Read | tuple[Node, Part]]:
-        """Follow each reference in a text. `part` applies if the text is nothing but that."""
+    def _scan_json(self, node: Node) -> Iterator[_Target]:
+        """Follow all that an item in JSON mentions."""
+        for item in self._configuration.items(node):
+            yield from files_in_item(node, item)
+            for reference in item.needs:
+                steps = [reference.first, reference.second]
+                steps = [step if step.isidentifier() else ALL for step in steps]
+                # Here, ALL may also stand for a splat or for no step.
+                wanted = self._select_keys(Node(node.module, reference.key), steps, WHOLE)
+                yield from self._follow(node.module, reference, wanted)
+        for text in item_texts(self._configuration, node):
+            yield from untraced_calls(node, text, is_tofu=self._configuration.is_tofu)
+        if node.kind == "argument":  # it may read `each`
+            yield node.call, WHOLE
+
+    def _scan(self, node: Node, leaf: Leaf) -> Iterator[_Target]:
+        """Follow each reference in a leaf."""
+        text = leaf.text
+        select = self._select if self._follows_loops else self._select_keys
         for match in DOTTED.finditer(text):
-            steps, end = _steps_at(text, match.start())
-            is_whole_text = match.start() == 0 and end == len(text) and ALL not in steps
-            inner = part if is_whole_text else _WHOLE
-            if steps[0] == "each":
-                # No map has the field "", so `each.key` takes nothing from a map of maps.
-                path = _extended(steps[2:], inner) if steps[1:2] == ["value"] else Part(("",))
+            dot = text.index(b".", match.start())
+            first = text[match.start() : dot].strip()
+            steps, end = steps_after(text, dot)
+            part = leaf.part_of(match.start(), end)
+            if first == b"each":
                 repeated = node.call if node.kind == "argument" else node
-                yield repeated, Part(("for_each", ALL, *path.path), path.omitted)
+                is_value = steps[:1] == ["value"]
+                element = select(None, steps[1:], part) if is_value else Part((NO_FIELD,))
+                yield repeated, element.behind(["for_each", ALL])
             elif reference := reference_at(text, match.start()):
-                labels = reference.key.count(".") + 1 + (steps[0] == "resource")
-                yield from self._follow(node.module, reference, steps[labels:], inner)
+                labels = reference.key.count(".") + (first == b"resource")
+                wanted = select(Node(node.module, reference.key), steps[labels:], part)
+                yield from self._follow(node.module, reference, wanted)
 
-    def _follow(
-        self, module: str, reference: Reference, steps: list[str], part: Part
-    ) -> Iterator[Read | tuple[Node, Part]]:
-        """Yield where a reference leads. `steps` come after the address of its item."""
-        if self._configuration.repetition(Node(module, reference.key)):
-            steps, part = steps[1:], part if steps else _WHOLE
-        wanted = _extended(steps, part)
+    def _select(self, item: Node | None, steps: list[str], part: Part) -> Part:
+        """Return what a reference takes from each instance of an item.
+
+        `steps` come after the item's address, and `part` is what matters of the reference's value.
+        """
+        wanted = part.behind(steps)
+        repetition = item and self._configuration.repetition(item)
+        if repetition == "for_each" and wanted.path[:1] == (SPLAT,):
+            return WHOLE
+        return wanted.of_element() if repetition else wanted
+
+    def _select_keys(self, item: Node | None, steps: list[str], part: Part) -> Part:
+        """Return the same as `_select`, but take all of an element that an index selects."""
+        if any(step in INDEXES for step in steps):
+            part = WHOLE
+        if item and self._configuration.repetition(item):
+            steps, part = steps[1:], part if steps else WHOLE
+        return part.behind(leading_keys(steps))
+
+    def _follow(self, module: str, reference: Reference, wanted: Part) -> Iterator[_Target]:
+        """Yield where a reference leads, for the `wanted` part of each instance of its item."""
         for node, attribute in self._configuration.resolve(module, reference):
             if node.is_object or self.is_opaque(node):
-                path = _extended(list(wanted.path), _WHOLE).path
-                yield Read(node, path or (() if attribute == ALL else (attribute,)))
+                yield self._read_of(node, attribute, wanted)
             elif node.kind == "module" and self._with_counts:
                 yield node, Part(("count",))
+                if self._follows_loops:
+                    yield node, KEYS.behind(["for_each"])
             elif node.kind == "output":
                 if output := wanted.below(node.name):
-                    yield node, Part(("value", *output.path), output.omitted)
+                    yield node, output.behind(["value"])
             elif node.kind == "local":
-                yield node, Part((node.name, *wanted.path), wanted.omitted)
+                yield node, wanted.behind([node.name])
             elif node.kind == "var":
                 yield from self._follow_variable(node, wanted)
+            elif node.kind == "ephemeral":
+                yield Untraced(show(node), is_ephemeral=True)
 
-    def _follow_variable(self, variable: Node, part: Part) -> Iterator[Read | tuple[Node, Part]]:
+    def _read_of(self, block: Node, attribute: str, wanted: Part) -> Read:
+        """`attribute` is the one that the reference plainly names, or ALL."""
+        path = leading_keys(wanted.path)
+        if self._follows_loops and path == (NO_FIELD,):
+            return Read(block, INSTANCES)
+        return Read(block, path or (() if attribute == ALL else (attribute,)))
+
+    def _follow_variable(self, variable: Node, part: Part) -> Iterator[_Target]:
         if self._configuration.fact(variable, "ephemeral") != "true":
             yield Read(variable)
+        elif not variable.module:
+            yield Untraced(variable.key, is_ephemeral=True)
         call = parent(variable.module)
         argument = Node(call.module, f"{call.key}({variable.name})")
         if variable.module and argument in self._configuration:
-            yield argument, Part((variable.name, *part.path), part.omitted)
+            # The keys and the order of a set depend on all fields of its elements.
+            if self._follows_loops and part.path and self._may_have_set(variable):
+                part = Part(leading_keys(part.path))
+            yield argument, part.behind([variable.name])
+
+    def _may_have_set(self, variable: Node) -> bool:
+        return any(map(_SET_TYPE.search, item_texts(self._configuration, variable)))
 
     def _parse(self, node: Node) -> "list[Syntax] | None":
         """Return the members of a block, or an assignment itself. None for an item in JSON."""
         texts = native_texts(self._configuration, node)
         members = []
         for text in texts:
-            (top,) = _members_of(hcl.syntax_tree(without_comments(text + b"\n")))
-            members += _members_of(top) if top.type == "block" else [top]
+            (top,) = members_of(hcl.syntax_tree(without_comments(text + b"\n")))
+            members += members_of(top) if top.type == "block" else [top]
         return members if texts else None
+
+
+def item_texts(configuration: Configuration, node: Node) -> list[bytes]:
+    """Return the text of an item and of its overrides, in any syntax."""
+    directory = configuration.module(node.module)
+    files, items = directory.files_of(node.key), directory.items(node.key)
+    if len(files) != len(items):  # a file overrides the item twice
+        return [directory.sources[file.name] for file in files]
+    return [
+        directory.sources[file.name][item.start : item.end]
+        for file, item in zip(files, items, strict=True)
+    ]
 
 
 def native_texts(configuration: Configuration, node: Node) -> list[bytes]:
@@ -199,85 +242,4 @@ def native_texts(configuration: Configuration, node: Node) -> list[bytes]:
     files, items = directory.files_of(node.key), directory.items(node.key)
     if len(files) != len(items) or any(file.is_json for file in files):
         return []
-    return [
-        directory.sources[file.name][item.start : item.end]
-        for file, item in zip(files, items, strict=True)
-    ]
-
-
-def _extended(steps: list[str], part: Part) -> Part:
-    """Return the part of an item that a reference takes. After an index, any element may count."""
-    keys = tuple(takewhile(lambda step: step != ALL, steps))
-    return Part(keys + part.path, part.omitted) if len(keys) == len(steps) else Part(keys)
-
-
-def _steps_at(text: bytes, start: int) -> tuple[list[str], int]:
-    """Return the names of a reference, with ALL for each index, and where the reference ends."""
-    end = text.index(b".", start)
-    steps = [text[start:end].strip().decode(errors="replace")]
-    while step := _STEP.match(text, end):
-        steps.append((step[1] or step[2] or ALL.encode()).decode(errors="replace"))
-        end = step.end()
-    return steps, end
-
-
-def _leaves(syntax: "Syntax", part: Part) -> Iterator[_Leaf]:
-    """Yield the expressions that make up a part of a value."""
-    children, text = syntax.named_children, syntax.text or b""
-    if syntax.type in ("attribute", "block", "object_elem"):
-        yield from _leaves_of_member(syntax, part)
-    elif syntax.type in _CONTAINERS or (syntax.type == "expression" and len(children) == 1):
-        for child in children:
-            yield from _leaves(child, part)
-    elif syntax.type == "conditional" and len(children) == 3:
-        yield children[0].text or b"", _WHOLE
-        yield from _leaves(children[1], part)
-        yield from _leaves(children[2], part)
-    elif syntax.type == "function_call" and len(children) == 2:
-        function, arguments = children[0].text, children[1].named_children
-        key = _constant_key(arguments[1]) if len(arguments) > 1 else None
-        if function == b"lookup" and key and (arguments[1].text or b"").startswith(b'"'):
-            yield from _leaves(arguments[0], Part((key, *part.path), part.omitted))
-            arguments = arguments[2:]
-        elif not _ASSEMBLING.fullmatch(function or b""):
-            yield text, _WHOLE
-            return
-        for argument in arguments:
-            yield from _leaves(argument, part)
-    else:
-        yield text, part
-
-
-def _leaves_of_member(member: "Syntax", part: Part) -> Iterator[_Leaf]:
-    """Yield the leaves of an argument, a nested block or an entry of a map, if it matters."""
-    name = _name_of(member)
-    if not name:
-        yield member.text or b"", _WHOLE
-    elif inner := part.below(name):
-        if member.type != "block":
-            yield from _leaves(member.named_children[-1], inner)
-        is_dynamic = member.named_children[0].text == b"dynamic"
-        for nested in _members_of(member):
-            if not is_dynamic:
-                yield from _leaves(nested, inner)
-            elif _name_of(nested) == "content":
-                yield from _leaves(nested, Part(("content", *inner.path), inner.omitted))
-            else:
-                yield nested.text or b"", _WHOLE
-
-
-def _members_of(syntax: "Syntax") -> "list[Syntax]":
-    bodies = (child for child in syntax.named_children if child.type == "body")
-    return [member for body in bodies for member in body.named_children]
-
-
-def _name_of(member: "Syntax") -> str:
-    """Return the attribute or the key that a member sets, or "" if that is computed."""
-    first, second = member.named_children[:2]
-    is_dynamic = member.type == "block" and first.text == b"dynamic"
-    return _constant_key(second if is_dynamic else first) or ""
-
-
-def _constant_key(syntax: "Syntax") -> str | None:
-    match = _CONSTANT_KEY.fullmatch(syntax.text or b"")
-    return (match[1] or match[2]).decode(errors="replace") if match else None
+    return item_texts(configuration, node)

@@ -28,6 +28,7 @@ from pyengine.wording import count
 
 _MOST_BYTES: Final = 31_500  # a comment on Bitbucket takes 32,000 characters
 _NOTICES_BYTES: Final = 4000  # for the notices that belong to no root module
+_MOST_NOTICE_CHARACTERS: Final = 1000
 _LEAST_SECTION_BYTES: Final = 1000
 _TABLE_OVERHEAD_BYTES: Final = 100  # for a table's headings and its "and N more"
 # The wording of each action's total, after a plan and after an apply.
@@ -280,7 +281,7 @@ def _callout(callout: Callout, budget: int) -> list[str]:
     bullets = []
     for name, message in callout.entries:
         prefix = f"{code(name)}: " if name else ""
-        bullets.append(f"> - {prefix}{_prose(message[:1000])}")
+        bullets.append(f"> - {prefix}{_prose(_abbreviated(message))}")
     heading = f"> \N{WARNING SIGN} **{count(len(bullets), callout.noun)}**"
     return ["", heading, ">", *_fitting(bullets, budget, "> - and {:,} more in the log")]
 
@@ -339,8 +340,14 @@ def _table(headings: Sequence[str], rows: Sequence[str], budget: int) -> list[st
 
 def _bullets(notices: Sequence[str], budget: int) -> list[str]:
     """List the notices except for warnings, which are in a callout."""
-    bullets = [f"- {_prose(notice[:1000])}" for notice in notices if not is_warning(notice)]
+    bullets = [f"- {_prose(_abbreviated(notice))}" for notice in notices if not is_warning(notice)]
     return ["", *_fitting(bullets, budget, "- and {:,} more")] if bullets else []
+
+
+def _abbreviated(notice: str) -> str:
+    if len(notice) <= _MOST_NOTICE_CHARACTERS:
+        return notice
+    return f"{notice[:_MOST_NOTICE_CHARACTERS]} ... (the log has the rest)"
 
 
 def _row(*cells: str) -> str:

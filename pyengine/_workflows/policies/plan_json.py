@@ -65,6 +65,7 @@ class PriorResource(Struct):
     type: str = ""
     values: Raw = _NULL
     sensitive_values: Json = None
+    deposed_key: str = ""
 
 
 class PriorModule(Struct):

@@ -93,6 +93,10 @@ class RootOutcome:
     secret_outputs: set[str] = field(default_factory=set)
     # For a review file with values: the inputs that it binds, by name.
     inputs: dict[str, BoundInput] = field(default_factory=dict)
+    # The inputs that it leaves free, each with the reason.
+    free_inputs: dict[str, str] = field(default_factory=dict)
+    # For a review file: the digest of each module's configuration files, by its address.
+    modules: dict[str, str] = field(default_factory=dict)
     # For each address with a secret key, the form that a summary shows.
     masked_addresses: dict[str, str] = field(default_factory=dict)
     notices: list[str] = field(default_factory=list)

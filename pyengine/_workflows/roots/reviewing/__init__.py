@@ -22,6 +22,7 @@ Bounding the apply:
 - bounds.py compares a root's files and its new plan with that file, and
   bound_values.py its values.
 - bound_inputs.py binds unknown values by the inputs that reach them, and inputs.py looks those up.
+- free_inputs.py names the inputs that remain free, and write_only.py finds such arguments for it.
 - given_variables.py finds the variables of the plan that the apply has forgotten.
 - later_changes.py finds the changes of other runs that the apply would undo.
 

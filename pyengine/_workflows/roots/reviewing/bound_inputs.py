@@ -2,9 +2,8 @@
 
 These depend on their inputs:
 
-- An argument with an unknown part, and a changed output with one.
-- Other changed outputs, provisioners and actions. Only their variables count, because an output
-  such as the caller's role differs in every job.
+- An argument with an unknown part.
+- Changed outputs, provisioners and actions, of which a review shows no values.
 - A masked argument whose digest differs because of a *free* input: a secret, unless the plan had
   -bind-secrets, or one in `unbound_attributes`. So a new password does not free the tag beside it.
 
@@ -13,36 +12,43 @@ review has no results, if it returns another free secret, or if it only composes
 free input.
 
 The plan records a digest of each input that may matter (`record`). The apply has the same files, so
-it can follow the references again (`compare`).
+it can follow the references again (`compare`). free_inputs.py names what has no digest.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import cache
+from functools import cache, cached_property
 from typing import Final
 
 import msgspec
 
 from pyengine._workflows.configuration.addresses import Node, node_of
-from pyengine._workflows.configuration.graph import ALL, Configuration
+from pyengine._workflows.configuration.function_reads import FileRead, Untraced
+from pyengine._workflows.configuration.graph import ALL
 from pyengine._workflows.configuration.secret_flow import is_login
-from pyengine._workflows.configuration.value_flow import FileRead, Part, Read, Reads, ValueFlow
+from pyengine._workflows.configuration.value_flow import AnyRead, Read, Reads, ValueFlow, item_texts
+from pyengine._workflows.configuration.value_parts import Part
+from pyengine._workflows.configuration.variables import Variables
+from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.summary import ChangeRecord
 from pyengine._workflows.planning.values.diff import ChangeValues
 from pyengine._workflows.planning.values.masking import COMPOSING, PlanValues
 from pyengine._workflows.policies.plan_json import Json
-from pyengine._workflows.policies.plans import true_paths
 from pyengine._workflows.roots.outcome import BoundInput
 from pyengine._workflows.roots.reviewing.digests import count_filled, keyed_hash
 from pyengine._workflows.roots.reviewing.inputs import Input, PlanInputs
 
 _encode: Final = msgspec.json.Encoder(order="sorted").encode
 # By the kind of a block, the members that take effect although a review shows no values of them.
-_COMMANDS: Final = {
+_UNSHOWN: Final = {
     "resource": ("provisioner", "connection"),
+    "removed": ("provisioner", "connection"),
     "output": ("value",),
     "action": ("config",),
 }
+_ON_DESTROY: Final = re.compile(rb'\bwhen"?\s*[=:]\s*"?destroy\b')
 # An entry for an argument also leads into its copies, as in unreviewed_values.sql.
 _ORIGINALS: Final = {"tags_all": "tags", "terraform_labels": "labels", "effective_labels": "labels"}
 
@@ -57,62 +63,66 @@ class Differences:
     # The secrets that have lost a value.
     emptied: set[str] = field(default_factory=set)
 
+    def within(self, start: str) -> set[str]:
+        """Return the recorded input with a name, and those below that name."""
+        return self._by_start.get(start, set())
+
+    @cached_property
+    def _by_start(self) -> dict[str, set[str]]:
+        found = defaultdict(set)
+        for name in self.recorded:
+            for start in _starts_of(name):
+                found[start].add(name)
+        return found
+
 
 class ReviewInputs:
     """The inputs that reach the changes of a review, with their values in one plan."""
 
     def __init__(
         self,
-        configuration: Configuration,
+        module: RootModule,
+        variables: Variables,
         planned: PlanValues,
-        changes: Iterable[ChangeRecord],
+        changes: Sequence[ChangeRecord],
         values: Iterable[ChangeValues],
         unbound: Sequence[str],
+        *,
+        follows_loops: bool = True,
     ) -> None:
-        self._configuration, self._unbound = configuration, unbound
-        self._flow = ValueFlow(configuration)
-        self._inputs = PlanInputs(configuration, planned)
-        self._look_up, self._reads = cache(self._inputs.of), cache(self._find_reads)
-        # What the unknown values read, the masked ones with a digest, and all the rest.
+        """An older review file needs `follows_loops=False`, to find its inputs by their names."""
+        self._module, self._configuration, self._unbound = module, module.configuration, unbound
+        self._flow = ValueFlow(self._configuration, follows_loops=follows_loops)
+        self.of_plan = PlanInputs(self._configuration, variables, planned, changes, unbound)
+        self._look_up, self.reads = cache(self.of_plan.of), cache(self._find_reads)
+        # What the values without a digest read, and the masked attributes that have one.
         self._unknown: Reads = set()
-        self._masked: Reads = set()
-        self._commands: Reads = set()
+        self._masked: set[tuple[Node, str]] = set()
 
         for entry in values:
             block = node_of(entry.address)
             for name in entry.hidden_attributes() if block.kind == "resource" else ():
                 if name in entry.digests:
-                    self._masked |= self._reads_of_masked(block, name)
+                    self._masked.add((block, name))
                 else:
-                    self._unknown |= self._reads(block, name)
-        for change in changes:
-            block = node_of(change.address)
-            output = planned.plan_json.output_changes.get(block.name)
-            if block.kind == "output" and output and list(true_paths(output.after_unknown)):
-                self._unknown |= self._reads(block, "value")
-            elif block.kind != "resource" or "create" in change.actions:
-                for name in _COMMANDS.get(block.kind, ()):
-                    self._commands |= self._reads(block, name)
+                    self._unknown |= self.reads(block, name)
+        self._unknown |= self._reads_of_unshown(changes)
 
     def record(self, key: bytes, *, binds_secrets: bool) -> dict[str, BoundInput]:
         """Return the inputs for a review file."""
-        inputs = self._collect(self._unknown | self._masked)
-        commands = self._collect(self._commands)
-        inputs |= {name: commands[name] for name in filter(is_variable, commands)}
-
         recorded = {}
-        for name, found in sorted(inputs.items()):
-            is_secret = found.is_secret and not self._is_listed(name)
+        for name, found in sorted(self._collect_all().items()):
+            is_secret = found.is_secret and not self.is_listed(name)
             recorded[name] = BoundInput(
                 _digest_of(key, name, found),
-                is_free=self._is_listed(name) or (is_secret and not binds_secrets),
+                is_free=self.is_listed(name) or (is_secret and not binds_secrets),
                 filled=count_filled(found.value) if is_secret else 0,
             )
         return recorded
 
     def compare(self, key: bytes, reviewed: Mapping[str, BoundInput]) -> Differences:
         """Return how the inputs of an apply differ from the recorded ones."""
-        current = self._collect(self._unknown | self._masked | self._commands)
+        current = self._collect_all()
         differences = Differences(set(reviewed))
         for name, bound in reviewed.items():
             found = current.get(name, Input(None))
@@ -130,29 +140,78 @@ class ReviewInputs:
 
     def find_causes(self, masked: Iterable[tuple[Node, str]], differences: Differences) -> set[str]:
         """Return the bound inputs that differ, and reach these or any value without a digest."""
-        seen = self._unknown.union(self._commands, *(self._reads(*place) for place in masked))
-        todo, causes = list(seen), set()
+        causes = set()
+        for _, recorded in self._trace(masked, differences):
+            causes |= recorded & differences.bound
+        return causes
+
+    def find_deciding(self, recorded: Mapping[str, BoundInput]) -> Reads:
+        """Return the reads for which no digest of a value vouches, if every free input differs."""
+        free = {name for name, bound in recorded.items() if bound.is_free}
+        differences = Differences(set(recorded), free=free)
+        excused = [place for place in self._masked if self.is_excused(*place, differences)]
+        return {read for read, _ in self._trace(excused, differences)}
+
+    def is_listed(self, name: str) -> bool:
+        """Return whether `unbound_attributes` has an input.
+
+        The entry "data" is an argument of a Kubernetes secret.
+        """
+        return any(start in self._unbound for start in _starts_of(name) if start != "data")
+
+    def _trace(
+        self, masked: Iterable[tuple[Node, str]], differences: Differences
+    ) -> Iterator[tuple[AnyRead, set[str]]]:
+        """Yield the reads of these and of all values without a digest, each with its inputs."""
+        seen = self._unknown.union(*(self.reads(*place) for place in masked))
+        todo = list(seen)
         while todo:
             read = todo.pop()
-            start = self._inputs.name_of(read)
-            recorded = {name for name in differences.recorded if _is_within(name, start)}
+            recorded = differences.within(self.of_plan.name_of(read))
             source = read.node if isinstance(read, Read) and read.node.kind == "data" else None
             behind = self._behind(read) if source else set()
             if source and source.type.endswith(COMPOSING) and self._is_freed(behind, differences):
                 recorded = set()
-            causes |= recorded & differences.bound
-            has_other_secret = not all(map(self._is_listed, recorded & differences.free))
+            yield read, recorded
+            has_other_secret = not all(map(self.is_listed, recorded & differences.free))
             if has_other_secret or not recorded:
                 todo += behind - seen
                 seen |= behind
-        return causes
 
-    def _is_listed(self, name: str) -> bool:
-        """The entry "data" is an argument of a Kubernetes secret."""
-        return any(_is_within(name, entry) for entry in self._unbound if entry != "data")
+    def _reads_of_unshown(self, changes: Sequence[ChangeRecord]) -> Reads:
+        """Return the reads of the outputs, provisioners and actions of some changes."""
+        destroyed = {node_of(change.address) for change in changes if change.destroys}
+        # These include the `removed` blocks, which may have provisioners.
+        running = self._module.statements.about(destroyed)
+        for change in changes:
+            if change.kind != "resource" or "create" in change.actions:
+                running.add(node_of(change.address))
+        reads = set().union(*map(self._reads_of_members, running))
+        return reads.union(*map(self._reads_on_destroy, destroyed - running))
+
+    def _reads_of_members(self, block: Node) -> Reads:
+        return set().union(*(self.reads(block, name) for name in _UNSHOWN.get(block.kind, ())))
+
+    def _reads_on_destroy(self, block: Node) -> Reads:
+        """A destroy-time provisioner may refer to no other item, but it may call a function."""
+        texts = item_texts(self._configuration, block) if block in self._configuration else []
+        if not any(map(_ON_DESTROY.search, texts)):
+            return set()
+        reads: Reads = set()
+        for read in self._reads_of_members(block):
+            if isinstance(read, FileRead) and read.item == block:
+                # The configuration may lack the destroyed instance, so no path can be evaluated.
+                reads.add(read._replace(expression=""))
+            elif isinstance(read, Untraced) and not read.is_ephemeral:
+                reads.add(read)
+        return reads
 
     def _is_freed(self, reads: Reads, differences: Differences) -> bool:
-        return not differences.free.isdisjoint(self._collect(reads))
+        return bool(differences.free) and not differences.free.isdisjoint(self._collect(reads))
+
+    def _collect_all(self) -> dict[str, Input]:
+        masked = (self._reads_of_masked(*place) for place in self._masked)
+        return self._collect(self._unknown.union(*masked))
 
     def _collect(self, reads: Reads) -> dict[str, Input]:
         """Return the inputs of some reads, and all those behind them."""
@@ -165,16 +224,16 @@ class ReviewInputs:
             seen |= self._behind(read)
         return inputs
 
-    def _behind(self, read: Read | FileRead) -> Reads:
+    def _behind(self, read: AnyRead) -> Reads:
         """Return the reads of a data source's arguments, or of the one that a resource returns."""
-        if isinstance(read, FileRead) or not read.node.is_object or is_login(read.node):
+        if not isinstance(read, Read) or not read.node.is_object or is_login(read.node):
             return set()
         is_one_argument = read.node.kind == "resource" and read.path
-        return self._reads(read.node, read.path[0] if is_one_argument else ALL)
+        return self.reads(read.node, read.path[0] if is_one_argument else ALL)
 
     def _reads_of_masked(self, block: Node, name: str) -> Reads:
         """A provider may compute an attribute that is no argument from any argument."""
-        return self._reads(block, name if self._is_argument(block, name) else ALL)
+        return self.reads(block, name if self._is_argument(block, name) else ALL)
 
     def _find_reads(self, block: Node, name: str) -> Reads:
         """Return what one member of a block reads, or all its arguments for ALL."""
@@ -213,5 +272,9 @@ def _as_strings(value: Json) -> Json:
     return None if value is None else str(value)
 
 
-def _is_within(name: str, start: str) -> bool:
-    return name == start or (name.startswith(f"{start}.") and not start.startswith("file:"))
+def _starts_of(name: str) -> list[str]:
+    """Return the names that cover an input: its own, and those of the values around it."""
+    if name.startswith("file:"):
+        return [name]
+    steps = name.split(".")
+    return [".".join(steps[:length]) for length in range(1, len(steps) + 1)]

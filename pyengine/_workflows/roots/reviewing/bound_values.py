@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from pyengine._workflows.configuration.addresses import node_of
+from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.summary import ChangeRecord, records_of
 from pyengine._workflows.planning.values.diff import UNKNOWN, Json, contrast
@@ -32,10 +33,10 @@ def name_other_values(
     plan: Plan,
     show: Callable[[], bytes],
     notices: list[str],
-    reviewed: ReviewedRoot | None,
+    reviewed: ReviewedRoot,
 ) -> str | None:
     """Name the planned values that differ from the reviewed ones. `show` gives the plan's JSON."""
-    if reviewed is None or not (reviewed.values or reviewed.inputs):
+    if not (reviewed.values or reviewed.inputs):
         return None
     if kept := _find_kept(plan, reviewed):
         return f"its plan lacks the reviewed removal of {shorten(kept)}; review again"
@@ -60,7 +61,16 @@ def name_other_values(
         return f"its plan lacks these reviewed objects: {shorten(sorted(missing))}; review again"
 
     values, unbound = reviewed.values or [], reviewed.unbound_attributes or []
-    inputs = ReviewInputs(module.configuration, planned, reviewed.changes, values, unbound)
+    assert task.options.review is not None
+    inputs = ReviewInputs(
+        module,
+        Variables(module.directory, task.request.flags),
+        planned,
+        reviewed.changes,
+        values,
+        unbound,
+        follows_loops=task.options.review.follows_loops,
+    )
     # An older file has neither a key nor inputs.
     differences = inputs.compare(
         task.options.review_keys.get(task.root, b""), reviewed.inputs or {}

@@ -2,8 +2,8 @@
 
 `kl plan -recursive -out` writes that file (review_file.py), and the apply plans each root again.
 Before the new plan is applied, `check_review` checks that the root has the reviewed state and files
-(`find_difference`), and that the plan has only reviewed changes (`name_unreviewed`) and values
-(bound_values.py). Each returns the reason to stop, or None.
+(`find_difference`) and modules (`_name_other_modules`), and that the plan has only reviewed changes
+(`name_unreviewed`) and values (bound_values.py). Each returns the reason to stop, or None.
 """
 
 from collections.abc import Iterable
@@ -18,7 +18,12 @@ from pyengine._workflows.planning.state_client import StateClient
 from pyengine._workflows.planning.summary import ChangeRecord, records_of
 from pyengine._workflows.roots.outcome import Status
 from pyengine._workflows.roots.reviewing.bound_values import name_other_values
-from pyengine._workflows.roots.reviewing.digests import RootDigest, keyed_digest, unkeyed_digests
+from pyengine._workflows.roots.reviewing.digests import (
+    RootDigest,
+    keyed_digest,
+    module_digests,
+    unkeyed_digests,
+)
 from pyengine._workflows.roots.reviewing.given_variables import name_forgotten
 from pyengine._workflows.roots.reviewing.later_changes import name_later_changes
 from pyengine._workflows.roots.reviewing.review_file import Review, ReviewedRoot, url_of
@@ -37,16 +42,17 @@ def check_review(task: RootTask, module: RootModule, last: Round, notices: list[
     assert review is not None
     show = Workplace(module, last.run, task.request.flags).show
     compare_values = partial(name_other_values, task, module, last.plan, show, notices)
+    key, reviewed = task.options.review_keys.get(root), review.by_name[root.name]
+    if other_modules := _name_other_modules(module, reviewed, key):
+        return other_modules
     if not last.needs_apply:  # it may be empty because it lacks a reviewed value
-        return compare_values(review.by_name.get(root.name))
+        return compare_values(reviewed)
     # An upstream apply, or anyone else, may have written a file since the run began.
     checkout = task.repository.read_again(root)
-    key = task.options.review_keys.get(root)
     if difference := find_difference(root, checkout, review, key, has_changes=last.has_changes):
         return difference
 
     changes = records_of(last.plan)
-    reviewed = review.by_name[root.name]
     unreviewed = name_unreviewed(module.state, changes, reviewed)
     # The plan could undo a colleague's change since the review, even within the reviewed
     # attributes.
@@ -92,6 +98,22 @@ def find_difference(
             return None
         candidates.append(current.files)
     return _explain_files(reviewed, candidates, has_changes=has_changes)
+
+
+def _name_other_modules(
+    module: RootModule, reviewed: ReviewedRoot, key: bytes | None
+) -> str | None:
+    """Name the modules that `init` has installed with other files than for the review."""
+    if not reviewed.modules:
+        return None
+    current = module_digests(module.configuration, key)
+    names = _name_differing(reviewed.modules, current)
+    if not names:
+        return None
+    return (
+        f"these modules differ from the reviewed ones: {shorten(names, 5)}; review again; to keep"
+        " a module's release, pin its version or commit"
+    )
 
 
 def _explain_files(

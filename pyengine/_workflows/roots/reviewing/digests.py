@@ -1,7 +1,9 @@
 """Hash the inputs of a root module for a review file.
 
-The inputs are its configuration, local modules, variable files and [[root]] table. A job often
-writes a variable file itself, so not every assignment in one is hashed:
+The inputs are its configuration, local modules, variable files and [[root]] table. Downloaded
+modules exist only after `init`, so they have separate digests (`module_digests`).
+
+A job often writes a variable file itself, so not every assignment in one is hashed:
 
 - Ephemeral variables may differ between plan and apply, and undeclared ones have no effect.
 - With -values, a secret may differ, too. Only its name counts, and how many of its values are not
@@ -22,10 +24,11 @@ import msgspec
 from msgspec import Struct
 
 from pyengine._secret_names import PASSWORD, secrecy
-from pyengine._workflows.configuration.addresses import Node
+from pyengine._workflows.configuration.addresses import Node, show
 from pyengine._workflows.configuration.checkout import Checkout
 from pyengine._workflows.configuration.directory import ModuleDirectory
 from pyengine._workflows.configuration.evaluation import Value, assigned_in_file
+from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.roots.root import DiscoveredRoot
 from pyengine._workflows.roots.skipping.files import VariableFiles, files_digest, short_digests
 
@@ -79,9 +82,30 @@ def unkeyed_digests(root: DiscoveredRoot, checkout: Checkout | None) -> Iterator
     yield _hash_inputs(root, checkout, checkout.variables.file_digests)  # earlier releases
 
 
+def module_digests(configuration: Configuration, key: bytes | None) -> dict[str, str]:
+    """Return a digest of the configuration files of each installed module, by its address.
+
+    Local modules count, too, because a variable may select the source of a call.
+    """
+    digests = {}
+    for module in filter(None, _called_modules(configuration)):
+        address = show(Node(module))
+        files = [f"{file.digest.hex()} {file.name}" for file in configuration.module(module).files]
+        digests[address] = keyed_hash(key or b"", "module", address, *files)[:32]
+    return digests
+
+
 def keyed_hash(key: bytes, *parts: str) -> str:
     """Return the HMAC of some strings."""
     return hmac.digest(key, msgspec.msgpack.encode(parts), "sha256").hex()
+
+
+def _called_modules(configuration: Configuration) -> list[str]:
+    if not configuration.unreadable:
+        return configuration.modules
+    # A file that kl cannot parse may call any module that is installed.
+    installed = configuration.installed.values()
+    return [module.key for module in installed if (configuration.directory / module.dir).is_dir()]
 
 
 def _hash_inputs(root: DiscoveredRoot, checkout: Checkout, files: VariableFiles) -> RootDigest:

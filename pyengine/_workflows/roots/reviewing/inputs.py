@@ -1,26 +1,34 @@
-"""The inputs of a plan: the values from outside its configuration and its state.
+"""The inputs of a plan: the values that reach its changes from outside its configuration.
 
 Their names are what a stop reports, and what `unbound_attributes` takes:
 
     var.tag
     module.web.data.aws_ami.base.id
     data.terraform_remote_state.net.outputs.vpc_id
+    aws_instance.bastion.public_ip
     file:build/image.txt
+    file(local.path) in local.settings
 """
 
-import hashlib
 import os
 from collections import defaultdict
-from functools import cached_property
+from collections.abc import Iterable, Sequence
+from functools import cache, cached_property
+from pathlib import Path
 from typing import NamedTuple
 
 from pyengine._secret_names import SECRET, secrecy
 from pyengine._workflows.configuration.addresses import Node, node_of, show
+from pyengine._workflows.configuration.computed_paths import ComputedPaths
 from pyengine._workflows.configuration.data_files import literal_path
 from pyengine._workflows.configuration.expressions import MODULE
-from pyengine._workflows.configuration.graph import Configuration
+from pyengine._workflows.configuration.function_reads import FileRead, Untraced
+from pyengine._workflows.configuration.graph import ALL, Configuration
+from pyengine._workflows.configuration.named_files import content_digest
 from pyengine._workflows.configuration.remote_states import is_remote_state
-from pyengine._workflows.configuration.value_flow import FileRead, Read
+from pyengine._workflows.configuration.value_flow import INSTANCES, AnyRead, Read
+from pyengine._workflows.configuration.variables import Variables
+from pyengine._workflows.planning.summary import ChangeRecord
 from pyengine._workflows.planning.values.masking import PlanValues
 from pyengine._workflows.policies.plan_json import Json, PriorResource, decode_values
 from pyengine._workflows.policies.plans import true_paths
@@ -28,7 +36,7 @@ from pyengine._workflows.roots.reviewing.digests import is_switch, password_vari
 
 
 class Input(NamedTuple):
-    """The value of an input. For a data source, it is a map by instance address."""
+    """The value of an input. For a data source or a resource, it is a map by instance address."""
 
     value: Json
     is_secret: bool = False
@@ -37,34 +45,74 @@ class Input(NamedTuple):
 class PlanInputs:
     """Looks up the inputs of one plan."""
 
-    def __init__(self, configuration: Configuration, planned: PlanValues) -> None:
-        self._configuration, self._planned = configuration, planned
+    def __init__(
+        self,
+        configuration: Configuration,
+        variables: Variables,
+        planned: PlanValues,
+        reviewed: Iterable[ChangeRecord],
+        unbound: Sequence[str],
+    ) -> None:
+        """`reviewed` has the changes of the review, and `unbound` its `unbound_attributes`."""
+        self._configuration, self._planned, self._unbound = configuration, planned, unbound
+        self._reviewed = {change.address: change for change in reviewed if not change.deposed}
+        self._computed_paths = ComputedPaths(configuration, variables)
+        self._paths = cache(self._find_paths)
         self._instances: defaultdict[Node, list[PriorResource]] = defaultdict(list)
         for resource in planned.plan_json.prior_resources():
-            if resource.mode == "data":
+            if not resource.deposed_key:
                 self._instances[node_of(resource.address)].append(resource)
         # The data sources that only the apply reads, wholly or in some instances.
         changes = planned.plan_json.resource_changes
-        self._deferred = {node_of(change.address) for change in changes if change.mode == "data"}
+        self.deferred = {node_of(change.address) for change in changes if change.mode == "data"}
 
-    def name_of(self, read: Read | FileRead) -> str:
+    def name_of(self, read: AnyRead) -> str:
         """Return the name of the input that a read takes, or the start of all their names."""
-        if isinstance(read, FileRead):
-            directory = self._configuration.module_path(read.module)
-            return f"file:{os.path.normpath(read.pattern.replace(MODULE, directory))}"
-        return ".".join([show(read.node), *_selection(read)])
+        if isinstance(read, Untraced):
+            return read.name
+        if isinstance(read, Read):
+            return ".".join([show(read.node), *selection_of(read)])
+        return self._name_path(read, read.pattern) if read.is_literal else read.describe()
 
-    def of(self, read: Read | FileRead) -> dict[str, Input]:
-        """Return the known inputs that a read takes, by name. A resource has none."""
+    def of(self, read: AnyRead) -> dict[str, Input]:
+        """Return the known inputs that a read takes, by name."""
+        if isinstance(read, Untraced):
+            return {}
         if isinstance(read, FileRead):
-            path = literal_path(self._configuration, read.module, read.pattern)
-            content = hashlib.sha256(path.read_bytes()).hexdigest() if path.is_file() else None
-            return {self.name_of(read): Input(content)}
+            return self._contents(read)
         if read.node.kind == "var" and not read.node.module:
             return {read.node.key: self._variable(read.node)}
-        if read.node.kind == "data" and read.node not in self._deferred:
+        if read.node.kind == "data" and read.node not in self.deferred:
             return self._results(read)
-        return {}
+        return self._kept_attributes(read) if read.node.kind == "resource" else {}
+
+    def files_of(self, read: FileRead) -> list[Path] | None:
+        """Return the files that a call reads in all instances, or None if kl cannot tell."""
+        paths, module = self._paths(read), read.item.module
+        if paths is None:
+            return None
+        return [literal_path(self._configuration, module, path) for path in paths]
+
+    def _find_paths(self, read: FileRead) -> list[str] | None:
+        if read.is_literal:
+            return [read.pattern]
+        if read.function == "fileset" or not read.expression:
+            return None
+        paths = self._computed_paths.of_expression(read.item, read.expression)
+        if paths is None:
+            return None
+        return [path for path in paths if self._name_path(read, path) not in self._unbound]
+
+    def _name_path(self, read: FileRead, pattern: str) -> str:
+        directory = self._configuration.module_path(read.item.module)
+        return f"file:{os.path.normpath(pattern.replace(MODULE, directory))}"
+
+    def _contents(self, read: FileRead) -> dict[str, Input]:
+        files = self.files_of(read)
+        if files is None:
+            return {}
+        digests = [digest and digest.hex() for digest in map(content_digest, files)]
+        return {self.name_of(read): Input(digests[0] if read.is_literal else digests)}
 
     def _variable(self, variable: Node) -> Input:
         value = self._planned.plan_json.variables.get(variable.name, {}).get("value")
@@ -80,31 +128,59 @@ class PlanInputs:
 
     def _results(self, read: Read) -> dict[str, Input]:
         """Return a part of a data source. Of the whole, each attribute or output is one input."""
-        selected = _selection(read)
-        is_whole = selected == ("outputs",) if is_remote_state(read.node) else not selected
-        values: defaultdict[tuple[str, ...], dict[str, Json]] = defaultdict(dict)
+        instances = self._instances[read.node]
+        if not instances:  # the apply must not have one either
+            return {self.name_of(read): Input({})}
         marked = set()
-        for instance in self._instances[read.node]:
+        for instance in instances:
             marked |= {path[0] for path in true_paths(instance.sensitive_values) if path}
-            value = decode_values(instance.values)
-            for step in selected:
-                value = value.get(step) if isinstance(value, dict) else None
-            for key in value or () if is_whole else ():
-                values[*selected, key][instance.address] = value[key]
-            if not is_whole:
-                values[selected][instance.address] = value
 
         inputs = {}
-        for path, value in values.items():
+        for path, value in _select(read, instances).items():
             name = ".".join([show(read.node), *path])
             is_marked = path[0] in marked or name in self._planned.secret_inputs
             if name not in self._planned.unknown_inputs:
                 inputs[name] = Input(value, is_marked or secrecy(path[-1]) >= SECRET)
         return inputs
 
+    def _kept_attributes(self, read: Read) -> dict[str, Input]:
+        """Return the attributes of a resource that the review leaves as they are.
 
-def _selection(read: Read) -> tuple[str, ...]:
+        Drift or another run may change them. None counts as a secret, because all jobs share them.
+        """
+        inputs = {}
+        for path, values in _select(read, self._instances[read.node]).items():
+            kept = {key: value for key, value in values.items() if self._keeps(key, path[0])}
+            if kept and path != INSTANCES:  # the reviewed changes bind those
+                inputs[".".join([show(read.node), *path])] = Input(kept)
+        return inputs
+
+    def _keeps(self, address: str, attribute: str) -> bool:
+        change = self._reviewed.get(address)
+        if change is None:
+            return True
+        is_in_place = change.actions in (("update",), ("no-op",))
+        return is_in_place and {attribute, ALL}.isdisjoint(change.attributes)
+
+
+def selection_of(read: Read) -> tuple[str, ...]:
     """Return the steps to the attribute that a read takes, or to one key of it."""
-    if is_remote_state(read.node) and read.path[:1] != ("outputs",):
+    if is_remote_state(read.node) and read.path[:1] not in (("outputs",), INSTANCES):
         return ("outputs",)
     return read.path[:2]
+
+
+def _select(read: Read, instances: list[PriorResource]) -> dict[tuple[str, ...], dict[str, Json]]:
+    """Return the values that a read takes, by their path and by the address of their instance."""
+    selected = selection_of(read)
+    is_whole = selected == ("outputs",) if is_remote_state(read.node) else not selected
+    values: defaultdict[tuple[str, ...], dict[str, Json]] = defaultdict(dict)
+    for instance in instances:
+        value = decode_values(instance.values)
+        for step in selected:
+            value = value.get(step) if isinstance(value, dict) else None
+        for key in value or () if is_whole else ():
+            values[*selected, key][instance.address] = value[key]
+        if not is_whole:
+            values[selected][instance.address] = value
+    return values

@@ -44,6 +44,9 @@ _STRICTER_VERSION: Final = 2
 _KEYED_VERSION: Final = 3
 # For a file that also binds masked values and inputs. Releases before 0.10.2 leave those free.
 _BINDING_VERSION: Final = 4
+# For a file that binds modules, or has values. The inputs of those are found by other rules, and
+# releases before 0.11.0 would miss some.
+_COMPLETE_VERSION: Final = 5
 
 
 class ReviewedRoot(Struct, frozen=True):
@@ -73,6 +76,10 @@ class ReviewedRoot(Struct, frozen=True):
     unbound_attributes: list[str] | UnsetType = UNSET
     # With -values: the inputs that may reach its unknown and masked values (bound_inputs.py).
     inputs: dict[str, BoundInput] | UnsetType = UNSET
+    # With -values: the inputs that it leaves free, each with the reason (free_inputs.py).
+    free_inputs: dict[str, str] | UnsetType = UNSET
+    # If it has changes: the digest of each module's configuration files, by its address.
+    modules: dict[str, str] | UnsetType = UNSET
 
     def removed_addresses(self) -> list[str]:
         """Return the stored addresses of the objects that leave the state without a replacement."""
@@ -98,6 +105,8 @@ class Review(Struct, frozen=True, kw_only=True, dict=True):
     refresh: bool | UnsetType = UNSET
     # Whether it was planned with -destroy. Files before release 0.7.0 never were.
     destroy: bool | UnsetType = UNSET
+    # Whether it was planned with -values. Before version 5, the version says that.
+    with_values: bool | UnsetType = UNSET
     # The policies that the plan was told to ignore. Its apply ignores them, too.
     ignored_policies: list[str] | UnsetType = UNSET
     # The policies that the plans of all roots have passed together.
@@ -117,7 +126,17 @@ class Review(Struct, frozen=True, kw_only=True, dict=True):
     @property
     def is_keyed(self) -> bool:
         """Return whether its digests need keys from the server."""
-        return self.version >= _KEYED_VERSION
+        return self.with_values is True or self.version in (_KEYED_VERSION, _BINDING_VERSION)
+
+    @property
+    def frees_all_values(self) -> bool:
+        """Return whether it has changes, but was planned without -values."""
+        return not self.is_keyed and any(root.changes for root in self.roots)
+
+    @property
+    def follows_loops(self) -> bool:
+        """Return whether its inputs are only the attributes that a loop reads."""
+        return self.version >= _COMPLETE_VERSION
 
     @cached_property
     def by_name(self) -> dict[str, ReviewedRoot]:
@@ -160,13 +179,15 @@ def review_of(
             values=outcome.values or UNSET,
             unbound_attributes=outcome.unbound_attributes or UNSET,
             inputs=outcome.inputs or UNSET,
+            free_inputs=outcome.free_inputs or UNSET,
+            modules=outcome.modules or UNSET,
             variables=(find_given(root) or UNSET) if outcome.changes else UNSET,
         )
         for root, outcome in outcomes.items()
     ]
     version = _VERSION
-    if request.with_values:
-        version = _BINDING_VERSION
+    if request.with_values or any(root.modules for root in roots):
+        version = _COMPLETE_VERSION
     elif any(root.variables for root in roots):
         version = _STRICTER_VERSION
     return Review(
@@ -174,6 +195,7 @@ def review_of(
         id=review_id,
         changed=not request.full,
         refresh=request.refreshes,
+        with_values=request.with_values or UNSET,
         ignored_policies=sorted(set(request.ignored_policies)) or UNSET,
         passed_policies=policies.passed or UNSET,
         destroy=repository.is_destroy,
@@ -225,7 +247,7 @@ def read_review(path: Path) -> Review:
         document = msgspec.json.Decoder(float_hook=Decimal).decode(textfile.read_text(path))
         if not isinstance(document, dict) or document.get("format") != FORMAT:
             problem = "is not a review file"
-        elif document.get("version") not in range(_VERSION, _BINDING_VERSION + 1):
+        elif document.get("version") not in range(_VERSION, _COMPLETE_VERSION + 1):
             problem = "is from a newer release of kl"
         else:
             review = msgspec.convert(document, Review)

@@ -34,11 +34,12 @@ from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import PlanFailedError, Round, Workplace
 from pyengine._workflows.planning.summary import addresses_in
 from pyengine._workflows.planning.values.exposure import Previewed
-from pyengine._workflows.planning.values.masking import PlanValues, read_values
+from pyengine._workflows.planning.values.masking import read_values
 from pyengine._workflows.policies.checking import stored_policies
 from pyengine._workflows.roots.outcome import RootOutcome, Status
-from pyengine._workflows.roots.reviewing.bound_inputs import ReviewInputs
+from pyengine._workflows.roots.reviewing.digests import module_digests
 from pyengine._workflows.roots.reviewing.failures import PendingUpstream, find_failed_lookups
+from pyengine._workflows.roots.reviewing.free_inputs import bind_inputs
 from pyengine._workflows.roots.reviewing.later_changes import read_version_id
 from pyengine._workflows.roots.reviewing.lookups import find_changing
 from pyengine._workflows.roots.reviewing.plan_json import write_plan
@@ -84,6 +85,9 @@ class RootPlan:
             outcome.mark_incomplete(str(reason))
 
         outcome.version_id = version_id
+        if self.task.options.out and (outcome.changes or outcome.has_outdated_settings):
+            key = self.task.options.review_keys.get(self.task.root)
+            outcome.modules = module_digests(self.module.configuration, key)
         outcome.mark_incomplete_after(self.unfinished, self.task.outcomes)
         if outcome.status is Status.INCOMPLETE and outcome.effects:
             # Its apply may import objects that this plan does not show.
@@ -359,7 +363,7 @@ class RootPlan:
             secrets += values.secrets
             key = self.task.options.review_keys.get(self.task.root)
             if key and not values.omission:
-                notices += self._bind_inputs(outcome, values, key)
+                notices += bind_inputs(self.task, self.module, outcome, values, key)
 
         outcome.masked_addresses = mask_keys(addresses_in(outcome.changes), secrets)
         if outcome.masked_addresses and self.task.options.out:
@@ -367,17 +371,6 @@ class RootPlan:
                 as_warning("a for_each key is a sensitive output, and is in the review file")
             )
         return notices
-
-    def _bind_inputs(self, outcome: RootOutcome, values: PlanValues, key: bytes) -> list[str]:
-        """Give an outcome the inputs for its review file. Return the notices."""
-        unbound = list(self.module.settings.unbound_attributes)
-        configuration = self.module.configuration
-        inputs = ReviewInputs(configuration, values, outcome.changes, outcome.values, unbound)
-        outcome.inputs = inputs.record(key, binds_secrets=self.task.options.binds_secrets)
-        if not (unbound and (outcome.values or outcome.inputs)):
-            return []
-        outcome.unbound_attributes = unbound
-        return [f"by unbound_attributes, the apply may set any {', '.join(unbound)}"]
 
     def _pass_on_json(
         self,

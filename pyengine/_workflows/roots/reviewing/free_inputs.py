@@ -1,0 +1,139 @@
+"""Name the inputs that a review with values leaves free.
+
+Whatever reaches an apply is bound, or the summary names it. bound_inputs.py binds the inputs that
+have a value in the plan. This file takes the same reads, and names each that has got no digest or
+may differ from it. It adds what no planned value shows: provider blocks and write-only arguments.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from enum import StrEnum
+
+from pyengine._workflows.configuration.addresses import Node, node_of, show
+from pyengine._workflows.configuration.expressions import FILE_CALL, template_code
+from pyengine._workflows.configuration.function_reads import SURROUNDINGS, FileRead, Untraced
+from pyengine._workflows.configuration.graph import ALL, Configuration
+from pyengine._workflows.configuration.named_files import content_digest
+from pyengine._workflows.configuration.remote_states import is_remote_state
+from pyengine._workflows.configuration.value_flow import AnyRead, Read, Reads
+from pyengine._workflows.configuration.variables import Variables
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.summary import ChangeRecord
+from pyengine._workflows.planning.values.masking import COMPOSING, PlanValues
+from pyengine._workflows.roots.outcome import BoundInput, RootOutcome
+from pyengine._workflows.roots.reviewing.bound_inputs import ReviewInputs
+from pyengine._workflows.roots.reviewing.inputs import selection_of
+from pyengine._workflows.roots.reviewing.write_only import find_write_only, find_written
+from pyengine._workflows.roots.running.work import RootTask
+
+
+class Reason(StrEnum):
+    """Why an input is free, as the summary and the review file say it."""
+
+    SECRET = "secret"  # noqa: S105
+    LISTED = "unbound_attributes"
+    EPHEMERAL = "ephemeral"
+    WRITE_ONLY = "write-only"
+    PROVIDER = "provider configuration"
+    DEFERRED = "read during the apply"
+    NOT_EVALUATED = "not evaluated"
+    NEW_OUTPUTS = "if added after the review"
+
+
+_Free = tuple[str, Reason]
+
+
+def bind_inputs(
+    task: RootTask, module: RootModule, outcome: RootOutcome, planned: PlanValues, key: bytes
+) -> list[str]:
+    """Give an outcome the bound and the free inputs for its review file. Return the notices."""
+    if not outcome.changes:
+        return []
+    unbound = list(module.settings.unbound_attributes)
+    variables = Variables(module.directory, task.request.flags)
+    inputs = ReviewInputs(module, variables, planned, outcome.changes, outcome.values, unbound)
+    outcome.inputs = inputs.record(key, binds_secrets=task.options.binds_secrets)
+    outcome.unbound_attributes = unbound
+
+    written = find_written(planned.plan_json)
+    write_only = find_write_only(module.configuration, variables, written)
+    found = [
+        *_FreeInputs(module.configuration, inputs, outcome.inputs).find(outcome.changes, written),
+        *((name, Reason.WRITE_ONLY) for name in write_only),
+    ]
+    free: dict[str, Reason] = {}
+    for name, reason in found:
+        if not inputs.is_listed(name):
+            free.setdefault(name, reason)
+    free = dict(sorted(free.items())) | dict.fromkeys(unbound, Reason.LISTED)
+
+    outcome.free_inputs = {name: reason.value for name, reason in free.items()}
+    names = ", ".join(f"{name} ({reason})" for name, reason in free.items())
+    return [f"these inputs are free, and may differ in the apply: {names}"] if free else []
+
+
+class _FreeInputs:
+    """The inputs that reach the changes of one root, but cannot stop its apply."""
+
+    def __init__(
+        self, configuration: Configuration, inputs: ReviewInputs, recorded: Mapping[str, BoundInput]
+    ) -> None:
+        self._configuration, self._inputs, self._recorded = configuration, inputs, recorded
+        self._name_of = inputs.of_plan.name_of
+
+    def find(self, changes: Sequence[ChangeRecord], written: Iterable[Node]) -> Iterator[_Free]:
+        """Yield each with its reason. One that occurs twice has its best reason first."""
+        yield from ((name, Reason.SECRET) for name, each in self._recorded.items() if each.is_free)
+        deciding = self._inputs.find_deciding(self._recorded)
+        for read in deciding:
+            yield from self._of_read(read)
+
+        yield from self._find_ephemeral(written)
+
+        changed = {node_of(change.address) for change in changes if change.kind != "output"}
+        # A deciding input is bound already, or has a reason of its own.
+        for read in self._reads_of_providers(changed) - deciding:
+            is_passed_on = isinstance(read, Read) and read.node.kind == "var" and read.node.module
+            if not is_passed_on:
+                yield self._name_of(read), Reason.PROVIDER
+
+    def _of_read(self, read: AnyRead) -> Iterator[_Free]:
+        """Yield what a read takes beyond its recorded inputs."""
+        if isinstance(read, Untraced):
+            yield read.name, Reason.EPHEMERAL if read.is_ephemeral else Reason.NOT_EVALUATED
+        elif isinstance(read, FileRead):
+            yield from self._of_file(read)
+        elif read.node in self._inputs.of_plan.deferred:
+            if not read.node.type.endswith(COMPOSING):  # its arguments are bound
+                yield show(read.node), Reason.DEFERRED
+        elif is_remote_state(read.node) and selection_of(read) == ("outputs",):
+            yield f"outputs of {show(read.node)}", Reason.NEW_OUTPUTS
+
+    def _of_file(self, read: FileRead) -> Iterator[_Free]:
+        name, files = self._name_of(read), self._inputs.of_plan.files_of(read)
+        if files is None:
+            yield name, Reason.NOT_EVALUATED
+        elif read.function == "templatefile" and not self._inputs.is_listed(name):
+            codes = (template_code(path.read_bytes()) for path in files if content_digest(path))
+            if any(FILE_CALL.search(code) or SURROUNDINGS.search(code) for code in codes):
+                yield f"calls in {name}", Reason.NOT_EVALUATED
+
+    def _find_ephemeral(self, blocks: Iterable[Node]) -> Iterator[_Free]:
+        """Yield the ephemeral values that arguments read. Only a write-only one may do that."""
+        configuration = self._configuration
+        variables = (configuration.fact(node, "ephemeral") for node in configuration.root("var"))
+        if "true" not in variables and not configuration.nodes("ephemeral"):
+            return
+        for block in blocks:
+            for read in self._inputs.reads(block, ALL):
+                if isinstance(read, Untraced) and read.is_ephemeral:
+                    yield read.name, Reason.EPHEMERAL
+
+    def _reads_of_providers(self, blocks: set[Node]) -> Reads:
+        """Return the reads of the provider blocks that some blocks use."""
+        configuration = self._configuration
+        if all(block in configuration for block in blocks):
+            used = {node for block in blocks for node, _ in configuration.edges(block)}
+        else:  # only the state has the provider of a removed block
+            used = set(configuration.nodes("provider"))
+        providers = (node for node in used if node.kind == "provider")
+        return set().union(*(self._inputs.reads(provider, ALL) for provider in providers))
