@@ -13,6 +13,7 @@ from typing import Any, Final, TypeVar
 import click
 
 from pyengine import times
+from pyengine._variables import trimmed
 from pyengine.settings import Settings, load, split_state_url
 
 # Keys of the shared context that are not settings.
@@ -205,3 +206,8 @@ VERSION: Final = _Version()
 exact_option = click.option(
     "-exact", is_flag=True, help="In CSV, do not escape cells that look like spreadsheet formulas."
 )
+
+
+def trim_url(_ctx: click.Context, _option: click.Parameter, value: str | None) -> str | None:
+    """Drop what a secret store may have added around a URL. A blank one counts as not given."""
+    return trimmed(value or "") or None

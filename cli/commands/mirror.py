@@ -10,7 +10,7 @@ import click
 from cli.calls import call, invocation_of, use
 from cli.commands.migrate_options import batch_of, import_options, server_url
 from cli.commands.migrate_report import print_totals, read_gaps
-from cli.options import TEXT, Command, format_of, settings_of, shared_options
+from cli.options import TEXT, Command, format_of, settings_of, shared_options, trim_url
 from cli.output import print_notice
 from pyengine._workflows.migration.batch import Batch
 from pyengine._workflows.migration.failures import announce_failure
@@ -46,6 +46,7 @@ class _Hints(Reporter):
     "-webhook",
     metavar="URL",
     envvar="KL_WEBHOOK",
+    callback=trim_url,
     help="Post to this URL when the mirror begins to fail [KL_WEBHOOK].",
 )
 @shared_options

@@ -243,11 +243,9 @@ def plan(
 def pass_through(ctx: click.Context, name: str, *args: str) -> int:
     """Run Terraform's own command, for a directory whose backend is not Kilolock."""
     binary = binary_of(ctx)
-    is_uninitialized = (
-        not (binary.data / RECORD).exists() and written_backend(Path.cwd()) is not None
-    )
-    cause = "is not initialized" if is_uninitialized else "is not Kilolock"
-    print_notice(f"the backend of this directory {cause}, so no guard or policy applies")
+    # Terraform refuses to run with a backend block that is not initialized.
+    if (binary.data / RECORD).exists() or written_backend(Path.cwd()) is None:
+        print_notice("the backend of this directory is not Kilolock, so no guard or policy applies")
     print_notice(f"running {binary.name} {name}")
     status = binary.run((name, *flags_of(ctx), *args))
     if status and not configuration_files(Path.cwd()):

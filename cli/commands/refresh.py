@@ -29,7 +29,7 @@ from cli.commands.terraform_options import (
     started_in,
     variable_flags,
 )
-from cli.options import Time, settings_of, shared_options
+from cli.options import Time, settings_of, shared_options, trim_url
 from cli.output import print_notice
 from cli.state_options import slice_of, state_argument, state_or_all
 from pyengine import times
@@ -135,6 +135,7 @@ concurrency_option = click.option(
     "-webhook",
     metavar="URL",
     envvar="KL_WEBHOOK",
+    callback=trim_url,
     help="Post new drift and new failures to this URL [KL_WEBHOOK].",
 )
 @shared_options

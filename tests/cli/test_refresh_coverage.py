@@ -145,6 +145,13 @@ def test_a_failure_is_announced_when_it_begins(estate, chat, monkeypatch, mode):
 
 
 @pytest.mark.slow
+def test_a_blank_webhook_is_not_set(estate, monkeypatch):
+    monkeypatch.setenv("KL_WEBHOOK", "\n")
+    estate.app.provider(reads_by_id={"a": {"new_state_json": thing("a", size=2)}})
+    assert estate.kl("refresh", "app").exit_code == 0
+
+
+@pytest.mark.slow
 def test_a_single_refresh_posts_its_drift_and_any_error(estate, chat, monkeypatch):
     url, texts = chat
     monkeypatch.setenv("KL_WEBHOOK", url)

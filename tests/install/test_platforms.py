@@ -26,7 +26,7 @@ def test_windows_gets_a_message(module):
 
 
 def test_a_later_postgresql_is_accepted(monkeypatch, tmp_path):
-    monkeypatch.setattr(programs, "_download_directory", lambda: tmp_path)
+    monkeypatch.setattr(programs, "_download_directories", lambda _: [tmp_path])
 
     def chosen(*versions, wanted=None):
         monkeypatch.setattr(programs, "installed", lambda: dict.fromkeys(versions, Path()))

@@ -78,6 +78,18 @@ def test_a_ci_job_keeps_its_link_until_a_person_runs_kl(repository, cache, downl
 
 
 @pytest.mark.usefixtures("downloads")
+def test_the_link_to_an_earlier_version_is_not_copied(repository, cache):
+    plan(repository, CI="true")
+    current = installed(repository)
+    earlier = current.parents[1] / "0.9.0" / current.name
+    earlier.parent.mkdir()
+    earlier.symlink_to(package_in(cache))
+    plan(repository)
+    assert not os.path.lexists(earlier)
+    assert not current.is_symlink()
+
+
+@pytest.mark.usefixtures("downloads")
 def test_a_failed_init_leaves_no_link(repository):
     [binary] = repository.terraform.folder.glob(Path(repository.terraform.program[0]).name)
     failing = f'[ "$1" = init ] && {{ {repository.terraform.program[0]} "$@"; exit 1; }}\nexec '

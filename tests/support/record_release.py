@@ -244,7 +244,8 @@ def _save_database(release, commit, database):
     (RECORDS / f"{commit}.sql.xz").write_bytes(lzma.compress(dump))
     if commit != FORMAT_1:
         kld = release.python(
-            f"from pyengine import programs; programs.find_client = lambda _: {pg_dump!r};"
+            "from pyengine import programs;"
+            f" programs.find_client = lambda *_, **__: {pg_dump!r};"
             " from server.commands import main; main()"
         )
         with tempfile.TemporaryDirectory() as directory:

@@ -3,7 +3,8 @@
 - `importing` (kl mirror, kl migrate from) and `exporting` (kl migrate to) pair states with files.
 - `batch` works through those pairs. `state_import` imports one, with the steps in `transfer`.
 - `store` is the interface to the files, and maps their paths to state names. `bucket` (S3), `gcs`,
-  `azure_container` and `directory` implement it, and `opening` chooses among them.
+  `azure_container` and `directory` implement it, and `opening` chooses among them. `aws_clients`
+  gives the AWS SDK our proxy rules.
 - `mirroring` adds a mirror's upkeep to an import.
 - `records` and `remarks` read and write the server's records of earlier runs.
 - `source_check` tells a refresh whether the source of its state is ahead of it.

@@ -10,6 +10,7 @@ except in two cases:
 
 import os
 import shutil
+from collections.abc import Mapping
 from pathlib import Path
 
 from pyengine._workflows.reporter import Reporter
@@ -24,6 +25,7 @@ from pyengine._workflows.terraform.binary import TerraformBinary
 from pyengine.errors import KilolockError
 from pyengine.provider._platforms import choose_platform
 from pyengine.provider.cli_config import read_cli_config
+from pyengine.provider.lockfile import LockedProvider, read_lock_file
 
 
 def providers_of(binary: TerraformBinary) -> Path:
@@ -40,6 +42,8 @@ def runnable_packages(binary: TerraformBinary) -> list[Path]:
 def remove_broken_packages(binary: TerraformBinary) -> None:
     """Remove the packages that cannot run. `init` would keep those whose checksum matches."""
     providers = providers_of(binary)
+    if providers.is_symlink():  # the packages are someone else's
+        return
     names = list_packages(providers)
     platform = choose_platform((name.name for name in names), binary.directory)
     for name in names:
@@ -69,6 +73,7 @@ def settle_links(reporter: Reporter, binary: TerraformBinary) -> None:
     """After an `init`, copy the packages that need it, and let no link use the private cache."""
     providers, private = providers_of(binary), private_cache_of(binary).resolve()
     to_copy = links_to_copy(binary)
+    locked = read_lock_file(binary.directory) or {}
     for name in runnable_packages(binary):
         link = providers / name
         if not link.is_symlink():
@@ -78,6 +83,8 @@ def settle_links(reporter: Reporter, binary: TerraformBinary) -> None:
             if target.is_relative_to(private):  # the shared cache has not taken this download
                 put_copy(target, providers, name)
                 shutil.rmtree(target)
+            elif name in to_copy and _is_superseded(name, locked):
+                link.unlink()
             elif name in to_copy:
                 put_copy(target, providers, name)
             elif link.readlink() != target:
@@ -89,15 +96,22 @@ def settle_links(reporter: Reporter, binary: TerraformBinary) -> None:
             )
 
 
+def _is_superseded(name: Path, locked: Mapping[str, LockedProvider]) -> bool:
+    """Return whether the lock file pins another version of a package's provider."""
+    pin = locked.get(name.parents[1].as_posix())
+    return pin is not None and pin.version != name.parent.name
+
+
 def _is_ci_job() -> bool:
     return os.environ.get("CI", "").strip().lower() not in ("", "0", "false")
 
 
 def _linked_by_terraform(binary: TerraformBinary) -> list[Path]:
-    """Return the plugin caches and the filesystem mirrors that the user has configured."""
+    """Return the plugin caches and the filesystem mirrors that are configured or implied."""
     try:
         configured = read_cli_config(os.environ, str(Path.home())).folders
     except KilolockError:  # a copy is always right
         configured = ()
-    directories = (os.environ.get("TF_PLUGIN_CACHE_DIR"), *configured)
+    implied = ("terraform.d/plugins", str(Path.home() / ".terraform.d/plugins"))
+    directories = (os.environ.get("TF_PLUGIN_CACHE_DIR"), *configured, *implied)
     return [binary.directory / directory for directory in directories if directory]
