@@ -9,6 +9,7 @@ from pyengine._workflows.text import escaped
 WARNING: Final = "warning: "
 # A summary puts the warnings that start with these words before all others.
 REVERTS_DRIFT: Final = "this plan reverts drift of "
+FREE_INPUTS: Final = "these inputs are free, and may differ in the apply: "
 
 
 class RoutineNotice(str):

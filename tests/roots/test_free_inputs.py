@@ -7,6 +7,7 @@ import pytest
 
 from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.configuration.checkout import Checkout
+from pyengine._workflows.planning.summary import ChangeRecord, Section, as_markdown
 from pyengine._workflows.policies.plan_json import Change
 from pyengine._workflows.roots.reviewing.write_only import find_write_only
 from tests.support.reviewed_values import APPLY, PLAN, review, summary
@@ -180,6 +181,55 @@ def test_an_attribute_of_an_unchanged_resource_is_bound(repository):
     assert "ones: terraform_data.base.output;" in stop(repository, TF_VAR_tag="v2")
     deploy("v1")
     assert repository.kl(APPLY).results == {"app": "applied"}
+
+
+@pytest.mark.slow
+def test_an_output_that_another_run_has_stored_reaches_no_reader(repository):
+    repository.root("up", 'R "a" {}\noutput "image" { value = "${file("../tag")} ${T.a.id}" }')
+    repository.root("app", 'READ(up)\nR "a" { input = O.up.image }')
+    repository.write("tag", "v1")
+    repository.plan(PLAN)
+    repository.write("tag", "v2")
+    repository.plain("up", "apply", "-auto-approve")
+    done = repository.kl(APPLY, 1)
+    assert "ones: file:../tag;" in done.table["up"][1]
+    assert done.results["app"] != "applied"
+
+
+@pytest.mark.slow
+def test_an_output_that_is_unknown_in_one_instance_is_named(repository):
+    repository.root("one", 'output "tag" { value = "v1" }')
+    repository.apply()
+    repository.root("two", 'R "a" {}\noutput "tag" { value = T.a.id }')
+    app = """data "terraform_remote_state" "all" {
+          for_each = toset(["one", "two"])
+          backend  = "http"
+          config   = { address = "STATES/${each.key}" }
+        }
+        R "a" { input = join(" ", [for s in data.terraform_remote_state.all : s.outputs.tag]) }"""
+    repository.root("app", app)
+    repository.plan(PLAN)
+    assert "data.terraform_remote_state.all.outputs.tag (not evaluated)" in summary(repository)
+
+
+@pytest.mark.slow
+def test_a_deleted_output_has_no_inputs(repository):
+    repository.root("app", 'R "a" {}\noutput "notes" { value = file("../notes") }')
+    repository.write("notes", "v1")
+    repository.apply()
+    repository.kl(f"plan -recursive -destroy {PLAN}")
+    repository.write("notes", "v2")
+    assert repository.kl(APPLY).results == {"app": "applied"}
+
+
+@pytest.mark.parametrize(("roots", "is_whole"), [(1, True), (100, False)])
+def test_the_summary_keeps_a_long_list_of_free_inputs(roots, is_whole):
+    notice = FREE + ", ".join(f"var.database_secret_{no} (secret)" for no in range(100))
+    change = ChangeRecord("terraform_data.a", ("create",))
+    sections = [Section(f"r{no}", ["x" * 900, notice], [change]) for no in range(roots)]
+    text = as_markdown("plan", "1 to add", sections)
+    assert text.count(FREE) == text.count("#### ")
+    assert ("secret_99" in text) == is_whole
 
 
 @pytest.mark.slow

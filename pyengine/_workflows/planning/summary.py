@@ -19,7 +19,7 @@ from msgspec.structs import replace
 
 from pyengine._workflows.configuration.addresses import node_of
 from pyengine._workflows.configuration.graph import ALL
-from pyengine._workflows.notices import REVERTS_DRIFT, WARNING, Callout, is_warning
+from pyengine._workflows.notices import FREE_INPUTS, REVERTS_DRIFT, WARNING, Callout, is_warning
 from pyengine._workflows.planning.values.diff import ChangeValues, diff_lines
 from pyengine._workflows.planning.values.fold import ObjectDiff, fold_all
 from pyengine._workflows.terraform.plan import Plan, PlannedChange, name_action
@@ -339,15 +339,21 @@ def _table(headings: Sequence[str], rows: Sequence[str], budget: int) -> list[st
 
 
 def _bullets(notices: Sequence[str], budget: int) -> list[str]:
-    """List the notices except for warnings, which are in a callout."""
-    bullets = [f"- {_prose(_abbreviated(notice))}" for notice in notices if not is_warning(notice)]
+    """List the notices except for warnings, which are in a callout.
+
+    The free inputs come first, and may take most of the budget, because the review relies on them.
+    """
+    free = [notice for notice in notices if notice.startswith(FREE_INPUTS)]
+    others = [notice for notice in notices if notice not in free and not is_warning(notice)]
+    texts = [*(_abbreviated(notice, budget // 2) for notice in free), *map(_abbreviated, others)]
+    bullets = [f"- {_prose(text)}" for text in texts]
     return ["", *_fitting(bullets, budget, "- and {:,} more")] if bullets else []
 
 
-def _abbreviated(notice: str) -> str:
-    if len(notice) <= _MOST_NOTICE_CHARACTERS:
+def _abbreviated(notice: str, most: int = _MOST_NOTICE_CHARACTERS) -> str:
+    if len(notice) <= most:
         return notice
-    return f"{notice[:_MOST_NOTICE_CHARACTERS]} ... (the log has the rest)"
+    return f"{notice[:most]} ... (the log has the rest)"
 
 
 def _row(*cells: str) -> str:

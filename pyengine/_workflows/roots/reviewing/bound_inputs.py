@@ -107,6 +107,7 @@ class ReviewInputs:
                 else:
                     self._unknown |= self.reads(block, name)
         self._unknown |= self._reads_of_unshown(changes)
+        self._outputs = [node_of(change.address) for change in changes if change.kind == "output"]
 
     def record(self, key: bytes, *, binds_secrets: bool) -> dict[str, BoundInput]:
         """Return the inputs for a review file."""
@@ -145,6 +146,10 @@ class ReviewInputs:
             causes |= recorded & differences.bound
         return causes
 
+    def reaching_outputs(self) -> set[str]:
+        """Return the inputs of the changed outputs, on which other roots may rely."""
+        return set(self._collect(set().union(*map(self._reads_of_members, self._outputs))))
+
     def find_deciding(self, recorded: Mapping[str, BoundInput]) -> Reads:
         """Return the reads for which no digest of a value vouches, if every free input differs."""
         free = {name for name, bound in recorded.items() if bound.is_free}
@@ -153,10 +158,8 @@ class ReviewInputs:
         return {read for read, _ in self._trace(excused, differences)}
 
     def is_listed(self, name: str) -> bool:
-        """Return whether `unbound_attributes` has an input.
-
-        The entry "data" is an argument of a Kubernetes secret.
-        """
+        """Return whether `unbound_attributes` has an input."""
+        # The entry "data" means an argument with that name, and not all data sources.
         return any(start in self._unbound for start in _starts_of(name) if start != "data")
 
     def _trace(
@@ -184,6 +187,8 @@ class ReviewInputs:
         # These include the `removed` blocks, which may have provisioners.
         running = self._module.statements.about(destroyed)
         for change in changes:
+            if change.kind == "output" and change.actions == ("delete",):
+                continue
             if change.kind != "resource" or "create" in change.actions:
                 running.add(node_of(change.address))
         reads = set().union(*map(self._reads_of_members, running))

@@ -105,9 +105,8 @@ def _name_differences(
                 if not inputs.find_causes([place], differences):
                     entries.add(_entry_for(address, difference))
 
-    # After a complete apply, a data source may well have newer results.
     causes = inputs.find_causes(masked, differences)
-    other = sorted(name for name in causes if plan.has_changes or is_variable(name))
+    other = sorted(causes if plan.has_changes else _stopping_empty_plan(inputs, causes))
     if emptied := shorten(sorted(differences.emptied)):
         reason = f"these secrets were set in the review, but are empty now: {emptied}"
         entries = differences.emptied
@@ -127,6 +126,15 @@ def _name_differences(
         f"{reason}; review again; if a value differs in every job, first set"
         f" unbound_attributes = {listed} in .kl.toml"
     )
+
+
+def _stopping_empty_plan(inputs: ReviewInputs, causes: set[str]) -> set[str]:
+    """Return those of the differing inputs that stop a root even if it is applied already.
+
+    After a complete apply, a data source may well have newer results. But if an output agrees with
+    those, another run has stored it, and its readers would deploy that value.
+    """
+    return set(filter(is_variable, causes)) | (causes & inputs.reaching_outputs())
 
 
 def _find_kept(plan: Plan, reviewed: ReviewedRoot) -> list[str]:

@@ -111,8 +111,8 @@ def _name_other_modules(
     if not names:
         return None
     return (
-        f"these modules differ from the reviewed ones: {shorten(names, 5)}; review again; to keep"
-        " a module's release, pin its version or commit"
+        f"these modules differ from the reviewed ones: {shorten(names, 5)}; review again, after"
+        " init -upgrade if that job keeps its modules; to keep a release, pin its version or commit"
     )
 
 

@@ -16,6 +16,7 @@ from pyengine._workflows.configuration.named_files import content_digest
 from pyengine._workflows.configuration.remote_states import is_remote_state
 from pyengine._workflows.configuration.value_flow import AnyRead, Read, Reads
 from pyengine._workflows.configuration.variables import Variables
+from pyengine._workflows.notices import FREE_INPUTS
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.summary import ChangeRecord
 from pyengine._workflows.planning.values.masking import COMPOSING, PlanValues
@@ -68,7 +69,7 @@ def bind_inputs(
 
     outcome.free_inputs = {name: reason.value for name, reason in free.items()}
     names = ", ".join(f"{name} ({reason})" for name, reason in free.items())
-    return [f"these inputs are free, and may differ in the apply: {names}"] if free else []
+    return [f"{FREE_INPUTS}{names}"] if free else []
 
 
 class _FreeInputs:
@@ -105,8 +106,11 @@ class _FreeInputs:
         elif read.node in self._inputs.of_plan.deferred:
             if not read.node.type.endswith(COMPOSING):  # its arguments are bound
                 yield show(read.node), Reason.DEFERRED
-        elif is_remote_state(read.node) and selection_of(read) == ("outputs",):
-            yield f"outputs of {show(read.node)}", Reason.NEW_OUTPUTS
+        elif is_remote_state(read.node):
+            for name in self._inputs.of_plan.partly_unknown(read):
+                yield name, Reason.NOT_EVALUATED
+            if selection_of(read) == ("outputs",):
+                yield f"outputs of {show(read.node)}", Reason.NEW_OUTPUTS
 
     def _of_file(self, read: FileRead) -> Iterator[_Free]:
         name, files = self._name_of(read), self._inputs.of_plan.files_of(read)

@@ -86,6 +86,14 @@ class PlanInputs:
             return self._results(read)
         return self._kept_attributes(read) if read.node.kind == "resource" else {}
 
+    def partly_unknown(self, read: Read) -> list[str]:
+        """Return the outputs that are no input, although some instances may know them."""
+        instances = self._instances[read.node]
+        if len(instances) < 2:
+            return []
+        names = (".".join([show(read.node), *path]) for path in _select(read, instances))
+        return [name for name in names if name in self._planned.unknown_inputs]
+
     def files_of(self, read: FileRead) -> list[Path] | None:
         """Return the files that a call reads in all instances, or None if kl cannot tell."""
         paths, module = self._paths(read), read.item.module
@@ -179,8 +187,9 @@ def _select(read: Read, instances: list[PriorResource]) -> dict[tuple[str, ...],
         value = decode_values(instance.values)
         for step in selected:
             value = value.get(step) if isinstance(value, dict) else None
-        for key in value or () if is_whole else ():
-            values[*selected, key][instance.address] = value[key]
         if not is_whole:
             values[selected][instance.address] = value
+            continue
+        for key in value or ():
+            values[*selected, key][instance.address] = value[key]
     return values
