@@ -123,6 +123,7 @@ begin
         from kl_internal.objects as object
         where object.state_id = p_state_id and object.closed_no is null
             and object.provider is not null
+        offset 0  -- otherwise the patterns below would run for every block
     ) as used (address)
     cross join lateral (
         select coalesce(
