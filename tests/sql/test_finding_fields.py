@@ -115,6 +115,22 @@ def test_a_set_without_certain_partners_is_one_finding(team):
     assert team.findings() == []
 
 
+@pytest.mark.parametrize(
+    ("nights", "is_news"),
+    [
+        (["a", "ab", "xb"], True),
+        (["a", "ab", "xb", "x"], False),
+        (["ab", "ax", "axc", "abc"], False),
+    ],
+)
+def test_a_whole_policy_is_news_only_if_another_statement_differs(team, nights, is_news):
+    team.apply(policy(*nights[0]))
+    for actions in nights[1:]:
+        team.news()
+        team.refresh(policy(*actions))
+    assert bool(team.news()) == is_news
+
+
 def test_a_removed_statement_is_not_shown_as_an_edit_of_the_next(team):
     team.apply(policy("get", "deny", "list"))
     team.refresh(policy("*", "list"))

@@ -183,6 +183,14 @@ def test_a_tolerated_field_is_named_only_the_first_time(team):
     assert night(B, setting(size=1), size=4, note="new") == []
 
 
+def test_a_new_block_beside_a_tolerated_field_is_news(team):
+    team.apply(thing(check=[{"code": 1}]))
+    for checks in ([{"code": 2}], [{"code": 2}, {"code": 3}]):
+        team.refresh(thing(check=checks))
+        team.sort(setting())
+        assert len(team.news()) == 1
+
+
 def test_a_further_tolerated_element_is_news(team):
     team.apply(thing(users=[]))
     for users, news in ((["bob"], 1), (["bob", "eve"], 1), ([], 0), (["eve"], 0)):

@@ -200,7 +200,11 @@ begin
             found_at = p_origin.judged_at, run_id = p_origin.run_id, left_no = null,
             is_stored = p_origin.is_stored and p_reading.arguments is null, is_inherited = false,
             plan_problem = null, plan_inputs = null,
-            is_announced = finding.is_announced and (v_sorted = 'tolerated' or v_now <@ v_before)
+            is_announced = finding.is_announced and (
+                v_now <@ v_before
+                -- The cloud may keep exchanging the elements of a tolerated collection.
+                or v_sorted = 'tolerated' and cardinality(v_now) <= cardinality(v_before)
+            )
         where finding.state_id = p_finding.state_id and finding.id = p_finding.id;
     elsif (v_sorted, p_reading.live_id) <> (p_finding.kind, p_finding.after_id) then
         update kl_internal.drift as finding
@@ -211,7 +215,7 @@ end;
 $$;
 
 -- The paths at which two values of a part differ, also within a JSON document. An added or removed
--- element is its own place, because its index may change.
+-- element or statement is its own place, because its index may change.
 create or replace function kl_internal.drifted_places(
     p_old     jsonb,
     p_new     jsonb,
@@ -229,11 +233,18 @@ as $$
         end
         from jsonb_object_keys(p_new) as argument
         cross join lateral (
-            select array_agg(coalesce(kl_internal.document_form(rest.value), rest.value))
+            select array_agg(
+                coalesce(statements.ids, kl_internal.document_form(rest.value), rest.value)
+            )
             from unnest(array[p_old, p_new]) as side
             cross join lateral (
                 select kl_internal.without_ignored(side, p_ignored) -> argument
             ) as rest (value)
+            cross join lateral (
+                select jsonb_object_agg(id, true)
+                from unnest(kl_internal.element_ids(kl_internal.as_list(rest.value))) as id
+                where jsonb_typeof(rest.value) = 'string'
+            ) as statements (ids)
         ) as pair (sides)
         cross join jsonb_array_elements(kl_internal.real_changes(kl_internal.changes_below(
             argument, sides[1], sides[2], sides[1], sides[2],
