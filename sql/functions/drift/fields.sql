@@ -30,12 +30,13 @@ declare
     v_types   constant text[] := array[
         coalesce(jsonb_typeof(p_old), 'null'), coalesce(jsonb_typeof(p_new), 'null')
     ];
-    -- A plan has a dynamic value in another form than a state.
+    v_keys    constant text[] := array(select kl_internal.member_names(p_old, p_new));
+    -- A state has a dynamic value beside its type, and a plan does not.
     v_is_atom constant boolean := kl_internal.is_computed(p_schema)
-        or (p_schema ->> 'type' = 'dynamic') is true;
+        or (p_schema ->> 'type' = 'dynamic') is true
+        or cardinality(v_keys) = 2 and v_keys @> '{type,value}';
     v_is_map  constant boolean := p_schema is null
         or 'map' in (p_schema #>> '{type,0}', lower(kl_internal.nesting(p_schema)));
-    v_keys    constant text[] := array(select kl_internal.member_names(p_old, p_new));
 begin
     -- Each finding searches its container, so a huge one stays whole.
     if not v_is_atom and v_types <@ '{object,null}' and cardinality(v_keys) between 1 and 1000 then
