@@ -46,6 +46,7 @@ TASKS: Final[Mapping[str, Mapping[str, tuple[str, str]]]] = {
     "Detect drift": {
         "refresh": ("refresh", "Read the current values of resources from their providers."),
         "drift": ("drift", "List, accept or ignore changes made outside Terraform."),
+        "unmanaged": ("unmanaged", "List or ignore the objects that no state manages."),
         "provider": ("provider", "Store provider configurations for refreshes."),
     },
     "Inspect and query": {

@@ -211,3 +211,13 @@ exact_option = click.option(
 def trim_url(_ctx: click.Context, _option: click.Parameter, value: str | None) -> str | None:
     """Drop what a secret store may have added around a URL. A blank one counts as not given."""
     return trimmed(value or "") or None
+
+
+class ListGroup(Group):
+    """A group whose `list` can be left out."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Run `list` if the first argument is not a command."""
+        if not args or args[0] not in {*self.commands, *ctx.help_option_names, "--help"}:
+            args = ["list", *args]
+        return super().parse_args(ctx, args)

@@ -26,11 +26,15 @@ _IN_MAIN: Final = (
     "unsearched_states",
 )
 
+# They write rows that belong to an environment, and to none of its states.
+_OF_ENVIRONMENT: Final = ("ignore_unmanaged", "remove_unmanaged_rule")
+
 
 class _Named(Struct):
     state: str | None = None
     states: list[str] | None = None  # of one environment
     across_states: bool | None = None
+    environment: str | None = None
 
 
 async def call(
@@ -90,6 +94,13 @@ async def _route(
         return result
     if function in _IN_MAIN or named.across_states:
         return await run(places.main, caller)
+    if function in _OF_ENVIRONMENT:
+        prefix = await places.main.run(
+            lambda conn: db.call(conn, "state_prefix", environment=named.environment or ""),
+            caller,
+            read_only=True,
+        )
+        return await places.run(f"{prefix}any", caller, run)
     if function in LOCK_THE_STATE and named.state is not None:
         return await places.run_in_turn(named.state, caller, run)
     return await places.run(named.states[0] if named.states else named.state, caller, run)

@@ -74,6 +74,11 @@ def environment_prefix(state: str) -> str:
     return found[0] if found else ""
 
 
+def environment_of(state: str) -> str:
+    """Return a state's environment as functions take it: ws_.../env_..., or "" for the default."""
+    return environment_prefix(state).removesuffix("/")
+
+
 def name_with_slice(state: str, slice_name: str | None) -> str:
     """Return a state and its slice, if any, as messages and listings show them."""
     return f"{state}?slice={slice_name}" if slice_name else state

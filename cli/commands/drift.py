@@ -12,26 +12,18 @@ import click
 from cli.calls import call
 from cli.commands import drift_list
 from cli.commands.drift_age import read_coverage
-from cli.options import TEXT, Group, exact_option, format_of, shared_options, with_formats
+from cli.options import TEXT, ListGroup, exact_option, format_of, shared_options, with_formats
 from cli.output import print_json, print_notice, print_table
 from cli.state_options import ADDRESS, state_argument, state_of, state_option, state_or_all
+from pyengine._workflows.refreshing.coverage import describe_count
 from pyengine._workflows.text import cell
 from pyengine.errors import KilolockError
+from pyengine.state_url import environment_of
 from pyengine.wording import count
 
 
-class _Group(Group):
-    """A group whose `list` can be left out."""
-
-    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Run `list` if the first argument is not a command."""
-        if not args or args[0] not in {*self.commands, *ctx.help_option_names, "--help"}:
-            args = ["list", *args]
-        return super().parse_args(ctx, args)
-
-
 @click.group(
-    cls=_Group, subcommand_metavar="[STATE] | accept [ADDRESS...] | ignore ADDRESS ATTRIBUTE"
+    cls=ListGroup, subcommand_metavar="[STATE] | accept [ADDRESS...] | ignore ADDRESS ATTRIBUTE"
 )
 def drift() -> None:
     """List, accept or ignore the changes made outside Terraform.
@@ -104,7 +96,7 @@ def list_(
         if all(row["drift_kind"] == "tolerated" for row in found):
             click.echo(coverage.if_empty)
         drift_list.print_findings(shown)
-        advice = drift_list.advise(shown, state)
+        advice = [*_mention_unmanaged(ctx, state), *drift_list.advise(shown, state)]
     for notice in [*coverage.notices, *advice]:
         print_notice(notice)
     return coverage.exit_status(found) if detailed_exitcode else 0
@@ -118,6 +110,20 @@ def _list_findings(ctx: click.Context, state: str | None, *, with_all: bool) -> 
         if exc.code != "server_too_old":
             raise
     return call(ctx, "list_drift", state=state, all=with_all)
+
+
+def _mention_unmanaged(ctx: click.Context, state: str | None) -> list[str]:
+    """Return a line with the number of unmanaged objects, if any list has run."""
+    environment = None if state is None else environment_of(state)
+    try:
+        (counted,) = call(ctx, "count_unmanaged", environment=environment)
+    except KilolockError as exc:
+        if exc.code in ("forbidden", "server_too_old"):
+            return []
+        return [f"cannot count the unmanaged objects: {exc.message}"]
+    if not counted["lists"]:
+        return []
+    return [f"{describe_count(counted['objects'])}; see kl unmanaged"]
 
 
 @drift.command()

@@ -11,6 +11,8 @@ outside Terraform as drift. This module chooses between three modes:
 
 import asyncio
 import os
+import re
+import uuid
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -59,6 +61,15 @@ class _Seconds(click.IntRange):
             self.fail(str(exc), param, ctx)
 
 
+def _check_regions(
+    _ctx: click.Context, _option: click.Parameter, regions: tuple[str, ...]
+) -> tuple[str, ...]:
+    for region in regions:
+        if not re.fullmatch(r"[a-z]+(-[a-z]+)+-\d+", region):
+            raise click.BadParameter(f"{region!r} is not a region such as us-east-1")
+    return regions
+
+
 search_path_option = click.option(
     "-provider-search-path",
     "search_path",
@@ -88,6 +99,15 @@ concurrency_option = click.option(
     "-upgrade",
     is_flag=True,
     help="Store the schema versions of newer providers. This is the default in the root module.",
+)
+@click.option("-unmanaged", is_flag=True, help="Also find the AWS objects that no state manages.")
+@click.option(
+    "-unmanaged-region",
+    "listing_regions",
+    metavar="REGION",
+    multiple=True,
+    callback=_check_regions,
+    help="With -unmanaged: also list this region, which has no managed objects. Can be repeated.",
 )
 @click.option("-fail-fast", is_flag=True, help="Stop at the first object that fails.")
 @concurrency_option
@@ -149,6 +169,7 @@ def refresh(
     older_than: str,
     jobs: int,
     webhook: str | None,
+    unmanaged: bool,
     **options: Any,  # noqa: ANN401 - the fields of Options
 ) -> int:
     """Read the current values of STATE's resources from their providers, and store the changes.
@@ -166,6 +187,7 @@ def refresh(
       kl refresh -root prod                      # one [[root]] of .kl.toml
       kl refresh -recursive                      # all root modules below here
       kl refresh -all -older-than 24h -jobs 4    # all states, on a schedule
+      kl refresh -recursive -unmanaged           # then see kl unmanaged
     """
     from pyengine._workflows.refreshing.job import Job
 
@@ -179,13 +201,18 @@ def refresh(
         raise click.UsageError("give either -all or the name of a state", ctx)
     if every and flags_of(ctx):
         raise click.UsageError("-all uses stored configurations, and takes no variables", ctx)
+    if options["listing_regions"] and not unmanaged:
+        raise click.UsageError("-unmanaged-region needs -unmanaged", ctx)
+    if unmanaged and options["dry_run"]:
+        raise click.UsageError("-unmanaged stores what it finds, so it has no -dry-run", ctx)
 
     # A generated file with a relative path exists only where it was applied. It would look deleted
     # outside its root module, in a job's checkout, and in Terragrunt's copy of a module.
     is_elsewhere = every or is_recursive(ctx) or ".terragrunt-cache" in Path.cwd().parts
-    chosen = Options(**options, skip_relative_paths=is_elsewhere)
+    listing_id = uuid.uuid4() if unmanaged else None
+    chosen = Options(**options, skip_relative_paths=is_elsewhere, listing_id=listing_id)
     reporter = invocation_of(ctx).reporter
-    with Job(reporter, webhook, chosen.dry_run, partial(settings_of, ctx)) as job:
+    with Job(reporter, webhook, chosen.dry_run, partial(settings_of, ctx), unmanaged) as job:
         if is_recursive(ctx):
             return _report(ctx, job, _refresh_roots(ctx, search_path, chosen, jobs))
         if every:

@@ -47,6 +47,13 @@ class UpgradeResponse(Struct, frozen=True):
     warnings: tuple[Diagnostic, ...]
 
 
+class ListedObject(Struct, frozen=True):
+    """An object in the response to ListResource."""
+
+    identity: DynamicValue
+    display_name: str
+
+
 # Names from earlier releases.
 ReadAnswer = ReadResponse
 UpgradeAnswer = UpgradeResponse
@@ -83,6 +90,8 @@ class Provider:
             schema_json(response.provider, self.protocol),
             dict(response.resource_schemas),
             response.server_capabilities.get_provider_schema_optional,
+            dict(response.data_source_schemas),
+            dict(response.list_resource_schemas),
         )
 
     async def identity_schemas(self) -> dict[str, bytes]:
@@ -181,6 +190,41 @@ class Provider:
             sensitive_paths=tuple(map(_read_path, response.sensitive_paths)),
             warnings=warnings,
         )
+
+    async def read_data_source(self, type_name: str, config: bytes) -> DynamicValue:
+        """Read a data source with its arguments (MessagePack)."""
+        response, _ = await self._call(
+            "ReadDataSource", type_name=type_name, config={"msgpack": config}
+        )
+        return _value("ReadDataSource", response.state)
+
+    async def list_resource(self, type_name: str, config: bytes, limit: int) -> list[ListedObject]:
+        """Return at most `limit` objects of a type, without their attributes."""
+        channel = await self._connect()
+        start = channel.unary_stream(
+            f"/tfplugin{self.protocol}.Provider/ListResource",
+            request_serializer=tfplugin.ListResource.Request.SerializeToString,
+            response_deserializer=tfplugin.ListResource.Event.FromString,
+        )
+        request = tfplugin.ListResource.Request(
+            type_name=type_name, config={"msgpack": config}, limit=limit
+        )
+        events = start(request)
+        found = []
+        try:
+            async for event in events:
+                # An error is an event, after which the stream ends normally.
+                _require_success("ListResource", event.diagnostics)
+                if event.HasField("identity"):
+                    identity = _value("ListResource", event.identity.identity_data)
+                    found.append(ListedObject(identity, event.display_name))
+                if len(found) == limit:  # most lists ignore it
+                    break
+        except grpc.aio.AioRpcError as exc:
+            raise await self._failure("ListResource", exc) from exc
+        finally:
+            events.cancel()
+        return found
 
     async def stop(self) -> None:
         """Ask the provider to abort its calls. Gives up after five seconds."""

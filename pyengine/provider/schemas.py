@@ -21,10 +21,23 @@ class ProviderSchemas(Struct, frozen=True):
     provider: bytes
     resource_types: Mapping[str, bytes]
     is_call_optional: bool = False  # whether the provider works without GetProviderSchema
+    data_sources: Mapping[str, bytes] = {}
+    # The arguments of the list of each resource type that has one.
+    lists: Mapping[str, bytes] = {}
 
     def resource(self, type_name: str) -> bytes:
         """Return the schema of a resource type. Raises KeyError if the provider lacks it."""
-        message = self.resource_types[type_name]
+        return self._convert(type_name, self.resource_types[type_name])
+
+    def data_source(self, type_name: str) -> bytes:
+        """Return the schema of a data source. Raises KeyError if the provider lacks it."""
+        return self._convert(type_name, self.data_sources[type_name])
+
+    def list_arguments(self, type_name: str) -> bytes:
+        """Return the schema of a list's arguments. Raises KeyError if the type has no list."""
+        return self._convert(type_name, self.lists[type_name])
+
+    def _convert(self, type_name: str, message: bytes) -> bytes:
         try:
             return schema_json(tfplugin.Schema.FromString(message), self.protocol)
         except (DecodeError, ValueError) as exc:

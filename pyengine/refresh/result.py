@@ -30,6 +30,11 @@ class Options(Struct, frozen=True):
     slice: str = ""
     # Skip a missing file that has a relative path: only the machine that applies may have it.
     skip_relative_paths: bool = False
+    # With an ID, the providers also list, to find unmanaged objects. The refreshes of one command
+    # share it, so that each account and region is listed once.
+    listing_id: UUID | None = None
+    # The regions to list beside those that have managed objects.
+    listing_regions: Sequence[str] = ()
 
 
 class ProviderBlock(Struct, frozen=True):
@@ -107,6 +112,20 @@ class Crash(Struct, frozen=True):
     output: str
 
 
+class Listing(Struct):
+    """What one provider configuration has done to find unmanaged objects."""
+
+    provider: str
+    account: str | None = None
+    version: str | None = None
+    # Whether this version of the provider has any lists.
+    can_list: bool = False
+    # The caller's permissions do not cover the whole environment.
+    is_refused: bool = False
+    # These are for the log, and are not stored: a provider's messages may contain secrets.
+    errors: list[str] = field(default_factory=list)
+
+
 class Result(Struct):
     """The result of a refresh."""
 
@@ -133,6 +152,7 @@ class Result(Struct):
     error_summary: str | None = None
     crashes: list[Crash] = field(default_factory=list)
     slice: str = ""
+    listings: list[Listing] = field(default_factory=list)
 
     @property
     def has_failed(self) -> bool:

@@ -15,6 +15,7 @@ from pyengine.codec import CodecError
 from pyengine.errors import KilolockError
 from pyengine.provider.discovery import SearchPath
 from pyengine.provider.errors import Diagnostic, ProviderError
+from pyengine.refresh._listing import list_unmanaged
 from pyengine.refresh.providers import Providers, ReadyProvider, RequiredProvider, Session
 from pyengine.refresh.reading import StoredObject, has_relative_path, read_object
 from pyengine.refresh.result import Change, Crash, Message, Options, Progress, Result, Root, Status
@@ -67,6 +68,7 @@ async def refresh(
     Failed objects are in the result. Errors of the whole refresh and cancellations are raised, and
     the database keeps the reason.
     """
+    deadline = options.timeout and asyncio.get_running_loop().time() + options.timeout
     directory = str(root.directory if root else Path.cwd())
     begun = await _begin(session, state, directory, options)
     result = Result(
@@ -81,6 +83,11 @@ async def refresh(
     finally:
         renewal.cancel()
         watch.cancel()
+    if options.listing_id and result.status != "cancelled" and not options.dry_run:
+        # After the commit, so that it cannot delay or fail the refresh.
+        result.listings = await list_unmanaged(
+            session, providers, state, work.required, options, deadline
+        )
     return result
 
 
@@ -115,6 +122,7 @@ class _Refresh:
         progress: Progress,
         root: Root | None,
     ) -> None:
+        self.required: list[RequiredProvider] = []
         self._root = root
         self._session = session
         self._providers = providers
@@ -169,7 +177,7 @@ class _Refresh:
 
     async def read_all(self) -> None:
         """Read the objects of all providers, with at most `concurrency` providers at a time."""
-        required = await self._session.call(
+        self.required = required = await self._session.call(
             list[RequiredProvider], "required_providers", state=self._result.state,
             version=f"v{self._result.from_version_no}", slice=self._options.slice,
         )  # fmt: skip

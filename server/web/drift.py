@@ -8,6 +8,7 @@ from server.web.hidden_values import label_hidden
 from server.web.reader import Reader
 from server.web.routing import Arguments, Page
 from server.web.text import like_patterns, read_number
+from server.web.unmanaged import read_unmanaged
 
 _PAGE_OBJECTS: Final = 50
 _ACCEPTED: Final = 10
@@ -94,4 +95,6 @@ async def show_drift(reader: Reader, arguments: Arguments) -> Page:
         "accepted": await reader.rows(_ACCEPTED_DRIFT, most=_ACCEPTED, **selected),
         "ignored": (await reader.rows(_IGNORED, **selected))[0].total,
         "coverage": await read_coverage(reader, name or None, like_patterns(terms)),
+        # These objects belong to no state, so no name of a state selects them.
+        "unmanaged": None if state or terms else await read_unmanaged(reader),
     }

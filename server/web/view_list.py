@@ -7,11 +7,13 @@ from typing import Any, Final
 ANALYST_VIEWS: Final = (
     *("inventory", "inventory_history", "resource_changes", "resources", "resource_history"),
     *("resource_references", "states", "state_versions", "drift", "findings", "incomplete_states"),
+    *("unmanaged", "listings"),
 )
 _OPERATIONAL: Final = (
     *("apply_runs", "drift_rules", "error_codes", "events", "functions", "holders", "installation"),
     *("provider_configs", "provider_schemas", "refresh_runs", "resource_reservations"),
     *("sensitive_marks", "state_locks", "state_sizes", "state_sources", "unlinked_reads"),
+    "unmanaged_rules",
 )
 _OUTDATED: Final = ("drift_findings",)
 

@@ -63,12 +63,12 @@ begin
                         ' (select %s from kl_internal.%I as r'
                         -- The conditions have the form of those in permitted_states.
                         ' where exists (select from kl_internal.readable_elsewhere(%5$L))'
-                        ' and case when r.state_name ^@ any ((select p.prefixes'
+                        ' and case when %7$s ^@ any ((select p.prefixes'
                         ' from kl_internal.readable_elsewhere(%5$L) as p)::text[])'
                         ' then true end is not null'
                         ' and not kl_internal.is_local() %6$s)) as u %6$s',
                     v_view.name, rtrim(pg_get_viewdef(v_view.id), ';'), v_view.columns,
-                    v_view.parent, v_server.id, v_view.ordering
+                    v_view.parent, v_server.id, v_view.ordering, v_view.state_name
                 );
             end loop;
         exception when others then
@@ -144,11 +144,13 @@ as $$
     select string_agg(format('%I %L', o.key, o.value), ', ') from json_each_text(p_options) as o;
 $$;
 
--- The views of kl that have rows of states. Views built on other views need no change.
+-- The views of kl that have rows of states or of environments. Views built on other views need no
+-- change. state_name: what a grant must cover. Only one for all states covers the empty name.
 create or replace view kl_internal.state_views as
 select
     c.oid as id, c.relname as name,
-    string_agg('r.' || quote_ident(a.attname), ', ' order by a.attnum) as columns
+    string_agg('r.' || quote_ident(a.attname), ', ' order by a.attnum) as columns,
+    case when bool_or(a.attname = 'state_name') then 'r.state_name' else '''''' end as state_name
 from pg_class as c
 join pg_attribute as a on a.attrelid = c.oid and a.attnum > 0 and not a.attisdropped
 where c.relnamespace = 'kl'::regnamespace and c.relkind = 'v' and not exists (
@@ -159,7 +161,8 @@ where c.relnamespace = 'kl'::regnamespace and c.relkind = 'v' and not exists (
         and o.relnamespace = 'kl'::regnamespace
 )
 group by c.oid
-having array['state_id', 'state_name']::name[] <@ array_agg(a.attname);
+having array['state_id', 'state_name']::name[] <@ array_agg(a.attname)
+    or c.relname in ('listings', 'unmanaged', 'unmanaged_rules');
 
 -- kl.state_status sets kl.local, and so works while another database is down. This reads a setting,
 -- but is declared immutable, so that the planner omits the other databases: a foreign scan

@@ -21,6 +21,7 @@ declare
         'object_users', 'unsearched_states', 'last_refreshes', 'incomplete_notice', 'query_notice',
         'incomplete_notices', 'query_notices', 'inventory_at', 'inventory_gaps', 'list_findings',
         'begin_check', 'list_policies', 'policy_rows', 'run_policy', 'unchecked_values',
+        'count_unmanaged', 'list_unmanaged', 'list_unmanaged_rules', 'unmanaged_gaps',
         'drift_history', 'known_path', 'list_current_drift'  -- names of format 1
     ];
     v_for_secrets constant text[] := array['reveal'];

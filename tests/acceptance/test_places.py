@@ -16,6 +16,8 @@ from pyengine.places import Places
 from pyengine.states import read_state
 from tests.support.clusters import Cluster, Database
 from tests.support.documents import instance, lock_info, output, remote_state, resource, state
+from tests.support.findings import Team
+from tests.support.listing import LOGS, found, log_group, run_listing
 from tests.support.placing import fetch_rows, move_environment, place_arguments, run_kld
 from tests.support.service import running_server
 from tests.support.terraform import Folders
@@ -137,6 +139,48 @@ def test_the_keys_of_reviews_move_too(newest_cluster, other_cluster):
         assert keys() == before
         assert "states moved" in move_environment(main, "default/default", None)
         assert keys() == before
+
+
+def test_unmanaged_objects_survive_a_move_and_a_backup(newest_cluster, other_cluster, tmp_path):
+    def everything(database):
+        with database.connect("kl_query") as conn:
+            views = ("unmanaged", "listings", "unmanaged_rules")
+            return [fetch_rows(conn, f"select v::text from {view} v order by 1") for view in views]
+
+    with (
+        newest_cluster.clone() as main,
+        other_cluster.empty_database() as away,
+        running_server(main) as server,
+    ):
+        team = Team(server.backend("app"))
+        team.apply(log_group("app"))
+        run_listing(team.backend, found(LOGS, "app", "imported", "a", "b"))
+        server.call("ignore_unmanaged", name="a", reason="before the move")
+        team.apply(log_group("app"), log_group("imported"))
+        before = everything(main)
+        assert [len(rows) for rows in before] == [2, 29, 1]
+        assert "states moved" in move_environment(main, "default/default", away)
+        assert everything(main) == before
+
+        run_listing(team.backend, found(LOGS, "app", "a", "b", "c"))
+        assert server.call("ignore_unmanaged", name="b", reason="after the move") == 1
+        assert [row["name"] for row in server.call("list_unmanaged")] == ["c"]
+        assert [row["cause"] for row in server.call("unmanaged_gaps")] == ["types"]
+        narrow = "select kl.call('create_token', %(arguments)s) -> 0 ->> 'token'"
+        arguments = '{"name": "t", "permissions": ["state:view"], "state_prefix": "app"}'
+        ((token,),) = server.rows(narrow, arguments=arguments)
+        with main.connect("kl_server") as conn:
+            conn.execute("select set_config('kl.token', %s, false)", (token,))
+            assert fetch_rows(conn, "select from kl.states") == [()]
+            assert fetch_rows(conn, "select from kl.unmanaged") == []
+
+        moved = everything(main)
+        assert "states moved" in move_environment(main, "default/default", None)
+        assert everything(main) == moved
+        run_kld(main, "backup", str(tmp_path / "dump"))
+        with newest_cluster.empty_database() as restored:
+            run_kld(restored, "restore", str(tmp_path / "dump"))
+            assert everything(restored) == moved
 
 
 def test_a_move_stops_nobody_who_writes(newest_cluster: Cluster, other_cluster: Cluster) -> None:

@@ -33,7 +33,8 @@ VIEW = {
     "require_query", "resource_at", "resource_timeline", "resources_at", "state_history",
     "state_id", "state_status", "version_author", "version_no", "blast_radius_across_states",
     "locate_resources", "object_users", "unsearched_states", "list_policies", "incomplete_notice",
-    "incomplete_notices",
+    "incomplete_notices", "count_unmanaged", "list_unmanaged", "list_unmanaged_rules",
+    "unmanaged_gaps",
 }  # fmt: skip
 SLICE = {
     "begin_scoped_apply", "force_unlock", "list_resources", "list_slices", "lock_state",

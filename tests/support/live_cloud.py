@@ -51,6 +51,19 @@ class LiveCloud:
         finally:
             self._control("allow")
 
+    def actions(self):
+        """Return the actions that the cloud has been asked for since the last call."""
+        return self._control("actions").splitlines()
+
+    @contextmanager
+    def denying(self, pattern):
+        """Deny the actions that match a regular expression."""
+        self._control(f"deny?{pattern}")
+        try:
+            yield
+        finally:
+            self._control("deny")
+
     def set_parameter(self, name, value):
         self.ssm.put_parameter(Name=name, Value=value, Type="String", Overwrite=True)
 

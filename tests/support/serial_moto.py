@@ -6,11 +6,14 @@ Under load, a provider may also repeat a POST that has succeeded. It then gets t
 
 /control/requests returns the number of requests so far. After /control/refuse, and until
 /control/allow, the requests that change a parameter or a policy are denied.
+/control/actions returns the actions since its last call, such as `kms:ListKeys`, one on each line.
+/control/deny?PATTERN denies the actions that match from then on; without a pattern, it denies none.
 """
 
 import io
 import re
 import threading
+from urllib.parse import unquote
 
 from moto.moto_server.werkzeug_app import DomainDispatcherApplication, create_backend_app
 from werkzeug.serving import run_simple
@@ -26,6 +29,8 @@ class Cloud:
     def __init__(self):
         self.requests = 0
         self.refuses = False
+        self._actions = []
+        self._denied = ""
         self._responses = {}  # by the ID that all attempts of one call share
 
     def __call__(self, environ, start_response):
@@ -43,20 +48,38 @@ class Cloud:
     def _choose(self, environ):
         """Return the application that answers a request."""
         path = environ["PATH_INFO"]
+        if path == "/control/actions":
+            actions, self._actions = self._actions, []
+            return Response("\n".join(actions))
+        if path == "/control/deny":
+            self._denied = unquote(environ["QUERY_STRING"])
+            return Response()
         if path.startswith("/control/"):
             if path != "/control/requests":
                 self.refuses = path == "/control/refuse"
             return Response(str(self.requests))
         self.requests += 1
-        if not self.refuses:
+        action = _action_of(environ)
+        self._actions.append(action)
+        is_refused = self.refuses and action.endswith((":PutParameter", ":CreatePolicyVersion"))
+        if not is_refused and not (self._denied and re.search(self._denied, action)):
             return _MOTO
-        if environ.get("HTTP_X_AMZ_TARGET", "").endswith(".PutParameter"):
+        if "HTTP_X_AMZ_TARGET" in environ:
             return Response(_DENIED_JSON, 400)
+        return Response(_DENIED_XML, 403)
+
+
+def _action_of(environ):
+    """Return the service and the action of a request, or for a REST API, its method and path."""
+    signed = re.search(r"/([\w-]+)/aws4_request", environ.get("HTTP_AUTHORIZATION", ""))
+    action = environ.get("HTTP_X_AMZ_TARGET", "").rpartition(".")[2]
+    if not action and environ.get("CONTENT_TYPE", "").startswith("application/x-www-form"):
         body = Request(environ).get_data()
         environ["wsgi.input"] = io.BytesIO(body)
-        if re.search(rb"\bAction=CreatePolicyVersion\b", body):
-            return Response(_DENIED_XML, 403)
-        return _MOTO
+        if named := re.search(rb"\bAction=(\w+)", body):
+            action = named[1].decode()
+    path = f"{environ['REQUEST_METHOD']} {environ['PATH_INFO']}?{environ['QUERY_STRING']}"
+    return f"{signed[1] if signed else ''}:{action or path.removesuffix('?')}"
 
 
 if __name__ == "__main__":

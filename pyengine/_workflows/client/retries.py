@@ -34,6 +34,7 @@ READS: Final = frozenset(
     copied_imports list_imports list_policies require_importable plan_conflicts same_objects
     backend_states count_mirror import_findings imported_revisions imports_at
     incomplete_notices is_failure_announced is_mirror_failure_announced refresh_source
+    count_unmanaged list_unmanaged list_unmanaged_rules unmanaged_gaps
     """.split()  # noqa: SIM905 - one name per line would hide the rest of the module
 )
 # Steps of a plan, apply, edit or refresh. A second call changes nothing, or the server refuses it.
@@ -48,6 +49,7 @@ REPEATABLE_WRITES: Final = frozenset(
     fill_cache record_checkout record_finding record_switch
     import_provider_schemas mark_findings_announced sort_findings
     mark_failure_announced mark_mirror_failure record_failed_refresh
+    needs_listing record_listing unmanaged_news mark_unmanaged_announced
     """.split()  # noqa: SIM905
 )
 _LONGEST_WAIT_SECONDS: Final = 300

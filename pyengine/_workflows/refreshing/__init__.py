@@ -16,6 +16,8 @@ pyengine/refresh reads the objects of one state. This package adds its root modu
     coverage.py      words which states are covered, also for kl drift
     news.py          the findings that no webhook was told of
     news_lines.py    their lines, worst news first
+    unmanaged.py     reports what -unmanaged has listed, and what it has not
+    unmanaged_news.py  the lines about the unmanaged objects that no webhook was told of
     message.py       the text for the webhook
 
 provider_check.py starts the providers of a state without reading anything.

@@ -67,3 +67,8 @@ def group_uncovered(states: Sequence[LastRefresh]) -> dict[str, list[str]]:
         elif not state.is_covered:
             groups.setdefault(_REASONS.get(state.coverage, state.coverage), []).append(state.name)
     return {reason: names for reason, names in groups.items() if names}
+
+
+def describe_count(unmanaged: int) -> str:
+    """Word the number of unmanaged objects. Zero must not read as if there were none anywhere."""
+    return f"{count(unmanaged, 'unmanaged object')} among the listed types and regions"

@@ -65,4 +65,4 @@ def summarize_root(
     # Even after an error, `summarize` queries the drift that earlier refreshes found.
     summary = target.use(lambda client: summarize(client, result, target.state, target.slice))
     summary.state = str(root.address or target.state)
-    return RefreshOutcome(summary, target, has_result=not isinstance(result, str))
+    return RefreshOutcome.of(summary, target, result)

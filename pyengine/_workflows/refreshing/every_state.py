@@ -41,9 +41,7 @@ def refresh_every_state(
             async with slots:
                 result = await _refresh(reporter, client, state, options, search)
                 summary = await summarize(client, result, state)
-            return RefreshOutcome(
-                summary, RefreshTarget(use, state), has_result=not isinstance(result, str)
-            )
+            return RefreshOutcome.of(summary, RefreshTarget(use, state), result)
 
         return await asyncio.gather(*(refresh_in_turn(item.name) for item in stale))
 

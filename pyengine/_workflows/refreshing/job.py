@@ -14,6 +14,7 @@ from pyengine._workflows.refreshing.summary import (
     RefreshTarget,
     summarize,
 )
+from pyengine._workflows.refreshing.unmanaged import report_listings, require_allowed
 from pyengine._workflows.reporter import Reporter
 from pyengine.errors import KilolockError
 from pyengine.refresh.result import Result
@@ -29,6 +30,8 @@ class Job:
     dry_run: bool
     # Returns the command's settings, which say where the web UI is.
     settings: Callable[[], Settings]
+    # Whether the refreshes also look for unmanaged objects.
+    is_listing: bool = False
     outcomes: list[RefreshOutcome] = field(default_factory=list)
     # The state of a single refresh, as soon as it is known. An error is then that state's failure.
     target: RefreshTarget | None = None
@@ -40,12 +43,12 @@ class Job:
     def add_result(self, result: Result) -> None:
         """Add the result of a single refresh, which has stored its own run."""
         assert self.target is not None
-        if self.webhook:
+        if self.webhook or self.is_listing:
             target = replace(self.target, slice=result.slice)
             summary = target.use(
                 lambda client: summarize(client, result, target.state, target.slice)
             )
-            self.outcomes = [RefreshOutcome(summary, target, has_result=True)]
+            self.outcomes = [RefreshOutcome.of(summary, target, result)]
 
     def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> None:
         if error is None:
@@ -59,10 +62,17 @@ class Job:
     def _finish(self) -> None:
         if not self.dry_run:
             record_failures(self.outcomes, self._started)
+        listed = report_listings(self.reporter, self.outcomes) if self.is_listing else []
         if self.webhook:
             announce(
-                self.reporter, self.webhook, self.outcomes, self.settings, dry_run=self.dry_run
+                self.reporter,
+                self.webhook,
+                self.outcomes,
+                listed,
+                self.settings,
+                dry_run=self.dry_run,
             )
+        require_allowed(self.outcomes)
 
     def _finish_after(self, error: Exception) -> None:
         if self.target and not self.outcomes:

@@ -1,7 +1,8 @@
 """Compose the webhook's message about a refresh.
 
-A run posts only if it has news: a finding or a failure that no webhook was told of. So a schedule
-does not announce the same thing again and again. Each message also says which states are covered.
+A run posts only if it has news: a finding, an unmanaged object or a failure that no webhook was
+told of. So a schedule does not announce the same thing again and again. Each message also says
+which states are covered.
 """
 
 from collections.abc import Callable, Sequence
@@ -14,6 +15,8 @@ from pyengine._workflows.refreshing.failures import find_new_failures, mark_anno
 from pyengine._workflows.refreshing.news import News, find_news, mark_findings_announced
 from pyengine._workflows.refreshing.news_lines import choose_lines
 from pyengine._workflows.refreshing.summary import RefreshOutcome
+from pyengine._workflows.refreshing.unmanaged import ListedEnvironment
+from pyengine._workflows.refreshing.unmanaged_news import find_unmanaged_news
 from pyengine._workflows.reporter import Reporter
 from pyengine.errors import KilolockError
 from pyengine.refresh.providers import Session
@@ -31,6 +34,7 @@ def announce(
     reporter: Reporter,
     webhook: str,
     outcomes: Sequence[RefreshOutcome],
+    environments: Sequence[ListedEnvironment],
     settings: Callable[[], Settings],
     *,
     dry_run: bool,
@@ -38,16 +42,18 @@ def announce(
     """Post new findings and new failures, if there are any. Raises `webhook_failed`."""
     failures = find_new_failures(outcomes)
     news = find_news(reporter, outcomes, dry_run=dry_run)
-    if not failures and not news:
+    unmanaged = find_unmanaged_news(reporter, environments)
+    if not failures and not news and not unmanaged.lines:
         return
     failed = [outcome.summary.state for outcome in failures]
-    ending = [*_describe_coverage(outcomes), *_link(outcomes, settings)]
+    ending = [*unmanaged.lines, *_describe_coverage(outcomes), *_link(outcomes, settings)]
     text, covered = compose(failed, news, ending)
     post(webhook, text, "The next run will try again")
     if not dry_run:
         mark_announced(reporter, failures)
         for of_line in covered:
             mark_findings_announced(reporter, of_line)
+        unmanaged.mark_announced(reporter)
 
 
 def compose(

@@ -6,14 +6,14 @@ apply, or accepted. A summary has all open drift, and separately the drift that 
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any, Self, TypeVar
 
 from msgspec import Struct
 
 from pyengine._workflows.client import ServerClient, Work
 from pyengine.errors import KilolockError
 from pyengine.refresh.providers import Session
-from pyengine.refresh.result import Change, Message, Result
+from pyengine.refresh.result import Change, Listing, Message, Result
 from pyengine.wording import listed
 
 T = TypeVar("T")
@@ -62,6 +62,14 @@ class RefreshOutcome:
     target: RefreshTarget | None = None
     # The refresh returned a result, so it has stored its own run.
     has_result: bool = False
+    listings: Sequence[Listing] = ()
+
+    @classmethod
+    def of(cls, summary: RefreshSummary, target: RefreshTarget, result: Result | str) -> Self:
+        """Return the outcome of a refresh that has a result or an error message."""
+        if isinstance(result, str):
+            return cls(summary, target)
+        return cls(summary, target, has_result=True, listings=result.listings)
 
 
 async def summarize(

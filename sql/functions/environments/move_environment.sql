@@ -24,6 +24,13 @@ where c.relnamespace = 'kl_internal'::regnamespace and c.relkind = 'r'
     and not starts_with(c.relname, 'env_')  -- see connect_databases
 order by c.relname <> 'states', c.relname <> 'state_versions', c.relname;
 
+-- The tables with rows that belong to an environment, and move with it, in the same order.
+create or replace view kl_internal.environment_tables as
+select listed.name::name
+from unnest(
+    '{listings, unmatched_objects, unmatched_comparisons, unmanaged_rules}'::text[]
+) as listed (name);
+
 -- The COPY commands that read and write the rows of an environment. Caches are not copied, because
 -- other schemas apply there.
 create or replace function kl_internal.copy_commands(p_environment_id uuid)
@@ -39,9 +46,19 @@ as $$
         ),
         format('copy kl_internal.%I (%s) from stdin (format binary)', t.name, t.columns)
     from kl_internal.state_tables as t
-    where not t.is_cache;
+    where not t.is_cache
+    union all
+    select
+        format(
+            'copy (select * from kl_internal.%I where environment_id = %L) to stdout'
+                ' (format binary)',
+            own.name, p_environment_id
+        ),
+        format('copy kl_internal.%I from stdin (format binary)', own.name)
+    from kl_internal.environment_tables as own;
 $$;
 
+-- Delete all that kl_internal.copy_commands copies, and the caches.
 create or replace function kl_internal.delete_states(p_environment_id uuid)
 returns void
 language plpgsql volatile
@@ -56,6 +73,10 @@ begin
     for v_table in select t.name, t.key from kl_internal.state_tables as t loop
         execute format('delete from kl_internal.%I where %I = any ($1)', v_table.name, v_table.key)
         using v_ids;
+    end loop;
+    for v_table in select own.name from kl_internal.environment_tables as own loop
+        execute format('delete from kl_internal.%I where environment_id = $1', v_table.name)
+        using p_environment_id;
     end loop;
 end;
 $$;

@@ -52,6 +52,9 @@ begin
     if 'kl_internal.drift' = any (v_read) then
         return query select kl_internal.describe_uncovered(p_environment);
     end if;
+    if 'kl.unmanaged' = any (v_read) then
+        return query select kl_internal.describe_unlisted(p_environment);
+    end if;
     if v_read && '{kl_internal.visible_inventories, kl.remote_state_sources}' then
         return query
         select kl_internal.describe_unrecorded(
@@ -65,7 +68,8 @@ comment on function kl.query_notices(text, jsonb) is
 'List the reasons why what the current transaction has read so far may be incomplete or wrong.
 
 One line for each cause in kl.incomplete_states that matters, for the states whose drift is unknown,
-and for those without a record of their root module. p_environment: as for kl.incomplete_notices.
+for those without a record of their root module, and for each row of kl.unmanaged_gaps.
+p_environment: as for kl.incomplete_notices.
 p_reads: what the statement names, as kl query passes it: {"sources", "columns", "attributes",
 "whole_documents", "whole_rows"}. Without it, the statement may have read any column. The causes of
 kl.incomplete_states are left out if the transaction has read that view, as an earlier call does.
@@ -167,7 +171,7 @@ declare
         remote_state_reads, remote_state_sources, output_consumers, unlinked_reads, states,
         state_versions, state_sizes, state_sources, state_locks, state_id, version_no,
         version_author, version_tags, freshness, last_refreshes, apply_runs, failed_applies,
-        refresh_runs, events, root_modules, module_calls, provider_versions
+        refresh_runs, events, root_modules, module_calls, provider_versions, unmanaged, listings
     }';
 begin
     if p_reads @> '{"whole_documents": true}' or p_columns && '{changes, raw_state}'

@@ -1,0 +1,186 @@
+create or replace function kl.ignore_unmanaged(
+    p_reason      text,
+    p_type        text default '*',
+    p_name        text default '*',
+    p_tag         text default '',
+    p_environment text default ''
+)
+returns bigint
+language plpgsql volatile security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_environment constant kl_internal.named_environments :=
+        kl_internal.writable_environment(p_environment);
+    v_problem     constant text := case
+        when coalesce(trim(p_reason), '') = '' then 'a rule needs a reason'
+        when coalesce(p_name, '') = '' then 'a rule needs a name; use * for any'
+        when p_tag is null or p_tag ^@ '=' then 'invalid tag: use KEY or KEY=VALUE'
+        when octet_length(p_type || p_name || p_tag) > 2000 then 'the rule is over 2,000 bytes long'
+        when not exists (
+            select
+            from kl_internal.listed_types as listed
+            where listed.type like kl_internal.like_pattern(p_type)
+        ) then format('no listed type matches "%s"; use a type that kl unmanaged shows', p_type)
+    end;
+    v_before      bigint;
+begin
+    if v_problem is not null then
+        raise exception using errcode = 'KL001', message = v_problem, detail = '{}';
+    end if;
+    perform kl_internal.keep_environment(v_environment.id);
+    perform kl_internal.lock_listings(v_environment.id);
+    v_before := kl_internal.count_ignored(v_environment.id);
+    insert into kl_internal.unmanaged_rules (environment_id, type, name, tag, reason, actor)
+    values (v_environment.id, p_type, p_name, p_tag, p_reason, kl_internal.actor())
+    on conflict on constraint unmanaged_rules_pkey do update
+    set reason = excluded.reason, actor = excluded.actor, created_at = now();
+    perform kl_internal.record_event(null, 'ignore_unmanaged', json_build_object(
+        'environment', v_environment.name, 'type', p_type, 'name', p_name, 'tag', p_tag,
+        'reason', p_reason
+    ));
+    return kl_internal.count_ignored(v_environment.id) - v_before;
+end;
+$$;
+
+comment on function kl.ignore_unmanaged(text, text, text, text, text) is
+'Add a rule that sets unmanaged objects aside, now and later.
+
+In each pattern, * stands for any characters. p_name: matches the name or the ID. p_tag: KEY or
+KEY=VALUE. p_environment: WORKSPACE/ENVIRONMENT, or empty for the default environment. Needs
+state:write for all of it. Returns how many more objects are ignored, or null if the caller may not
+view them.
+Raises: KL001, KL101, KL102, KL206.';
+
+create or replace function kl.remove_unmanaged_rule(
+    p_type        text default '*',
+    p_name        text default '*',
+    p_tag         text default '',
+    p_environment text default ''
+)
+returns bigint
+language plpgsql volatile security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_environment constant kl_internal.named_environments :=
+        kl_internal.writable_environment(p_environment);
+    v_rule        constant json := json_build_object(
+        'environment', v_environment.name, 'type', p_type, 'name', p_name, 'tag', p_tag
+    );
+    v_before      bigint;
+begin
+    perform kl_internal.keep_environment(v_environment.id);
+    perform kl_internal.lock_listings(v_environment.id);
+    v_before := kl_internal.count_ignored(v_environment.id);
+    delete from kl_internal.unmanaged_rules as rule
+    where rule.environment_id = v_environment.id
+        and (rule.type, rule.name, rule.tag) = (p_type, p_name, p_tag);
+    if not found then
+        raise exception using
+            errcode = 'KL203', detail = v_rule,
+            message = format(
+                'environment %s has no such rule; see: kl unmanaged ignore -list',
+                v_environment.name
+            );
+    end if;
+    perform kl_internal.record_event(null, 'remove_unmanaged_rule', v_rule);
+    return v_before - kl_internal.count_ignored(v_environment.id);
+end;
+$$;
+
+comment on function kl.remove_unmanaged_rule(text, text, text, text) is
+'Remove a rule that kl.ignore_unmanaged added.
+
+Returns how many objects are listed again, or null if the caller may not view them.
+Raises: KL101, KL102, KL203, KL206.';
+
+create or replace view kl.unmanaged_rules
+with (security_barrier)
+as
+select
+    environment.name as environment, rule.type, rule.name, nullif(rule.tag, '') as tag, rule.reason,
+    rule.actor, rule.created_at
+from kl_internal.visible_environments as environment
+join kl_internal.unmanaged_rules as rule on rule.environment_id = environment.id;
+
+comment on view kl.unmanaged_rules is
+'One row for each rule of kl.ignore_unmanaged. The built-in rules have none.';
+
+create or replace function kl.list_unmanaged_rules(p_environment text default null)
+returns setof kl.unmanaged_rules
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_environments constant text[] := array(
+        select viewed.name from kl_internal.viewed_environments(p_environment) as viewed
+    );
+begin
+    return query
+    select rule.*
+    from kl.unmanaged_rules as rule
+    where rule.environment = any (v_environments)
+    order by rule.environment, rule.type collate "C", rule.name collate "C", rule.tag collate "C";
+end;
+$$;
+
+comment on function kl.list_unmanaged_rules(text) is
+'List the rows of kl.unmanaged_rules.
+
+p_environment: as for kl.list_unmanaged.
+Raises: KL101, KL102, KL206.';
+
+-- The reasons of the rules that set an object aside. They see only masked tags, so a rule cannot
+-- confirm a guessed secret.
+create or replace function kl_internal.matching_rules(p_object kl_internal.unmatched_objects)
+returns table (reason text)
+language sql stable
+security definer  -- analysts call it through views
+set search_path = pg_catalog, pg_temp
+as $$
+    select rule.reason
+    from kl_internal.built_in_rules as rule
+    where p_object.type ~ rule.type and p_object.name ~ rule.name and (rule.tag is null or exists (
+        select
+        from jsonb_each_text(p_object.tags) as tag
+        where tag.key || '=' || tag.value ~ rule.tag
+    ))
+    union all
+    select rule.reason
+    from kl_internal.unmanaged_rules as rule
+    where rule.environment_id = p_object.environment_id
+        and p_object.type like kl_internal.like_pattern(rule.type)
+        and (
+            p_object.name like kl_internal.like_pattern(rule.name)
+            or p_object.resource_id like kl_internal.like_pattern(rule.name)
+        )
+        and (rule.tag = '' or exists (
+            select
+            from jsonb_each_text(p_object.tags) as tag
+            where case
+                when strpos(rule.tag, '=') = 0 then tag.key else tag.key || '=' || tag.value
+            end like kl_internal.like_pattern(rule.tag)
+        ));
+$$;
+
+-- Translate a pattern in which only * is special. Inlined.
+create or replace function kl_internal.like_pattern(p_pattern text)
+returns text
+language sql immutable parallel safe
+as $$
+    select replace(replace(replace(replace(p_pattern, '\', '\\'), '%', '\%'), '_', '\_'), '*', '%');
+$$;
+
+-- Null if the caller may not view the environment: the count would answer guesses about names.
+create or replace function kl_internal.count_ignored(p_environment_id uuid)
+returns bigint
+language sql stable
+set search_path = pg_catalog, pg_temp
+set jit = off
+as $$
+    select count(object.ignored_reason)
+    from kl_internal.unmanaged_objects as object
+    where object.environment_id = p_environment_id
+    having kl_internal.may('state:view', p_environment_id, '');
+$$;

@@ -1,0 +1,122 @@
+-- All that SQL knows about listing AWS: the types, how states name their objects, and what AWS and
+-- controllers create. pyengine/refresh/_aws.py has the provider's side.
+
+-- The types that stand alone, and cost money, hold data or grant access. Rules, attachments and
+-- settings belong to their parent, and are the business of drift.
+--
+-- Add a type only after a test with the real provider has shown its requests. The list of
+-- aws_ssm_parameter, for example, decrypts every parameter.
+create or replace view kl_internal.listed_types as
+select
+    listed.type,
+    -- The one field of the identity. It is also an attribute, and the ID for an import.
+    listed.field,
+    -- What precedes that ID in a short ARN. It is empty if the ID is an ARN.
+    coalesce(listed.arn_prefix, '') as arn_prefix,
+    -- These have no region, and get no tags.
+    listed.arn_prefix is null as is_global,
+    -- AWS generates these IDs, so they name one object, even in an account that it is shared with.
+    listed.field = 'id' as has_unique_id,
+    -- The arguments of the list. An attached volume is part of its instance.
+    case listed.type
+        when 'aws_ebs_volume' then '{"filter": [{"name": "status", "values": ["available"]}]}'
+        else '{}'
+    end::jsonb as config,
+    -- Other resource types that manage such an object, with the attribute that names it.
+    case listed.type
+        when 'aws_instance' then '{"aws_spot_instance_request": "spot_instance_id"}'
+        when 'aws_dynamodb_table' then '{"aws_dynamodb_table_replica": "arn"}'
+        when 'aws_kms_key' then '{"aws_kms_external_key": "id"}'
+        else '{}'
+    end::jsonb as other_owners,
+    'hashicorp/aws 6.46' as tested_release
+from (values
+    ('aws_instance', 'id', 'ec2:instance/'),
+    ('aws_ebs_volume', 'id', 'ec2:volume/'),
+    ('aws_nat_gateway', 'id', 'ec2:natgateway/'),
+    ('aws_security_group', 'id', 'ec2:security-group/'),
+    ('aws_subnet', 'id', 'ec2:subnet/'),
+    ('aws_vpc', 'id', 'ec2:vpc/'),
+    ('aws_vpc_endpoint', 'id', 'ec2:vpc-endpoint/'),
+    ('aws_lb', 'arn', ''),
+    ('aws_api_gateway_rest_api', 'id', 'apigateway:/restapis/'),
+    ('aws_apigatewayv2_api', 'id', 'apigateway:/apis/'),
+    ('aws_codebuild_project', 'arn', ''),
+    ('aws_eks_cluster', 'name', 'eks:cluster/'),
+    ('aws_glue_job', 'name', 'glue:job/'),
+    ('aws_lambda_function', 'function_name', 'lambda:function:'),
+    ('aws_cloudwatch_log_group', 'name', 'logs:log-group:'),
+    ('aws_dynamodb_table', 'name', 'dynamodb:table/'),
+    ('aws_ecr_repository', 'name', 'ecr:repository/'),
+    ('aws_msk_cluster', 'arn', ''),
+    ('aws_s3_bucket', 'bucket', 's3:'),
+    ('aws_sns_topic', 'arn', ''),
+    ('aws_sqs_queue', 'url', 'sqs:'),
+    ('aws_kms_key', 'id', 'kms:key/'),
+    ('aws_secretsmanager_secret', 'arn', ''),
+    ('aws_cloudfront_distribution', 'id', null),
+    ('aws_iam_access_key', 'id', null),
+    ('aws_iam_policy', 'arn', null),
+    ('aws_iam_role', 'name', null),
+    ('aws_iam_user', 'name', null),
+    ('aws_route53_zone', 'zone_id', null)
+) as listed (type, field, arn_prefix);
+
+-- The resource types that manage an object of a listed type, with the attribute that names it.
+-- is_always_listed: the provider leaves out default networks, for example, and attached volumes.
+create or replace view kl_internal.owning_types as
+select
+    synonym.type, listed.type as listed_type, listed.field, listed.arn_prefix,
+    listed.config = '{}' and not synonym.type ^@ 'aws_default_' as is_always_listed
+from kl_internal.listed_types as listed
+cross join lateral (
+    values (listed.type), (replace(listed.type, 'aws_', 'aws_default_')),
+        (replace(listed.type, 'aws_lb', 'aws_alb'))
+) as synonym (type)
+union
+select other.key, listed.type, other.value, listed.arn_prefix, false
+from kl_internal.listed_types as listed
+cross join lateral jsonb_each_text(listed.other_owners) as other;
+
+-- The ARN of an object without its partition, region and account, such as sqs:jobs. States, lists
+-- and tags are compared in this form. The ID of a queue is a URL, whose host has several spellings.
+-- Inlined.
+create or replace function kl_internal.short_arn(p_prefix text, p_id text)
+returns text
+language sql immutable parallel safe
+as $$
+    select case
+        when p_id ^@ 'arn:' then regexp_replace(p_id, '^arn:[^:]*:([^:]*:)[^:]*:[^:]*:', '\1')
+        when p_prefix = 'sqs:' then p_prefix || split_part(p_id, '/', -1)
+        else p_prefix || p_id
+    end;
+$$;
+
+-- The other regions in which a table or a secret has a replica of the same name. Inlined.
+create or replace function kl_internal.replica_regions(p_attributes jsonb)
+returns setof text
+language sql immutable parallel safe
+as $$
+    select coalesce(replica.block ->> 'region_name', replica.block ->> 'region')
+    from jsonb_path_query(p_attributes, 'lax $.replica[*] ? (@.type() == "object")')
+        as replica (block);
+$$;
+
+-- The rules for what AWS and controllers create, as regular expressions. tag is matched against
+-- KEY=VALUE. Add none: whatever else an account has is left to its team's own rules.
+create or replace view kl_internal.built_in_rules as
+select rule.*
+from (values
+    -- Only AWS can set these tags. But a person can launch from a template, and start a session.
+    ('', '', '^aws:(?!ec2launchtemplate:|ssmmessages:)',
+        'created by CloudFormation or an AWS service'),
+    ('', '', '^kubernetes\.io/(cluster/.*=owned$|created-for/)|^[\w.]+\.k8s\.aws/|^eks:',
+        'created by Kubernetes'),
+    ('_security_group$', '^default$', null, 'created with its VPC'),
+    ('_log_group$', '^/aws[/-]', null, 'created by an AWS service'),
+    ('_iam_role$', '^aws-reserved/|^OrganizationAccountAccessRole$', null,
+        'created by Organizations'),
+    -- STACK-LogicalId-RANDOM. CloudFormation does not tag these.
+    ('^aws_iam_', '-[[:alnum:]]+-(?=(.*[A-Z]){3})[[:alnum:]]{12,13}$', null,
+        'named by CloudFormation')
+) as rule (type, name, tag, reason);

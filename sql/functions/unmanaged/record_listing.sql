@@ -1,0 +1,200 @@
+create or replace function kl.record_listing(
+    p_state    text,
+    p_provider text,
+    p_run_id   uuid,
+    p_account  text,
+    p_lists    jsonb,
+    p_tags     jsonb default '[]'
+)
+returns void
+language plpgsql volatile security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_state constant kl_internal.states := kl_internal.find_listing_state(p_state);
+begin
+    perform kl_internal.lock_listings(v_state.environment_id);
+    perform kl_internal.drop_gained_objects(v_state.environment_id);
+    perform kl_internal.store_lists(v_state, p_provider, p_run_id, p_account, p_lists, p_tags);
+end;
+$$;
+
+comment on function kl.record_listing(text, text, uuid, text, jsonb, jsonb) is
+'Store the listed objects that no state of the environment has.
+
+The first four arguments are those of kl.begin_listing. p_lists: [{"region", "type", "objects":
+[{"id", "name"}]}], with "problem": "failed" or "cut" instead of the objects if a list has not
+succeeded. p_tags: [{"region", "arn", "tags"}]. Only a list that has succeeded removes objects. One
+that a later run has claimed is left to that run.
+Raises: KL001, KL101, KL102, KL201, KL206.';
+
+-- Delete the objects that the view has been subtracting, so that it can start from the present.
+create or replace function kl_internal.drop_gained_objects(p_environment_id uuid)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = off  -- the planner cannot estimate either side
+set jit = off
+as $$
+declare
+    -- Read first: a version that is written meanwhile is then compared again, and not missed.
+    v_now      constant timestamptz := clock_timestamp();
+    v_versions constant jsonb := (
+        select coalesce(jsonb_object_agg(state.id, state.version_no), '{}')
+        from kl_internal.states as state
+        where state.environment_id = p_environment_id and state.deleted_at is null
+    );
+begin
+    delete from kl_internal.unmatched_objects as object
+    where object.environment_id = p_environment_id and not exists (
+        select
+        from kl_internal.still_unmatched(p_environment_id) as kept
+        where (kept.account, kept.region, kept.type, kept.resource_id)
+            = (object.account, object.region, object.type, object.resource_id)
+    );
+    update kl_internal.unmatched_comparisons as comparison
+    set compared_at = v_now, versions = v_versions
+    where comparison.environment_id = p_environment_id;
+end;
+$$;
+
+create or replace function kl_internal.store_lists(
+    p_state    kl_internal.states,
+    p_provider text,
+    p_run_id   uuid,
+    p_account  text,
+    p_lists    jsonb,
+    p_tags     jsonb
+)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = off  -- the planner cannot estimate what the arguments contain
+set jit = off
+as $$
+begin
+    with list as materialized (
+        select
+            listed.*, listing.region, listing.attempted_at, listing.listed_at is null as is_first,
+            given.objects, given.problem
+        from jsonb_to_recordset(p_lists)
+            as given (region text, type text, objects jsonb, problem text)
+        join kl_internal.listed_types as listed on listed.type = given.type
+        join kl_internal.listings as listing
+            on listing.region = given.region and listing.type = given.type
+        where listing.environment_id = p_state.environment_id and listing.account = p_account
+            and listing.run_id = p_run_id and listing.problem = 'unfinished'
+    ),
+    seen as materialized (
+        select distinct on (list.region, list.type, object.id)  -- a list can name an object twice
+            list.region, list.type, list.is_global, list.has_unique_id, list.is_first,
+            list.attempted_at, object.id, coalesce(nullif(object.name, ''), object.id) as name,
+            kl_internal.short_arn(list.arn_prefix, object.id) as short_arn
+        from list
+        cross join jsonb_to_recordset(list.objects) as object (id text, name text)
+    ),
+    -- An object that was destroyed after the lists began may still be in them.
+    held as materialized (
+        select held.*
+        from kl_internal.held_objects(
+            p_state.environment_id, (select min(list.attempted_at) from list)
+        ) as held
+    ),
+    unmatched as materialized (
+        select seen.*
+        from seen
+        where not exists (
+            select
+            from held
+            where held.type = seen.type and held.short_arn = seen.short_arn
+                and kl_internal.may_be_in(
+                    held.account, held.region, p_account, seen.region, seen.has_unique_id
+                )
+        )
+    ),
+    witnesses as materialized (
+        select held.type, coalesce(held.region, agreed.region) as region, held.short_arn
+        from held
+        left join kl_internal.agreed_locations as agreed
+            on agreed.state_id = held.state_id and agreed.provider = held.provider
+        where held.is_witness and p_account = coalesce(held.account, agreed.account, case
+            when held.state_id = p_state.id and held.provider = p_provider then p_account
+        end)
+    ),
+    -- Some lists silently skip each object that the role may not read. So if the states have
+    -- objects of its type in this place, a list must name one of them.
+    unwitnessed as (
+        select witness.region, witness.type
+        from witnesses as witness
+        left join seen on (seen.region, seen.type, seen.short_arn)
+            = (witness.region, witness.type, witness.short_arn)
+        group by witness.region, witness.type
+        having count(seen.id) = 0
+    ),
+    judged as materialized (
+        select
+            list.region, list.type,
+            coalesce(list.problem, case
+                when list.objects is null then 'failed'
+                when unwitnessed.type is not null then 'incomplete'
+            end) as problem
+        from list
+        left join unwitnessed on (unwitnessed.region, unwitnessed.type) = (list.region, list.type)
+    ),
+    removed as (
+        delete from kl_internal.unmatched_objects as object
+        using judged as list
+        where object.environment_id = p_state.environment_id and object.account = p_account
+            and (object.region, object.type) = (list.region, list.type) and list.problem is null
+            and not exists (
+                select
+                from unmatched
+                where (unmatched.region, unmatched.type, unmatched.id)
+                    = (object.region, object.type, object.resource_id)
+            )
+    ),
+    tagged as materialized (
+        select distinct on (1, 2)
+            given.region, kl_internal.short_arn('', given.arn) as short_arn, given.tags
+        from jsonb_to_recordset(p_tags) as given (region text, arn text, tags jsonb)
+        where jsonb_typeof(given.tags) = 'object'
+    ),
+    stored as (
+        insert into kl_internal.unmatched_objects (
+            environment_id, account, region, type, resource_id, name, tags, first_seen_at,
+            last_seen_at, is_inherited
+        )
+        select
+            p_state.environment_id, p_account, unmatched.region, unmatched.type, unmatched.id,
+            unmatched.name,
+            case when not unmatched.is_global
+                then kl_internal.masked_tags(unmatched.type, coalesce(tagged.tags, '{}'))
+            end,
+            unmatched.attempted_at, unmatched.attempted_at, unmatched.is_first
+        from unmatched
+        left join tagged
+            on (tagged.region, tagged.short_arn) = (unmatched.region, unmatched.short_arn)
+        on conflict on constraint unmatched_objects_pkey do update
+        set name = excluded.name, tags = excluded.tags, last_seen_at = excluded.last_seen_at
+    )
+    update kl_internal.listings as listing
+    set problem = list.problem,
+        listed_at = case
+            when list.problem is null then listing.attempted_at else listing.listed_at
+        end
+    from judged as list
+    where listing.environment_id = p_state.environment_id and listing.account = p_account
+        and (listing.region, listing.type) = (list.region, list.type);
+end;
+$$;
+
+-- Tags, masked as those of a managed object would be.
+create or replace function kl_internal.masked_tags(p_type text, p_tags jsonb)
+returns jsonb
+language sql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+    select kl_internal.masked_attributes(
+        jsonb_build_object('attributes', jsonb_build_object('tags', p_tags)), p_type, '{}'
+    ) -> 'tags';
+$$;

@@ -1,0 +1,62 @@
+-- What a type's first list finds was always there, so a webhook only counts it. A later object is
+-- news once it has lasted for an hour, which a build runner or an apply's unsaved object does not.
+
+create or replace function kl.unmanaged_news(p_state text)
+returns table (
+    account       text,
+    region        text,
+    type          text,
+    resource_id   text,
+    name          text,
+    is_inherited  boolean
+)
+language plpgsql volatile security definer
+set search_path = pg_catalog, pg_temp
+set jit = off
+as $$
+declare
+    v_environment_id constant uuid := (kl_internal.find_listing_state(p_state)).environment_id;
+begin
+    return query
+    select
+        object.account, object.region, object.type, object.resource_id, object.name,
+        object.is_inherited
+    from kl_internal.unmanaged_objects as object
+    where object.environment_id = v_environment_id and object.ignored_reason is null
+        and not object.is_announced
+        and (object.is_inherited or object.last_seen_at >= object.first_seen_at + interval '1 hour')
+    order by
+        object.first_seen_at, object.account, object.region, object.type, object.name collate "C";
+end;
+$$;
+
+comment on function kl.unmanaged_news(text) is
+'List the unmanaged objects of a state''s environment that no webhook was told of, oldest first.
+
+is_inherited: only count the object. Any other is listed once a listing at least an hour after the
+first sighting still has it. Needs the permissions of kl.begin_listing.
+Raises: KL001, KL101, KL102, KL201, KL206.';
+
+create or replace function kl.mark_unmanaged_announced(p_state text, p_objects jsonb)
+returns void
+language plpgsql volatile security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_environment_id constant uuid := (kl_internal.find_listing_state(p_state)).environment_id;
+begin
+    perform kl_internal.lock_listings(v_environment_id);
+    update kl_internal.unmatched_objects as object
+    set is_announced = true
+    from jsonb_to_recordset(p_objects)
+        as given (account text, region text, type text, resource_id text)
+    where object.environment_id = v_environment_id
+        and (object.account, object.region, object.type, object.resource_id)
+            = (given.account, given.region, given.type, given.resource_id);
+end;
+$$;
+
+comment on function kl.mark_unmanaged_announced(text, jsonb) is
+'Record that a webhook has accepted a message with these rows of kl.unmanaged_news.
+
+Raises: KL001, KL101, KL102, KL201, KL206.';

@@ -1,0 +1,330 @@
+"""Which listed objects are unmanaged, what was not looked at, and what is news."""
+
+import pytest
+
+from tests.support.findings import Team, aws
+from tests.support.listing import (
+    ACCOUNT,
+    LOGS,
+    OTHER_ACCOUNT,
+    REGION,
+    Listing,
+    found,
+    let_time_pass,
+    log_group,
+    log_tags,
+    remove_everything,
+    run_listing,
+)
+
+APP = log_group("app")
+
+
+@pytest.fixture
+def team(service):
+    """A state that manages the log group app."""
+    made = Team(service.backend())
+    made.apply(APP)
+    yield made
+    remove_everything(service)
+
+
+def list_logs(team, *names, **options):
+    run_listing(team.backend, found(LOGS, "app", *names), **options)
+
+
+def names(service, **options):
+    return sorted(row["name"] for row in service.call("list_unmanaged", **options))
+
+
+def gaps(service):
+    return [row["message"] for row in service.call("unmanaged_gaps") if row["cause"] != "types"]
+
+
+def arn(service_name, resource, region=REGION, account=ACCOUNT):
+    return f"arn:aws:{service_name}:{region}:{account}:{resource}"
+
+
+def test_only_what_no_state_has_is_stored(service, team):
+    hidden = log_group("secret-name", label="hidden", marks=("id", "name", "arn"))
+    Team(service.backend()).apply(hidden)
+    list_logs(team, "secret-name", "hand", "hand")
+    assert service.rows("select name from kl_internal.unmatched_objects") == [("hand",)]
+    assert gaps(service) == []
+
+
+def test_a_namesake_elsewhere_manages_nothing(service, team):
+    team.apply(APP, log_group("a", account=OTHER_ACCOUNT), log_group("b", region="us-east-1"))
+    Team(service.backend()).apply(aws(f"data.{LOGS}.c", name="c"))
+    prefix = service.call("create_environment", workspace="default", name="namesakes")
+    Team(service.backend(f"{prefix}/app")).apply(log_group("d"))
+    list_logs(team, "a", "b", "c", "d", "/app")
+    assert names(service) == ["/app", "a", "b", "c", "d"]
+
+
+TABLE = arn("dynamodb", "table/t", "us-east-1")
+OWNERS = {
+    "synonym": (aws("aws_alb.a", arn=arn("elb", "lb/a")), "aws_lb", arn("elb", "lb/a")),
+    "default": (aws("aws_default_security_group.a", id="sg-1"), "aws_security_group", "sg-1"),
+    "spot": (aws("aws_spot_instance_request.a", spot_instance_id="i-1"), "aws_instance", "i-1"),
+    "external key": (aws("aws_kms_external_key.a", id="k"), "aws_kms_key", "k"),
+    "old queue": (
+        aws("aws_sqs_queue.a", id=f"https://{REGION}.queue.amazonaws.com/{ACCOUNT}/jobs"),
+        "aws_sqs_queue",
+        f"https://sqs.{REGION}.amazonaws.com/{ACCOUNT}/jobs",
+    ),
+    "shared subnet": (
+        aws(
+            "aws_subnet.a", id="subnet-1", arn=arn("ec2", "subnet/subnet-1", account=OTHER_ACCOUNT)
+        ),
+        "aws_subnet",
+        "subnet-1",
+    ),
+    "replica block": (
+        aws("aws_dynamodb_table.a", name="t", arn=TABLE, replica=[{"region_name": REGION}]),
+        "aws_dynamodb_table",
+        "t",
+    ),
+    "replica resource": (
+        aws("aws_dynamodb_table_replica.a", arn=arn("dynamodb", "table/t")),
+        "aws_dynamodb_table",
+        "t",
+    ),
+    "replica of a secret": (
+        aws(
+            "aws_secretsmanager_secret.a",
+            arn=arn("secretsmanager", "secret:s-AbC", "us-east-1"),
+            replica=[{"region": REGION}],
+        ),
+        "aws_secretsmanager_secret",
+        arn("secretsmanager", "secret:s-AbC"),
+    ),
+}
+
+
+@pytest.mark.parametrize("case", OWNERS)
+def test_each_way_to_manage_an_object(service, team, case):
+    owner, type_, id_ = OWNERS[case]
+    team.apply(APP, owner)
+    run_listing(team.backend, found(LOGS, "app"), found(type_, id_, (f"{id_}2", "other")))
+    assert names(service) == ["other"]
+
+
+def test_an_import_shows_at_once_and_a_destroy_adds_nothing(service, team):
+    team.apply(APP, log_group("old"))
+    list_logs(team, "old", "hand", "stays")
+    adopter = Team(service.backend())
+    adopter.apply(log_group("hand"))
+    assert names(service) == ["stays"]
+
+    team.apply(APP)
+    adopter.apply()
+    assert names(service) == ["stays"]
+    service.call("delete_state", state=adopter.backend.name)
+    assert names(service) == ["stays"]
+
+    # A list that fails must not bring back what the view had subtracted.
+    run_listing(team.backend, {"region": REGION, "type": LOGS})
+    assert names(service) == ["stays"]
+    list_logs(team, "hand", "stays")
+    assert names(service) == ["hand", "stays"]
+
+
+def test_a_destroy_during_the_listing_adds_nothing(service, team):
+    team.apply(APP, log_group("leaving"))
+    listing = Listing(team.backend).begin()
+    team.apply(APP)
+    listing.record(found(LOGS, "app", "leaving"))
+    assert names(service) == []
+
+
+def test_the_objects_of_a_deleted_state_are_unmanaged_until_it_returns(service, team):
+    other = Team(service.backend())
+    other.apply(log_group("theirs"))
+    list_logs(team, "theirs")
+    service.call("delete_state", state=other.backend.name)
+    list_logs(team, "theirs")
+    assert names(service) == ["theirs"]
+    service.call("undelete_state", state=other.backend.name)
+    assert names(service) == []
+
+
+@pytest.mark.parametrize(
+    ("result", "problem"),
+    [
+        ({"region": REGION, "type": LOGS}, "failed"),
+        ({"region": REGION, "type": LOGS, "problem": "cut"}, "cut"),
+        (found(LOGS), "incomplete"),
+    ],
+)
+def test_a_doubtful_list_removes_no_row_and_is_named(service, team, result, problem):
+    list_logs(team, "hand")
+    run_listing(team.backend, result)
+    assert names(service) == ["hand"]
+    (gap,) = gaps(service)
+    assert gap.startswith(f"{LOGS} in {ACCOUNT} {REGION}: ")
+    assert problem in gap
+
+    list_logs(team)
+    assert (names(service), gaps(service)) == ([], [])
+
+
+def test_a_bucket_is_a_witness_although_it_names_no_account(service, team):
+    Team(service.backend()).apply(log_group("b"), aws("aws_s3_bucket.b", bucket="b", region=REGION))
+    list_logs(team)
+    assert service.rows("select type, problem from kl.listings where problem is not null") == [
+        ("aws_s3_bucket", "incomplete")
+    ]
+
+
+def test_what_the_provider_leaves_out_is_no_witness(service, team):
+    default = aws("aws_default_vpc.a", id="vpc-1", arn=arn("ec2", "vpc/vpc-1"))
+    team.apply(APP, default, aws("aws_ebs_volume.a", id="vol-1", arn=arn("ec2", "volume/vol-1")))
+    list_logs(team)
+    assert gaps(service) == []
+
+
+def test_a_run_lists_each_place_once(service, team):
+    other = Team(service.backend())
+    other.apply(log_group("west", region="us-west-2"), log_group("b", account=OTHER_ACCOUNT))
+    old = Listing(team.backend).begin([LOGS, "aws_ssm_parameter"])
+    assert [(claim["region"], claim["type"]) for claim in old.claims] == [
+        (REGION, LOGS),
+        ("us-west-2", LOGS),
+    ]
+
+    new = Listing(team.backend, run_id=old.run_id)
+    assert new.is_needed()
+    claims = new.begin().claims
+    assert {claim["region"] for claim in claims} == {REGION, "us-west-2", "global"}
+    assert len({claim["type"] for claim in claims} - {LOGS}) == 28
+    assert LOGS not in {claim["type"] for claim in claims}
+    assert not new.is_needed()
+    assert new.begin().claims == []
+    assert Listing(team.backend).is_needed()
+
+
+def test_a_later_run_overtakes_an_earlier_one(service, team):
+    earlier = Listing(team.backend).begin()
+    assert "still running, or was stopped" in gaps(service)[0]
+    list_logs(team, "new")
+    earlier.record(found(LOGS, "app", "old"))
+    assert names(service) == ["new"]
+
+
+def test_credentials_of_another_account_list_nothing(team):
+    with pytest.raises(AssertionError, match="in which no state has an object"):
+        Listing(team.backend, OTHER_ACCOUNT).begin()
+
+
+def test_what_was_not_looked_at_is_named(service, team):
+    (gap,) = gaps(service)
+    assert gap.startswith(f"{ACCOUNT} {REGION}, global: never listed; run kl refresh -unmanaged")
+    assert gap.endswith("hashicorp/aws 6.46 or later")
+    team.apply(APP, aws("aws_db_instance.a"), log_group("b", account=OTHER_ACCOUNT))
+    sealed = {"serial": 1, "lineage": "a", "encrypted_data": "AAAA", "encryption_version": "v0"}
+    service.backend("sealed").post(sealed).raise_for_status()
+    list_logs(team)
+    assert [row["message"].partition(";")[0] for row in service.call("unmanaged_gaps")] == [
+        f"{OTHER_ACCOUNT} {REGION}, global: never listed",
+        "sealed: encrypted, so the objects there count as unmanaged",
+        "only 29 types of AWS are listed",
+    ]
+    last = service.call("unmanaged_gaps")[-1]["message"]
+    assert last.endswith("1 of 2 managed types have no list: aws_db_instance")
+
+
+def test_a_region_without_managed_objects_is_forgotten(service, team):
+    typo = Listing(team.backend).begin([LOGS], ["eu-wset-1", "us-east-1"])
+    typo.record(
+        found(LOGS, "app"),
+        found(LOGS, "east", region="us-east-1"),
+        {"region": "eu-wset-1", "type": LOGS},
+    )
+    list_logs(team, "hand")
+    assert (names(service), gaps(service)) == (["east", "hand"], [])
+    let_time_pass(service, "31 days")
+    list_logs(team, "hand")
+    assert names(service) == ["hand"]
+
+
+def test_built_in_rules_set_aside_what_aws_and_controllers_create(service, team):
+    tags = [
+        log_tags("stack", {"aws:cloudformation:stack-name": "shop"}),
+        log_tags("cluster", {"kubernetes.io/cluster/prod": "owned"}),
+        log_tags("shared", {"kubernetes.io/cluster/prod": "shared"}),
+        log_tags("launched", {"aws:ec2launchtemplate:id": "lt-1"}),
+    ]
+    roles = (
+        "OrganizationAccountAccessRole",
+        "shop-CheckoutRole-1A6Y8I3R4AP02",
+        "deploy-production",
+    )
+    run_listing(
+        team.backend,
+        found(LOGS, "app", "stack", "cluster", "shared", "launched", "/aws/lambda/a"),
+        found("aws_security_group", ("sg-1", "default")),
+        found("aws_iam_role", *roles, region="global"),
+        tags=tags,
+    )
+    assert names(service) == ["deploy-production", "launched", "shared"]
+    assert len(names(service, all=True)) == 9
+
+
+def test_tags_are_masked_also_for_rules(service, team):
+    tags = [log_tags("hand", {"password": "hunter2hunter2", "team": "data"})]
+    run_listing(
+        team.backend,
+        found(LOGS, "app", "hand"),
+        found("aws_iam_user", "u", region="global"),
+        tags=tags,
+    )
+    assert dict(service.rows("select name, tags from kl.unmanaged")) == {
+        "hand": {"password": "(sensitive value)", "team": "data"},
+        "u": None,
+    }
+    assert service.call("ignore_unmanaged", tag="password=hunter*", reason="a guess") == 0
+
+
+@pytest.mark.parametrize(
+    ("rule", "ignored"),
+    [
+        ({"type": LOGS, "name": "a_*"}, ["a_1"]),
+        ({"type": "aws_*", "name": "i-1"}, ["debug"]),
+        ({"type": "aws_instance", "name": "*"}, ["debug"]),
+        ({"name": "100%"}, []),
+        ({"tag": "team"}, ["a_1", "ab1"]),
+        ({"tag": "team=d*"}, ["a_1"]),
+        ({"tag": "tea"}, []),
+    ],
+)
+def test_a_rule_selects_by_type_and_name_or_by_tag(service, team, rule, ignored):
+    run_listing(
+        team.backend,
+        found(LOGS, "app", "a_1", "ab1", "1000"),
+        found("aws_instance", ("i-1", "debug")),
+        tags=[log_tags("a_1", {"team": "data"}), log_tags("ab1", {"team": "web"})],
+    )
+    assert service.call("ignore_unmanaged", **rule, reason="ours") == len(ignored)
+    assert sorted({*names(service, all=True)} - {*names(service)}) == ignored
+    assert service.call("remove_unmanaged_rule", **rule) == len(ignored)
+    assert len(names(service)) == 4
+
+
+def test_a_later_object_is_news_once_it_has_lasted_an_hour(service, team):
+    def announce():
+        rows = team.call("unmanaged_news")
+        team.call("mark_unmanaged_announced", objects=rows)
+        return [(row["name"], row["is_inherited"]) for row in rows]
+
+    run_listing(team.backend, {"region": REGION, "type": LOGS})
+    list_logs(team, "old", "/aws/noise")
+    assert announce() == [("old", True)]
+    list_logs(team, "old", "brief", "lasting")
+    let_time_pass(service, "59 minutes")
+    list_logs(team, "old", "brief", "lasting")
+    let_time_pass(service, "1 day")
+    assert announce() == []
+    list_logs(team, "old", "lasting")
+    assert announce() == [("lasting", False)]
+    assert announce() == []

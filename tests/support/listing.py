@@ -1,0 +1,95 @@
+"""Listings of AWS without a provider: a test says what the cloud has."""
+
+from uuid import uuid4
+
+from tests.support.findings import AWS, aws
+
+ACCOUNT, OTHER_ACCOUNT = "111122223333", "444455556666"
+REGION = "eu-west-1"
+LOGS = "aws_cloudwatch_log_group"
+
+
+def log_group(name, *, account=ACCOUNT, region=REGION, marks=(), label=None):
+    """Return a managed log group."""
+    arn = f"arn:aws:logs:{region}:{account}:log-group:{name}"
+    return aws(f"{LOGS}.{label or name}", marks, id=name, name=name, arn=arn)
+
+
+def found(type_, *ids, region=REGION):
+    """Return what one list has. An ID can be a pair with a name."""
+    pairs = [each if isinstance(each, tuple) else (each, each) for each in ids]
+    return {"region": region, "type": type_, "objects": [{"id": a, "name": b} for a, b in pairs]}
+
+
+def log_tags(name, tags):
+    """Return the tags of a log group."""
+    arn = f"arn:aws:logs:{REGION}:{ACCOUNT}:log-group:{name}"
+    return {"region": REGION, "arn": arn, "tags": tags}
+
+
+class Listing:
+    """One provider's part in a run of `kl refresh -unmanaged`."""
+
+    def __init__(self, backend, account=ACCOUNT, run_id=None):
+        self._server = backend.server
+        self.run_id = run_id or str(uuid4())
+        self._arguments = {"state": backend.name, "provider": AWS, "run_id": self.run_id}
+        self._account = account
+        self.claims = []
+
+    def is_needed(self):
+        return self._server.call("needs_listing", **self._arguments)
+
+    def begin(self, types=None, regions=()):
+        """Claim lists, by default of every type."""
+        every = [name for (name,) in self._server.rows("select type from kl_internal.listed_types")]
+        self.claims = self._server.call(
+            "begin_listing",
+            **self._arguments,
+            account=self._account,
+            types=types or every,
+            regions=regions,
+        )
+        return self
+
+    def record(self, *lists, tags=()):
+        """Store some lists. The other claimed ones are empty."""
+        given = {(each["region"], each["type"]): each for each in lists}
+        empty = {
+            (claim["region"], claim["type"]): found(claim["type"], region=claim["region"])
+            for claim in self.claims
+        }
+        self._server.call(
+            "record_listing",
+            **self._arguments,
+            account=self._account,
+            lists=list((empty | given).values()),
+            tags=tags,
+        )
+
+
+def run_listing(backend, *lists, tags=(), account=ACCOUNT, regions=()):
+    """List once."""
+    Listing(backend, account).begin(regions=regions).record(*lists, tags=tags)
+
+
+def let_time_pass(server, interval):
+    """Move all earlier listings into the past."""
+    server.superuser.execute(
+        "update kl_internal.unmatched_objects set first_seen_at = first_seen_at - %(by)s::interval,"
+        " last_seen_at = last_seen_at - %(by)s::interval",
+        {"by": interval},
+    )
+    server.superuser.execute(
+        "update kl_internal.listings set attempted_at = attempted_at - %(by)s::interval,"
+        " listed_at = listed_at - %(by)s::interval",
+        {"by": interval},
+    )
+
+
+def remove_everything(server):
+    """Remove all states and listings, since a listing is about every state of its environment."""
+    server.superuser.execute(
+        "select pg_advisory_xact_lock(kl_internal.filler_key(id)) from kl_internal.states;"
+        " select kl_internal.delete_states(id) from kl_internal.environments"
+    )
