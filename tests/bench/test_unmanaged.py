@@ -3,6 +3,7 @@
 import asyncio
 import os
 import statistics
+import subprocess
 import time
 from unittest import mock
 
@@ -39,7 +40,8 @@ def server(newest_cluster):
 
 
 def run_kl(server, *words, **variables):
-    process = start(*words, env={"KL_STATE_URL": server.url} | variables)
+    env = {"KL_STATE_URL": server.url} | variables
+    process = start(*words, env=env, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
     _, err = process.communicate()
     assert process.returncode == 0, err
 

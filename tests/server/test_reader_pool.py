@@ -153,7 +153,7 @@ def test_every_read_only_function_is_a_report_or_needed_by_writers(service):
         require_query required_providers resolve_state slice_access state_id state_outline
         stale_states state_status unconfigured_resources unmatched_receipts version_no
         drift_origins new_dependents open_drift stored_providers unqualified_name secret_outputs
-        unreviewed_changes
+        unreviewed_changes state_prefix
         object_users pending_moves plan_conflicts same_objects unsearched_states
         changes_since_review current_version_id overlapping_changes unfinished_runs
         copied_imports list_imports list_policies match_workspaces require_importable

@@ -34,7 +34,7 @@ READS: Final = frozenset(
     copied_imports list_imports list_policies require_importable plan_conflicts same_objects
     backend_states count_mirror import_findings imported_revisions imports_at
     incomplete_notices is_failure_announced is_mirror_failure_announced refresh_source
-    count_unmanaged list_unmanaged list_unmanaged_rules unmanaged_gaps
+    count_unmanaged list_unmanaged list_unmanaged_rules state_prefix unmanaged_gaps
     """.split()  # noqa: SIM905 - one name per line would hide the rest of the module
 )
 # Steps of a plan, apply, edit or refresh. A second call changes nothing, or the server refuses it.
