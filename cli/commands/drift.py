@@ -121,9 +121,9 @@ def _mention_unmanaged(ctx: click.Context, state: str | None) -> list[str]:
         if exc.code in ("forbidden", "server_too_old"):
             return []
         return [f"cannot count the unmanaged objects: {exc.message}"]
-    if not counted["lists"]:
+    if not counted["lists"] and not counted["problems"]:
         return []
-    return [f"{describe_count(counted['objects'])}; see kl unmanaged"]
+    return [f"{describe_count(counted['objects'], counted['problems'])}; see kl unmanaged"]
 
 
 @drift.command()

@@ -102,6 +102,8 @@ def list_(
         click.echo(_import_blocks(rows), nl=False)
     else:
         _print_objects(rows, counted, with_all=with_all, with_environment=has_several)
+    if counted["lists"]:
+        print_notice(f"the oldest results are from a listing {ago(counted['oldest_listed_at'])}")
     for gap in gaps:
         start = f"{gap['environment']}: " if has_several and gap["environment"] else ""
         print_notice(start + gap["message"])
@@ -125,7 +127,7 @@ def _exit_status(rows: Sequence[Row], gaps: Sequence[Row]) -> int:
 def _print_objects(
     rows: Sequence[Row], counted: Row, *, with_all: bool, with_environment: bool
 ) -> None:
-    """Print the table, and a notice with the age of its results."""
+    """Print the table, and a notice about the rows that it leaves out."""
     columns = ["account", "region", "type", "name", "first seen"]
     if with_environment:
         columns.insert(0, "environment")
@@ -134,9 +136,11 @@ def _print_objects(
     if rows:
         print_table(columns, [[_cell(row, column) for column in columns] for row in rows])
     else:
-        click.echo(describe_count(0) if counted["lists"] else "unmanaged objects are unknown")
-    if counted["lists"]:
-        print_notice(f"the oldest results are from a listing {ago(counted['oldest_listed_at'])}")
+        click.echo(
+            describe_count(0, counted["problems"])
+            if counted["lists"]
+            else "unmanaged objects are unknown"
+        )
     if counted["ignored"] and not with_all:
         print_notice(f"rules ignore {count(counted['ignored'], 'object')}; add -all to see them")
 
@@ -171,8 +175,7 @@ def _import_blocks(rows: Sequence[Row]) -> str:
 
 def _label(row: Row) -> str:
     """Return a valid name for a resource block."""
-    name = re.sub(r"^https?://.*/", "", row["name"].lower())
-    label = "_".join(re.findall(r"[a-z0-9]+", name))
+    label = "_".join(re.findall(r"[a-z0-9]+", row["name"].lower()))
     return label if label[:1].isalpha() else f"_{label}"
 
 
@@ -230,6 +233,8 @@ def ignore(
         click.echo(f"{done} the rule")
     else:
         click.echo(f"{done} the rule, {count(affected, 'object')} {now}")
+        if environment is None and not affected and not remove:
+            print_notice("the rule is for the default environment; for another, add -environment")
 
 
 def _print_rules(ctx: click.Context, rules: Sequence[Row]) -> None:

@@ -1,10 +1,10 @@
-"""Ask the AWS provider for its account, a region's tags, and the objects of one type.
+"""Ask the AWS provider for its place, the objects of one type, and their tags.
 
 This is all that Python knows about listing AWS. sql/functions/unmanaged/listed_types.sql has the
 types, and no other may be listed: the list of SSM parameters, for example, decrypts each of them.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, Final, Self
 
 import msgspec
@@ -18,24 +18,34 @@ from pyengine.provider.schemas import ProviderSchemas
 
 # The release whose lists were tested.
 RELEASE: Final = "hashicorp/aws 6.46"
-# The provider passes it on to S3, which accepts no more, and stops there without an error.
-MOST_OBJECTS: Final = 10_000
 GLOBAL: Final = "global"
+# The tagging API takes no more ARNs at a time. Asking for a whole region instead would take the
+# provider a time that is quadratic in its objects.
+TAGGED_AT_ONCE: Final = 100
+# The provider passes it on to S3, which accepts no more, and stops there without an error.
+_MOST_OBJECTS: Final = 10_000
+# The provider does not page through queues, and AWS then returns no more.
+_MOST_QUEUES: Final = 1000
 
 
-class FoundObject(Struct, frozen=True):
+class Claim(Struct, frozen=True):
+    """A list to run: a row of kl.begin_listing."""
+
+    region: str
+    type: str
+    # The part of the identity that is the object's ID.
+    field: str
+    arn_prefix: str
+    config: dict[str, Any]
+
+
+class FoundObject(Struct):
     """An object of a list."""
 
     id: str
     name: str
-
-
-class TaggedObject(Struct, frozen=True):
-    """The tags of an object of any type."""
-
-    region: str
-    arn: str
-    tags: Mapping[str, str] | None
+    # None until they are read. Those of a global object never are.
+    tags: Mapping[str, str] | None = None
 
 
 def is_aws(provider: str) -> bool:
@@ -55,39 +65,64 @@ class Aws:
         self._provider, self._schemas, self._identities = provider, schemas, identities
         # The types that this version can list.
         self.types = sorted(schemas.lists.keys() & identities.keys())
+        # `open` sets these.
+        self.account = self.region = self._partition = ""
 
     @classmethod
     async def open(cls, provider: Provider) -> Self:
-        """Fetch the schemas."""
-        return cls(provider, await provider.get_schema(), await provider.identity_schemas())
+        """Fetch the schemas, and find out where the provider's credentials lead."""
+        cloud = cls(provider, await provider.get_schema(), await provider.identity_schemas())
+        caller = await cloud._read("aws_caller_identity", {})
+        cloud.account, cloud._partition = caller["account_id"], caller["arn"].split(":")[1]
+        cloud.region = (await cloud._read("aws_region", {}))["id"]
+        return cloud
 
-    async def read_account(self) -> str:
-        """Return the account of the provider's credentials."""
-        return str((await self._read("aws_caller_identity", {}))["account_id"])
+    async def list_objects(self, claim: Claim) -> list[FoundObject] | None:
+        """Return the objects of a list, or None if there are more than it can return."""
+        config = claim.config if claim.region == GLOBAL else claim.config | {"region": claim.region}
+        arguments = _encode(self._schemas.list_arguments(claim.type), config)
+        most = _MOST_QUEUES if claim.type == "aws_sqs_queue" else _MOST_OBJECTS
+        items = await self._provider.list_resource(claim.type, arguments, most)
+        if len(items) == most:
+            return None
 
-    async def read_tags(self, region: str) -> list[TaggedObject]:
-        """Return all tags of a region. No other source has those that start with "aws:"."""
-        found = await self._read("aws_resourcegroupstaggingapi_resources", {"region": region})
-        return [
-            TaggedObject(region, item["resource_arn"], item["tags"])
-            for item in found["resource_tag_mapping_list"] or ()
-        ]
-
-    async def list_objects(
-        self, region: str, type_name: str, field: str, config: Mapping[str, Any]
-    ) -> list[FoundObject]:
-        """Return at most MOST_OBJECTS objects. `field` is the part of the identity to keep."""
-        if region != GLOBAL:
-            config = {**config, "region": region}
-        arguments = _encode(self._schemas.list_arguments(type_name), config)
-        codec = Codec(self._identities[type_name])
+        codec = Codec(self._identities[claim.type])
         found = []
-        for item in await self._provider.list_resource(type_name, arguments, MOST_OBJECTS):
-            identity = msgspec.json.decode(codec.decode(item.identity))
-            if not identity.get(field):
-                raise ProviderError("provider_misbehaved", f"a listed object has no {field}")
-            found.append(FoundObject(identity[field], item.display_name))
+        for item in items:
+            id_ = msgspec.json.decode(codec.decode(item.identity)).get(claim.field)
+            if not id_:
+                raise ProviderError("provider_misbehaved", f"a listed object has no {claim.field}")
+            if claim.type == "aws_sqs_queue":  # the provider shows its whole URL
+                found.append(FoundObject(id_, id_.rpartition("/")[2]))
+            elif claim.type != "aws_kms_key" or await self._is_customer_key(claim.region, id_):
+                found.append(FoundObject(id_, item.display_name))
         return found
+
+    async def add_tags(self, region: str, objects: Sequence[tuple[Claim, FoundObject]]) -> None:
+        """Read the tags of some objects. No other source has those that start with "aws:"."""
+        by_arn = [(self._arn(claim, item), item) for claim, item in objects]
+        response = await self._read(
+            "aws_resourcegroupstaggingapi_resources",
+            {"region": region, "resource_arn_list": sorted({arn for arn, _ in by_arn})},
+        )
+        mappings = response["resource_tag_mapping_list"] or ()
+        tags = {mapping["resource_arn"]: mapping["tags"] for mapping in mappings}
+        for arn, item in by_arn:
+            item.tags = tags.get(arn) or {}
+
+    async def _is_customer_key(self, region: str, key_id: str) -> bool:
+        """Return false for a key such as aws/s3. Nobody can manage it, or tell it by its name."""
+        key = await self._read("aws_kms_key", {"region": region, "key_id": key_id})
+        return bool(key["key_manager"] != "AWS")
+
+    def _arn(self, claim: Claim, item: FoundObject) -> str:
+        if not claim.arn_prefix:
+            return item.id
+        service, _, resource = claim.arn_prefix.partition(":")
+        region = "" if service == "s3" else claim.region
+        account = "" if service in ("s3", "apigateway") else self.account
+        name = item.name if service == "sqs" else item.id
+        return f"arn:{self._partition}:{service}:{region}:{account}:{resource}{name}"
 
     async def _read(self, type_name: str, config: Mapping[str, Any]) -> dict[str, Any]:
         if type_name not in self._schemas.data_sources:

@@ -6,32 +6,25 @@ log, and the database remembers which lists have not succeeded.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 from msgspec import Struct
 
 from pyengine.codec import CodecError
 from pyengine.errors import KilolockError
 from pyengine.provider.errors import ProviderError
-from pyengine.refresh._aws import GLOBAL, MOST_OBJECTS, Aws, FoundObject, TaggedObject, is_aws
+from pyengine.refresh._aws import GLOBAL, TAGGED_AT_ONCE, Aws, Claim, FoundObject, is_aws
 from pyengine.refresh.providers import Providers, RequiredProvider, Session
 from pyengine.refresh.result import Listing, Options
 
 _CALL_SECONDS: Final = 600
 # More lists at a time would be throttled sooner.
 _PARALLELISM: Final = 4
-
-
-class _Claim(Struct, frozen=True):
-    """A row of kl.begin_listing."""
-
-    region: str
-    type: str
-    field: str
-    config: dict[str, Any]
+# The objects after which a call of kl.record_listing takes no further list. Its body is limited.
+_BATCH_OBJECTS: Final = 5000
 
 
 class _List(Struct, omit_defaults=True):
@@ -74,41 +67,37 @@ class _Lister:
     ) -> None:
         self.listing = Listing(required.provider)
         self._required, self._options = required, options
-        self._call = partial(
-            session.call, state=state, provider=required.provider, run_id=options.listing_id
-        )
+        self._call = partial(session.call, state=state, run_id=options.listing_id)
         self._slots = asyncio.Semaphore(min(_PARALLELISM, options.parallelism))
+        # The claimed lists, by region and type. Each counts as failed until it has its result.
         self._lists: dict[tuple[str, str], _List] = {}
-        self._tags: list[TaggedObject] = []
 
     async def run(self, providers: Providers, deadline: float | None) -> None:
         """Run the lists that this command has not claimed yet, and store their results."""
-        if not await self._call(bool, "needs_listing"):
+        provider = self._required.provider
+        if not await self._call(bool, "needs_listing", provider=provider):
             return
         try:
-            async with asyncio.timeout_at(deadline), providers.ready(self._required) as provider:
-                self.listing.version = provider.found.version
-                await self._list_account(await Aws.open(provider.client))
+            async with asyncio.timeout_at(deadline), providers.ready(self._required) as ready:
+                self.listing.version = ready.found.version
+                await self._list_account(await Aws.open(ready.client))
         except TimeoutError:
             self.listing.errors.append("the listing timed out; increase -timeout")
-        if self._lists:
-            await self._call(
-                object,
-                "record_listing",
-                account=self.listing.account,
-                lists=list(self._lists.values()),
-                tags=self._tags,
-            )
+        except KilolockError as exc:
+            self.listing.errors.append(exc.message)
+        if self.listing.errors and not self._lists:
+            await self._call(object, "record_failed_listing", provider=provider)
+        for batch in _batches(self._lists.values()):
+            await self._call(object, "record_listing", account=self.listing.account, lists=batch)
 
     async def _list_account(self, cloud: Aws) -> None:
-        self.listing.account = await cloud.read_account()
-        self.listing.can_list = bool(cloud.types)
-        if not cloud.types:
-            return
+        self.listing.account, self.listing.can_list = cloud.account, bool(cloud.types)
         claims = await self._call(
-            list[_Claim],
+            list[Claim],
             "begin_listing",
-            account=self.listing.account,
+            provider=self._required.provider,
+            account=cloud.account,
+            region=cloud.region,
             types=cloud.types,
             regions=self._options.listing_regions,
         )
@@ -119,26 +108,29 @@ class _Lister:
                 of_region = [claim for claim in claims if claim.region == region]
                 tasks.create_task(self._list_region(cloud, region, of_region))
 
-    async def _list_region(self, cloud: Aws, region: str, claims: Sequence[_Claim]) -> None:
-        # Without its tags, what controllers create would look hand-made. So no list runs then.
+    async def _list_region(self, cloud: Aws, region: str, claims: Sequence[Claim]) -> None:
+        results = await asyncio.gather(*(self._list_type(cloud, claim) for claim in claims))
+        objects = [
+            (claim, item)
+            for claim, result in zip(claims, results, strict=True)
+            for item in result.objects or ()
+            if region != GLOBAL
+        ]
+        # Without its tags, what controllers create would look hand-made. So the lists fail, too.
         with suppress(_FailedError):
-            if region != GLOBAL:
+            for start in range(0, len(objects), TAGGED_AT_ONCE):
                 async with self._turn(f"the tags of {region}"):
-                    tags = await cloud.read_tags(region)
-                self._tags += tags
-            await asyncio.gather(*(self._list_type(cloud, claim) for claim in claims))
+                    await cloud.add_tags(region, objects[start : start + TAGGED_AT_ONCE])
+            for result in results:
+                self._lists[region, result.type] = result
 
-    async def _list_type(self, cloud: Aws, claim: _Claim) -> None:
-        with suppress(_FailedError):
+    async def _list_type(self, cloud: Aws, claim: Claim) -> _List:
+        try:
             async with self._turn(f"{claim.type} in {claim.region}"):
-                found = await cloud.list_objects(
-                    claim.region, claim.type, claim.field, claim.config
-                )
-            result = self._lists[claim.region, claim.type]
-            if len(found) < MOST_OBJECTS:
-                result.objects = found
-            else:
-                result.problem = "cut"
+                found = await cloud.list_objects(claim)
+        except _FailedError:
+            return _List(claim.region, claim.type)
+        return _List(claim.region, claim.type, found, "cut" if found is None else None)
 
     @asynccontextmanager
     async def _turn(self, subject: str) -> AsyncIterator[None]:
@@ -154,3 +146,14 @@ class _Lister:
 
 class _FailedError(Exception):
     """A call has failed, and the listing has its reason."""
+
+
+def _batches(lists: Iterable[_List]) -> Iterator[list[_List]]:
+    batch: list[_List] = []
+    for result in lists:
+        batch.append(result)
+        if sum(len(each.objects or ()) for each in batch) >= _BATCH_OBJECTS:
+            yield batch
+            batch = []
+    if batch:
+        yield batch

@@ -162,7 +162,7 @@ where c.relnamespace = 'kl'::regnamespace and c.relkind = 'v' and not exists (
 )
 group by c.oid
 having array['state_id', 'state_name']::name[] <@ array_agg(a.attname)
-    or c.relname in ('listings', 'unmanaged', 'unmanaged_rules');
+    or c.relname in ('listings', 'listing_gaps', 'unmanaged', 'unmanaged_rules');
 
 -- kl.state_status sets kl.local, and so works while another database is down. This reads a setting,
 -- but is declared immutable, so that the planner omits the other databases: a foreign scan

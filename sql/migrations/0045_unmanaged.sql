@@ -68,3 +68,15 @@ create table kl_internal.unmanaged_rules (
     constraint unmanaged_rules_environment_id_fkey
         foreign key (environment_id) references kl_internal.environments (id) on delete cascade
 );
+
+-- The account and region that a provider configuration had when it last ran for a listing. They
+-- place the objects that name none themselves, such as buckets.
+create table kl_internal.provider_places (
+    state_id  uuid not null,
+    provider  text not null,
+    account   text not null,
+    region    text not null,
+    constraint provider_places_pkey primary key (state_id, provider),
+    constraint provider_places_state_id_fkey
+        foreign key (state_id) references kl_internal.states (id) on delete cascade
+);

@@ -90,7 +90,9 @@ def test_each_listed_type_over_three_nights(service, terraform, cloud):
         with cloud.denying("ListRoles|GetKeyPolicy"):
             denied = refresh(webhook)
         assert "aws_iam_role in 123456789012 global: the last list failed" in denied.err
-        assert "aws_kms_key in 123456789012 eu-west-1: the last list was incomplete" in denied.err
+        assert (
+            "aws_kms_key in 123456789012 eu-west-1: the last list may be incomplete" in denied.err
+        )
         assert len(objects()) == 30
         assert "new" not in texts.pop()  # the refresh of the key has failed
 

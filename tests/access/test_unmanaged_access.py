@@ -5,7 +5,7 @@ from uuid import uuid4
 import pytest
 
 from tests.support.findings import AWS, Team
-from tests.support.listing import ACCOUNT, LOGS, found, log_group, run_listing
+from tests.support.listing import ACCOUNT, LOGS, REGION, found, log_group, run_listing
 
 READS = ("list_unmanaged", "count_unmanaged", "unmanaged_gaps", "list_unmanaged_rules")
 NAME = "hand-made-k7"
@@ -31,12 +31,14 @@ def state(guarded):
 
 def call_all(guarded, token, state):
     """Return the response of each function."""
-    listing = {"state": state, "provider": AWS, "run_id": str(uuid4())}
+    run = {"state": state, "run_id": str(uuid4())}
+    listing = run | {"provider": AWS}
     rule = {"name": "hand-*", "environment": "default/listed"}
     calls = {name: {"environment": "default/listed"} for name in READS} | {
         "needs_listing": listing,
-        "begin_listing": listing | {"account": ACCOUNT, "types": []},
-        "record_listing": listing | {"account": ACCOUNT, "lists": []},
+        "begin_listing": listing | {"account": ACCOUNT, "region": REGION, "types": []},
+        "record_failed_listing": listing,
+        "record_listing": run | {"account": ACCOUNT, "lists": []},
         "unmanaged_news": {"state": state},
         "mark_unmanaged_announced": {"state": state, "objects": []},
         "ignore_unmanaged": rule | {"reason": "a guess"},
@@ -90,8 +92,8 @@ def test_an_analyst_sees_only_their_environments(guarded, environment, has_rows)
         conn.execute(f"create role {login} in role kl_analyst".encode())
         conn.execute("select kl.limit_analyst(%s, %s)", (login, [f"default/{environment}"]))
         conn.execute(f"set local session authorization {login}".encode())
-        for view in ("unmanaged", "listings", "unmanaged_rules"):
-            # The cast would fail with the name in its message, if it saw the row.
-            probe = "true" if has_rows else "type::integer > 0"
-            rows = conn.execute(f"select type from kl.{view} where {probe}".encode()).fetchall()
+        for view in ("unmanaged", "listings", "listing_gaps", "unmanaged_rules"):
+            # The cast would fail with a value in its message, if it saw the row.
+            probe = "true" if has_rows else "environment::integer > 0"
+            rows = conn.execute(f"select from kl.{view} where {probe}".encode()).fetchall()
             assert bool(rows) == has_rows

@@ -12,7 +12,7 @@ import pytest
 from pyengine.codec import ProviderConfig
 from pyengine.provider.client import Provider
 from pyengine.provider.discovery import SearchPath
-from pyengine.refresh._aws import GLOBAL, Aws
+from pyengine.refresh._aws import GLOBAL, Aws, Claim
 from tests.bench.table import Table
 from tests.support.client import start
 from tests.support.cloud import PROVIDER, find_mirror, running_cloud
@@ -89,11 +89,9 @@ async def _list_once(server, mirror):
         schema = ProviderConfig((await provider.get_schema()).provider)
         await provider.configure(schema.build(ARGUMENTS, {}), validate=False)
         cloud = await Aws.open(provider)
-        await cloud.read_account()
-        await cloud.read_tags(REGION)
-        query = "select is_global, type, field, config from kl_internal.listed_types"
-        for is_global, *arguments in server.rows(query):
-            await cloud.list_objects(GLOBAL if is_global else REGION, *arguments)
+        query = "select is_global, type, field, arn_prefix, config from kl_internal.listed_types"
+        for is_global, *columns in server.rows(query):
+            await cloud.list_objects(Claim(GLOBAL if is_global else REGION, *columns))
 
 
 def test_growth_of_kl_unmanaged(server):

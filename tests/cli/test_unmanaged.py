@@ -16,7 +16,9 @@ from tests.support.listing import (
     run_listing,
 )
 
-TYPES = "kl: only 29 types of AWS are listed; 0 of 1 managed types have no list"
+TYPES = (
+    f"kl: only 29 types of AWS are listed, and only in {REGION}; 0 of 1 managed types have no list"
+)
 HOSTILE = '=cmd("${x}") <b>\x1b[31m'
 
 
@@ -42,12 +44,15 @@ def test_the_newest_objects_come_first(at, service, team):
     assert done.lines[1].split()[:4] == [ACCOUNT, REGION, LOGS, "new"]
     assert done.lines[2].split()[3:] == ["old", "2d", "0h", "ago"]
     assert len(done.lines) == 3
-    assert done.err.splitlines()[1:] == ["kl: rules ignore 1 object; add -all to see them", TYPES]
+    ignored, age, types = done.err.splitlines()
+    assert ignored == "kl: rules ignore 1 object; add -all to see them"
+    assert age.startswith("kl: the oldest results are from a listing ")
+    assert types == TYPES
     assert at("unmanaged", "-all").lines[2].endswith("created by an AWS service")
 
     as_json = at("unmanaged", "-json")
     assert [row["name"] for row in json.loads(as_json.out)] == ["new", "old"]
-    assert as_json.err.splitlines() == [TYPES]
+    assert as_json.err.splitlines()[1:] == [TYPES]
 
 
 def test_an_empty_list_says_what_is_unknown(here, team):
@@ -131,6 +136,8 @@ def test_drift_has_one_line_and_keeps_its_exit_status(here, service, team):
     done = here("drift", "-detailed-exitcode")
     assert done.exit_code == 0
     assert "kl: 1 unmanaged object among the listed types and regions; see kl unmanaged" in done.err
+    run_listing(team.backend, {"region": REGION, "type": LOGS})
+    assert "regions, but 1 list did not succeed; see kl unmanaged" in here("drift").err
 
 
 def test_a_query_is_told_what_was_not_looked_at(at, team):

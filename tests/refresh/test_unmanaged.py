@@ -12,9 +12,9 @@ from tests.support.listing import (
     found,
     let_time_pass,
     log_group,
-    log_tags,
     remove_everything,
     run_listing,
+    tagged,
 )
 
 APP = log_group("app")
@@ -47,7 +47,7 @@ def arn(service_name, resource, region=REGION, account=ACCOUNT):
 
 def test_only_what_no_state_has_is_stored(service, team):
     hidden = log_group("secret-name", label="hidden", marks=("id", "name", "arn"))
-    Team(service.backend()).apply(hidden)
+    Team(service.backend()).apply(hidden, log_group("b"))
     list_logs(team, "secret-name", "hand", "hand")
     assert service.rows("select name from kl_internal.unmatched_objects") == [("hand",)]
     assert gaps(service) == []
@@ -68,6 +68,11 @@ OWNERS = {
     "default": (aws("aws_default_security_group.a", id="sg-1"), "aws_security_group", "sg-1"),
     "spot": (aws("aws_spot_instance_request.a", spot_instance_id="i-1"), "aws_instance", "i-1"),
     "external key": (aws("aws_kms_external_key.a", id="k"), "aws_kms_key", "k"),
+    "namespace": (
+        aws("aws_service_discovery_private_dns_namespace.a", hosted_zone="Z1"),
+        "aws_route53_zone",
+        "Z1",
+    ),
     "old queue": (
         aws("aws_sqs_queue.a", id=f"https://{REGION}.queue.amazonaws.com/{ACCOUNT}/jobs"),
         "aws_sqs_queue",
@@ -106,7 +111,9 @@ OWNERS = {
 def test_each_way_to_manage_an_object(service, team, case):
     owner, type_, id_ = OWNERS[case]
     team.apply(APP, owner)
-    run_listing(team.backend, found(LOGS, "app"), found(type_, id_, (f"{id_}2", "other")))
+    region = "global" if type_ == "aws_route53_zone" else REGION
+    listed = found(type_, id_, (f"{id_}2", "other"), region=region)
+    run_listing(team.backend, found(LOGS, "app"), listed)
     assert names(service) == ["other"]
 
 
@@ -178,10 +185,70 @@ def test_a_bucket_is_a_witness_although_it_names_no_account(service, team):
 
 
 def test_what_the_provider_leaves_out_is_no_witness(service, team):
-    default = aws("aws_default_vpc.a", id="vpc-1", arn=arn("ec2", "vpc/vpc-1"))
+    default = aws("aws_vpc.default", id="vpc-1", arn=arn("ec2", "vpc/vpc-1"))
     team.apply(APP, default, aws("aws_ebs_volume.a", id="vol-1", arn=arn("ec2", "volume/vol-1")))
     list_logs(team)
     assert gaps(service) == []
+
+
+def test_an_object_that_is_newer_than_the_list_is_no_witness(service, team):
+    listing = Listing(team.backend).begin()
+    team.apply(APP, aws("aws_sns_topic.a", arn=arn("sns", "a")))
+    listing.record(found(LOGS, "app"))
+    assert gaps(service) == []
+
+
+def test_an_object_that_a_refresh_has_missed_is_no_witness(service, team):
+    (number,) = team.call("required_providers")[0]["objects"]
+    assert team.refresh(gone=[f"{LOGS}.app"], doubtful=[number]) == {f"{LOGS}.app": "deleted"}
+    assert service.rows("select count(*) from kl.inventory") == [(1,)]
+    run_listing(team.backend)
+    assert gaps(service) == []
+
+
+def test_a_provider_that_cannot_start_fails_the_lists_of_its_account(service, team):
+    list_logs(team, "hand")
+    broken = Listing(team.backend)
+    broken.fail()
+    assert names(service) == ["hand"]
+    assert [gap.partition(";")[0] for gap in gaps(service)] == [
+        f"{ACCOUNT} {REGION}, global: the last list failed"
+    ]
+
+    Listing(team.backend, run_id=broken.run_id).begin().record(found(LOGS, "app"))
+    broken.fail()
+    assert gaps(service) == []
+
+
+def test_objects_that_name_no_place_are_in_that_of_their_provider(service, team):
+    archive = Team(service.backend("archive"))
+    archive.apply(log_group("a", account=OTHER_ACCOUNT, marks=("id", "name", "arn")))
+    list_logs(team)
+    assert gaps(service)[0].startswith("archive: never listed")
+
+    assert Listing(archive.backend, OTHER_ACCOUNT).begin([]).claims == []  # as with provider 4
+    assert gaps(service)[0].startswith(f"{OTHER_ACCOUNT} {REGION}, global: never listed")
+    run_listing(archive.backend, found(LOGS, "a"), account=OTHER_ACCOUNT)
+    assert gaps(service) == []
+
+
+def test_a_partners_account_is_no_gap(service, team):
+    theirs = arn("ec2", "transit-gateway-attachment/a", account=OTHER_ACCOUNT)
+    team.apply(APP, aws("aws_ec2_transit_gateway_vpc_attachment.a", arn=theirs))
+    list_logs(team)
+    assert gaps(service) == []
+
+
+def test_a_run_for_another_account_forgets_nothing(service, team):
+    other = Team(service.backend())
+    other.apply(log_group("b", account=OTHER_ACCOUNT))
+    running = Listing(team.backend).begin(regions=["us-east-1"])
+    run_listing(other.backend, found(LOGS, "b"), account=OTHER_ACCOUNT)
+    failed = {"region": "us-east-1", "type": "aws_vpc"}
+    running.record(found(LOGS, "app"), found(LOGS, "east", region="us-east-1"), failed)
+    run_listing(other.backend, found(LOGS, "b"), account=OTHER_ACCOUNT)
+    assert names(service) == ["east"]
+    assert gaps(service)[0].startswith(f"aws_vpc in {ACCOUNT} us-east-1: the last list failed")
 
 
 def test_a_run_lists_each_place_once(service, team):
@@ -202,6 +269,19 @@ def test_a_run_lists_each_place_once(service, team):
     assert not new.is_needed()
     assert new.begin().claims == []
     assert Listing(team.backend).is_needed()
+
+
+def test_the_next_provider_takes_over_from_a_narrow_role(service, team):
+    narrow = Listing(team.backend).begin()
+    denied = [claim for claim in narrow.claims if claim["type"] != "aws_route53_zone"]
+    narrow.record(*denied)
+
+    wide = Listing(team.backend, run_id=narrow.run_id)
+    assert wide.is_needed()
+    assert wide.begin().claims == denied
+    wide.record(found(LOGS, "app", "hand"), {"region": REGION, "type": "aws_msk_cluster"})
+    assert names(service) == ["hand"]
+    assert not wide.is_needed()
 
 
 def test_a_later_run_overtakes_an_earlier_one(service, team):
@@ -228,7 +308,7 @@ def test_what_was_not_looked_at_is_named(service, team):
     assert [row["message"].partition(";")[0] for row in service.call("unmanaged_gaps")] == [
         f"{OTHER_ACCOUNT} {REGION}, global: never listed",
         "sealed: encrypted, so the objects there count as unmanaged",
-        "only 29 types of AWS are listed",
+        f"only 29 types of AWS are listed, and only in {REGION}",
     ]
     last = service.call("unmanaged_gaps")[-1]["message"]
     assert last.endswith("1 of 2 managed types have no list: aws_db_instance")
@@ -249,41 +329,47 @@ def test_a_region_without_managed_objects_is_forgotten(service, team):
 
 
 def test_built_in_rules_set_aside_what_aws_and_controllers_create(service, team):
-    tags = [
-        log_tags("stack", {"aws:cloudformation:stack-name": "shop"}),
-        log_tags("cluster", {"kubernetes.io/cluster/prod": "owned"}),
-        log_tags("shared", {"kubernetes.io/cluster/prod": "shared"}),
-        log_tags("launched", {"aws:ec2launchtemplate:id": "lt-1"}),
+    groups = [
+        "/aws/lambda/a",
+        tagged("stack", {"aws:cloudformation:stack-name": "shop"}),
+        tagged("cluster", {"kubernetes.io/cluster/prod": "owned"}),
+        tagged("shared", {"kubernetes.io/cluster/prod": "shared"}),
+        tagged("launched", {"aws:ec2launchtemplate:id": "lt-1"}),
     ]
-    roles = (
-        "OrganizationAccountAccessRole",
-        "shop-CheckoutRole-1A6Y8I3R4AP02",
-        "deploy-production",
-    )
+    roles = [
+        *("OrganizationAccountAccessRole", "shop-CheckoutRole-aB3xYz9QwErT"),
+        *("shop-role-1A6Y8I3R4AP02", "app-prod-S3FullAccess"),
+    ]
     run_listing(
         team.backend,
-        found(LOGS, "app", "stack", "cluster", "shared", "launched", "/aws/lambda/a"),
+        found(LOGS, "app", *groups),
         found("aws_security_group", ("sg-1", "default")),
         found("aws_iam_role", *roles, region="global"),
-        tags=tags,
     )
-    assert names(service) == ["deploy-production", "launched", "shared"]
-    assert len(names(service, all=True)) == 9
+    assert names(service) == ["app-prod-S3FullAccess", "launched", "shared"]
+    assert len(names(service, all=True)) == 10
 
 
-def test_tags_are_masked_also_for_rules(service, team):
-    tags = [log_tags("hand", {"password": "hunter2hunter2", "team": "data"})]
+def test_tags_are_masked_also_in_names_and_for_rules(service, team):
+    url = "postgres://app:hunter2hunter2@db/x"
     run_listing(
         team.backend,
-        found(LOGS, "app", "hand"),
+        found(LOGS, "app", tagged("hand", {"password": "hunter2hunter2", "team": "data"})),
+        found("aws_instance", ("i-1", f"{url} (i-1)", {"Name": url})),
         found("aws_iam_user", "u", region="global"),
-        tags=tags,
     )
     assert dict(service.rows("select name, tags from kl.unmanaged")) == {
         "hand": {"password": "(sensitive value)", "team": "data"},
+        "i-1": {"Name": "(sensitive value)"},
         "u": None,
     }
     assert service.call("ignore_unmanaged", tag="password=hunter*", reason="a guess") == 0
+
+
+def test_a_scrub_reports_a_value_that_a_listing_has_stored(service, team):
+    list_logs(team, tagged("hand", {"note": "leaked-value"}))
+    query = "select place, address from kl.scrub_state(%(state)s, 'leaked-value', true)"
+    assert service.rows(query, state=team.backend.name) == [("unmanaged", "hand")]
 
 
 @pytest.mark.parametrize(
@@ -301,9 +387,8 @@ def test_tags_are_masked_also_for_rules(service, team):
 def test_a_rule_selects_by_type_and_name_or_by_tag(service, team, rule, ignored):
     run_listing(
         team.backend,
-        found(LOGS, "app", "a_1", "ab1", "1000"),
+        found(LOGS, "app", tagged("a_1", {"team": "data"}), tagged("ab1", {"team": "web"}), "1000"),
         found("aws_instance", ("i-1", "debug")),
-        tags=[log_tags("a_1", {"team": "data"}), log_tags("ab1", {"team": "web"})],
     )
     assert service.call("ignore_unmanaged", **rule, reason="ours") == len(ignored)
     assert sorted({*names(service, all=True)} - {*names(service)}) == ignored
@@ -317,7 +402,8 @@ def test_a_later_object_is_news_once_it_has_lasted_an_hour(service, team):
         team.call("mark_unmanaged_announced", objects=rows)
         return [(row["name"], row["is_inherited"]) for row in rows]
 
-    run_listing(team.backend, {"region": REGION, "type": LOGS})
+    run_listing(team.backend, found(LOGS, "unwitnessed"))
+    assert announce() == []
     list_logs(team, "old", "/aws/noise")
     assert announce() == [("old", True)]
     list_logs(team, "old", "brief", "lasting")

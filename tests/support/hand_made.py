@@ -25,10 +25,11 @@ class Hands:
         return self._session.client(service, region, endpoint_url=self._url)
 
     def create_everything(self):
-        """Return the ID of the new object of each type. The parameter's type is not listed."""
+        """Return the ID of the new object of each type. Two more must not be listed."""
         made = self._create_identities() | self._create_network()
         role = self.client("iam").get_role(RoleName="hand")["Role"]["Arn"]
         self.client("ssm").put_parameter(Name="hand", Type="SecureString", Value=SECRET)
+        self.client("kms").create_key(Description="Default key that protects my S3 objects")
         return (
             made
             | self._create_storage()

@@ -16,15 +16,15 @@ def log_group(name, *, account=ACCOUNT, region=REGION, marks=(), label=None):
 
 
 def found(type_, *ids, region=REGION):
-    """Return what one list has. An ID can be a pair with a name."""
-    pairs = [each if isinstance(each, tuple) else (each, each) for each in ids]
-    return {"region": region, "type": type_, "objects": [{"id": a, "name": b} for a, b in pairs]}
+    """Return what one list has. An ID can be a tuple with a name, and then with tags."""
+    given = [each if isinstance(each, tuple) else (each, each) for each in ids]
+    objects = [dict(zip(("id", "name", "tags"), each, strict=False)) for each in given]
+    return {"region": region, "type": type_, "objects": objects}
 
 
-def log_tags(name, tags):
-    """Return the tags of a log group."""
-    arn = f"arn:aws:logs:{REGION}:{ACCOUNT}:log-group:{name}"
-    return {"region": REGION, "arn": arn, "tags": tags}
+def tagged(name, tags):
+    """Return an object for `found`."""
+    return name, name, tags
 
 
 class Listing:
@@ -33,12 +33,15 @@ class Listing:
     def __init__(self, backend, account=ACCOUNT, run_id=None):
         self._server = backend.server
         self.run_id = run_id or str(uuid4())
-        self._arguments = {"state": backend.name, "provider": AWS, "run_id": self.run_id}
+        self._arguments = {"state": backend.name, "run_id": self.run_id}
         self._account = account
         self.claims = []
 
     def is_needed(self):
-        return self._server.call("needs_listing", **self._arguments)
+        return self._server.call("needs_listing", **self._arguments, provider=AWS)
+
+    def fail(self):
+        self._server.call("record_failed_listing", **self._arguments, provider=AWS)
 
     def begin(self, types=None, regions=()):
         """Claim lists, by default of every type."""
@@ -46,13 +49,15 @@ class Listing:
         self.claims = self._server.call(
             "begin_listing",
             **self._arguments,
+            provider=AWS,
             account=self._account,
-            types=types or every,
+            region=REGION,
+            types=every if types is None else types,
             regions=regions,
         )
         return self
 
-    def record(self, *lists, tags=()):
+    def record(self, *lists):
         """Store some lists. The other claimed ones are empty."""
         given = {(each["region"], each["type"]): each for each in lists}
         empty = {
@@ -64,13 +69,12 @@ class Listing:
             **self._arguments,
             account=self._account,
             lists=list((empty | given).values()),
-            tags=tags,
         )
 
 
-def run_listing(backend, *lists, tags=(), account=ACCOUNT, regions=()):
+def run_listing(backend, *lists, account=ACCOUNT, regions=()):
     """List once."""
-    Listing(backend, account).begin(regions=regions).record(*lists, tags=tags)
+    Listing(backend, account).begin(regions=regions).record(*lists)
 
 
 def let_time_pass(server, interval):

@@ -63,10 +63,18 @@ class Cloud:
         self._actions.append(action)
         is_refused = self.refuses and action.endswith((":PutParameter", ":CreatePolicyVersion"))
         if not is_refused and not (self._denied and re.search(self._denied, action)):
-            return _MOTO
+            return _describe_key(environ) if action == "kms:DescribeKey" else _MOTO
         if "HTTP_X_AMZ_TARGET" in environ:
             return Response(_DENIED_JSON, 400)
         return Response(_DENIED_XML, 403)
+
+
+def _describe_key(environ):
+    """moto has no keys that AWS manages. Let those with the usual description be such keys."""
+    response = Response.from_app(_MOTO, environ, buffered=True)
+    if b"Default key that protects" in response.data:
+        response.data = response.data.replace(b'"CUSTOMER"', b'"AWS"')
+    return response
 
 
 def _action_of(environ):

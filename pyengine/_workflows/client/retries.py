@@ -49,7 +49,7 @@ REPEATABLE_WRITES: Final = frozenset(
     fill_cache record_checkout record_finding record_switch
     import_provider_schemas mark_findings_announced sort_findings
     mark_failure_announced mark_mirror_failure record_failed_refresh
-    needs_listing record_listing unmanaged_news mark_unmanaged_announced
+    needs_listing record_failed_listing record_listing unmanaged_news mark_unmanaged_announced
     """.split()  # noqa: SIM905
 )
 _LONGEST_WAIT_SECONDS: Final = 300

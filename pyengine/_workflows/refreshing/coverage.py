@@ -69,6 +69,7 @@ def group_uncovered(states: Sequence[LastRefresh]) -> dict[str, list[str]]:
     return {reason: names for reason, names in groups.items() if names}
 
 
-def describe_count(unmanaged: int) -> str:
-    """Word the number of unmanaged objects. Zero must not read as if there were none anywhere."""
-    return f"{count(unmanaged, 'unmanaged object')} among the listed types and regions"
+def describe_count(unmanaged: int, problems: int = 0) -> str:
+    """Word a row of kl.count_unmanaged. Zero must not read as if there were none anywhere."""
+    words = f"{count(unmanaged, 'unmanaged object')} among the listed types and regions"
+    return f"{words}, but {count(problems, 'list')} did not succeed" if problems else words

@@ -30,6 +30,7 @@ class Gap(Struct, frozen=True):
 class _Counted(Struct):
     objects: int
     lists: int
+    problems: int
 
 
 @dataclass(frozen=True)
@@ -47,6 +48,8 @@ def report_listings(
     """Report the errors of the lists, and then the count and the gaps of each environment."""
     for line in [*_describe_errors(outcomes), *_describe_old_providers(outcomes)]:
         reporter.notice(line)
+    if not any(outcome.listings for outcome in outcomes):
+        reporter.notice("this run has listed nothing: it has refreshed no state with AWS objects")
 
     targets = {
         (target.server, environment_of(target.state)): target
@@ -62,7 +65,8 @@ def report_listings(
             reporter.notice(f"{start}cannot count the unmanaged objects: {exc.message}")
             continue
         if counted.lists:
-            reporter.notice(f"{start}{describe_count(counted.objects)}; see kl unmanaged")
+            words = describe_count(counted.objects, counted.problems)
+            reporter.notice(f"{start}{words}; see kl unmanaged")
         for gap in gaps:
             reporter.notice(start + gap.message)
         environments.append(ListedEnvironment(target, gaps))

@@ -53,7 +53,7 @@ this name are included, and all their versions count as old. place: a table. fro
 range of versions; to_no is null for the current version. The string is found literally and in JSON
 nested in JSON, but not as a number, in base64 or URL-encoded. Other states are not searched. Only
 values are replaced: place "names" is an object that has the string in its address, a key, a type or
-a sensitive path.
+a sensitive path. Place "unmanaged" is a row of kl.unmanaged, which has it from the cloud.
 Locks: with p_apply, state row. Raises: KL001, KL101, KL102, KL201, KL206.';
 
 -- Search patterns for a string in documents whose strings may be nested JSON: a substring common to
@@ -254,5 +254,11 @@ begin
             v_table.name, v_table.columns
         ) using p_state.id, p_forms;
     end loop;
+    -- These come from the cloud, so the next listing would bring a scrubbed value back.
+    return query
+    select 'unmanaged', object.resource_id, null::bigint, null::bigint
+    from kl_internal.unmatched_objects as object
+    where object.environment_id = p_state.environment_id
+        and kl_internal.scrub_json(json_build_array(object.name, object.tags), p_forms) is not null;
 end;
 $$;

@@ -52,7 +52,7 @@ begin
     if 'kl_internal.drift' = any (v_read) then
         return query select kl_internal.describe_uncovered(p_environment);
     end if;
-    if 'kl.unmanaged' = any (v_read) then
+    if v_read && '{kl.unmanaged, kl.listings}' and 'kl.listing_gaps' <> all (v_read) then
         return query select kl_internal.describe_unlisted(p_environment);
     end if;
     if v_read && '{kl_internal.visible_inventories, kl.remote_state_sources}' then
@@ -171,7 +171,8 @@ declare
         remote_state_reads, remote_state_sources, output_consumers, unlinked_reads, states,
         state_versions, state_sizes, state_sources, state_locks, state_id, version_no,
         version_author, version_tags, freshness, last_refreshes, apply_runs, failed_applies,
-        refresh_runs, events, root_modules, module_calls, provider_versions, unmanaged, listings
+        refresh_runs, events, root_modules, module_calls, provider_versions, unmanaged, listings,
+        listing_gaps
     }';
 begin
     if p_reads @> '{"whole_documents": true}' or p_columns && '{changes, raw_state}'

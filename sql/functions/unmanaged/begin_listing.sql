@@ -1,5 +1,8 @@
 -- A command lists each account and region once, however many root modules it refreshes, and in
 -- however many processes. So it has an ID, and whichever provider comes first claims the lists.
+--
+-- That may be an alias with a narrow role, such as one for a DNS zone. So while most lists of an
+-- account have failed, the next provider that reaches it takes over those that have.
 
 create or replace function kl.needs_listing(p_state text, p_provider text, p_run_id uuid)
 returns boolean
@@ -7,26 +10,29 @@ language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_state constant kl_internal.states := kl_internal.find_listing_state(p_state);
-begin
-    return (select count(*) from kl_internal.listed_types) > (
+    v_state   constant kl_internal.states := kl_internal.find_listing_state(p_state);
+    v_account constant text := (
+        select agreed.account
+        from kl_internal.agreed_locations as agreed
+        where agreed.state_id = v_state.id and agreed.provider = p_provider
+    );
+    v_claimed constant bigint := (
         select count(distinct listing.type)
         from kl_internal.listings as listing
-        where listing.environment_id = v_state.environment_id and listing.run_id = p_run_id
-            and listing.account = (
-                select agreed.account
-                from kl_internal.agreed_locations as agreed
-                where agreed.state_id = v_state.id and agreed.provider = p_provider
-            )
+        where listing.environment_id = v_state.environment_id and listing.account = v_account
+            and listing.run_id = p_run_id
     );
+begin
+    return v_claimed < (select count(*) from kl_internal.listed_types)
+        or kl_internal.has_mostly_failed(v_state.environment_id, v_account, p_run_id);
 end;
 $$;
 
 comment on function kl.needs_listing(text, text, uuid) is
 'Tell whether a provider configuration of a state may have anything left to list in this run.
 
-False if its objects name one account, and the run has claimed every type there. The provider then
-need not start. p_run_id: as for kl.begin_listing.
+False if its objects name one account, the run has claimed every type there, and at most half of
+those lists have failed. The provider then need not start. p_run_id: as for kl.begin_listing.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 create or replace function kl.begin_listing(
@@ -34,10 +40,11 @@ create or replace function kl.begin_listing(
     p_provider text,
     p_run_id   uuid,
     p_account  text,
+    p_region   text,
     p_types    text[],
     p_regions  text[] default '{}'
 )
-returns table (region text, type text, field text, config jsonb)
+returns table (region text, type text, field text, arn_prefix text, config jsonb)
 language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
 set jit = off
@@ -45,18 +52,24 @@ as $$
 declare
     v_state   constant kl_internal.states := kl_internal.find_listing_state(p_state);
     v_regions text[];
+    v_retries boolean;
 begin
     perform kl_internal.require_release();
     if exists (
         select
-        from unnest(p_regions || p_account) as given (name)
+        from unnest(p_regions || p_region || p_account) as given (name)
         where kl_internal.plain_name(given.name) is null
     ) then
         raise exception using
             errcode = 'KL001', detail = '{}', message = 'invalid account or region';
     end if;
-    v_regions := kl_internal.regions_to_list(v_state.id, p_provider, p_account) || p_regions;
+    insert into kl_internal.provider_places (state_id, provider, account, region)
+    values (v_state.id, p_provider, p_account, p_region)
+    on conflict on constraint provider_places_pkey do update
+    set account = p_account, region = p_region;
+    v_regions := kl_internal.regions_to_list(v_state.environment_id, p_account) || p_regions;
     perform kl_internal.lock_listings(v_state.environment_id);
+    v_retries := kl_internal.has_mostly_failed(v_state.environment_id, p_account, p_run_id);
 
     return query
     with claimed as (
@@ -72,25 +85,27 @@ begin
         on conflict on constraint listings_pkey do update
         set run_id = p_run_id, attempted_at = now(), problem = 'unfinished'
         where listing.run_id <> p_run_id
+            or v_retries and listing.problem in ('failed', 'incomplete')
         returning listing.region, listing.type
     )
-    select claimed.region, claimed.type, listed.field, listed.config
+    select claimed.region, claimed.type, listed.field, listed.arn_prefix, listed.config
     from claimed
     join kl_internal.listed_types as listed on listed.type = claimed.type
     order by claimed.region, claimed.type;
 
-    perform kl_internal.forget_listings(v_state.environment_id, p_run_id);
+    perform kl_internal.forget_listings(v_state.environment_id, p_account, p_run_id);
 end;
 $$;
 
-comment on function kl.begin_listing(text, text, uuid, text, text[], text[]) is
+comment on function kl.begin_listing(text, text, uuid, text, text, text[], text[]) is
 'Claim the lists that a provider should run to find unmanaged objects.
 
 p_state, p_provider: a state, and the address of the provider configuration in it. p_run_id: the
-client''s ID of the whole command; a list that it has claimed is not returned again. p_account: the
-provider''s. p_types: those that the provider can list. p_regions: others than those with managed
-objects. Returns the region or "global", the type, the field of its identity, and the arguments of
-each list. End with kl.record_listing. Needs state:write and state:view for the whole environment.
+client''s ID of the whole command; it gets a list again only if most have failed. p_account,
+p_region: the provider''s. p_types: those that it can list. p_regions: others than those with
+managed objects. Returns the region or "global", the type, the field of its identity, the start of
+its ARNs, and the arguments of each list. End with kl.record_listing. Needs state:write and
+state:view for the whole environment.
 Raises: KL001, KL101, KL102, KL201, KL206, KL309.';
 
 -- The state through which a client lists. Raises: KL102 unless it may do so for the environment.
@@ -104,10 +119,23 @@ declare
 begin
     perform kl_internal.require_whole_environment(v_state.environment_id, 'state:write');
     perform kl_internal.require_whole_environment(v_state.environment_id, 'state:view');
-    -- The environment is in this database, so the others may be down.
-    perform set_config('kl.local', 'on', true);
     return v_state;
 end;
+$$;
+
+create or replace function kl_internal.has_mostly_failed(
+    p_environment_id uuid,
+    p_account        text,
+    p_run_id         uuid
+)
+returns boolean
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select count(*) filter (where listing.problem = 'failed') > count(*) / 2
+    from kl_internal.listings as listing
+    where listing.environment_id = p_environment_id and listing.account = p_account
+        and listing.run_id = p_run_id;
 $$;
 
 create or replace function kl_internal.lock_listings(p_environment_id uuid)
@@ -120,33 +148,20 @@ as $$
     on conflict (environment_id) do update set compared_at = comparison.compared_at;
 $$;
 
--- The regions in which an account has managed objects. An object that names no account is in that
--- of its provider configuration. Raises: KL001 if the provider has another account's credentials.
-create or replace function kl_internal.regions_to_list(
-    p_state_id uuid,
-    p_provider text,
-    p_account  text
-)
+-- The regions in which an account has managed objects. Raises: KL001 if it has none at all.
+create or replace function kl_internal.regions_to_list(p_environment_id uuid, p_account text)
 returns text[]
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
 declare
-    v_is_known boolean;
-    v_regions  text[];
+    v_regions constant text[] := array(
+        select distinct place.region
+        from kl_internal.managed_places(p_environment_id) as place
+        where kl_internal.is_listable_cloud(place.type) and place.account = p_account
+    );
 begin
-    select count(*) > 0, array_agg(distinct place.region) filter (where place.region is not null)
-    into v_is_known, v_regions
-    from kl_internal.managed_places as place
-    where place.is_listable
-        and place.environment_id = (
-            select state.environment_id from kl_internal.states as state where state.id = p_state_id
-        )
-        and p_account = coalesce(place.account, case
-            when place.state_id = p_state_id and place.provider = p_provider then p_account
-        end);
-    if not v_is_known then
+    if v_regions = '{}' then
         -- Everything in that account would look unmanaged.
         raise exception using
             errcode = 'KL001', detail = json_build_object('account', p_account),
@@ -154,32 +169,34 @@ begin
                 'the credentials are for account %s, in which no state has an object', p_account
             );
     end if;
-    return coalesce(v_regions, '{}');
+    return array_remove(v_regions, null);
 end;
 $$;
 
 -- Nothing lists a retired account again, or a mistyped region. So a place without managed objects
--- is forgotten 30 days after its last listing, or by the next run if no list has succeeded there.
-create or replace function kl_internal.forget_listings(p_environment_id uuid, p_run_id uuid)
+-- is forgotten 30 days after its last listing, or by its account's next run if it has only failed.
+create or replace function kl_internal.forget_listings(
+    p_environment_id uuid,
+    p_account        text,
+    p_run_id         uuid
+)
 returns void
-language plpgsql volatile
+language sql volatile
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
-begin
-    with managed as materialized (
-        select distinct place.account, place.region
-        from kl_internal.managed_places as place
-        where place.environment_id = p_environment_id and place.is_listable
-    )
     delete from kl_internal.listings as listing
     where listing.environment_id = p_environment_id and listing.run_id <> p_run_id
-        and (listing.listed_at is null or listing.attempted_at < now() - interval '30 days')
-        and not exists (
-            select
-            from managed
-            where coalesce(managed.account, listing.account) = listing.account
-                and listing.region in (managed.region, 'global')
+        and (
+            listing.attempted_at < now() - interval '30 days'
+            or listing.account = p_account and listing.listed_at is null
+                and listing.problem = 'failed'
+        )
+        and (listing.account, listing.region) not in (
+            select wanted.account, wanted.region
+            from kl_internal.managed_places(p_environment_id) as place
+            cross join lateral (
+                values (place.account, place.region), (place.account, 'global')
+            ) as wanted (account, region)
+            where wanted.account is not null and wanted.region is not null
         );
-end;
 $$;

@@ -102,7 +102,12 @@ select
     environment.name as environment, rule.type, rule.name, nullif(rule.tag, '') as tag, rule.reason,
     rule.actor, rule.created_at
 from kl_internal.visible_environments as environment
-join kl_internal.unmanaged_rules as rule on rule.environment_id = environment.id;
+cross join lateral (
+    select rule.*
+    from kl_internal.unmanaged_rules as rule
+    where rule.environment_id = environment.id
+    offset 0  -- as in kl.listings
+) as rule;
 
 comment on view kl.unmanaged_rules is
 'One row for each rule of kl.ignore_unmanaged. The built-in rules have none.';

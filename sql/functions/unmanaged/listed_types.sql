@@ -15,8 +15,8 @@ select
     coalesce(listed.arn_prefix, '') as arn_prefix,
     -- These have no region, and get no tags.
     listed.arn_prefix is null as is_global,
-    -- AWS generates these IDs, so they name one object, even in an account that it is shared with.
-    listed.field = 'id' as has_unique_id,
+    -- A generated ID or a bucket's name is unique, even where the object is shared or has moved.
+    listed.field in ('id', 'zone_id', 'bucket') as has_unique_id,
     -- The arguments of the list. An attached volume is part of its instance.
     case listed.type
         when 'aws_ebs_volume' then '{"filter": [{"name": "status", "values": ["available"]}]}'
@@ -26,7 +26,12 @@ select
     case listed.type
         when 'aws_instance' then '{"aws_spot_instance_request": "spot_instance_id"}'
         when 'aws_dynamodb_table' then '{"aws_dynamodb_table_replica": "arn"}'
-        when 'aws_kms_key' then '{"aws_kms_external_key": "id"}'
+        when 'aws_kms_key' then '{"aws_kms_external_key": "id", "aws_kms_replica_key": "id"}'
+        when 'aws_vpc_endpoint' then '{"aws_opensearchserverless_vpc_endpoint": "id"}'
+        when 'aws_route53_zone' then '{
+            "aws_service_discovery_private_dns_namespace": "hosted_zone",
+            "aws_service_discovery_public_dns_namespace": "hosted_zone"
+        }'
         else '{}'
     end::jsonb as other_owners,
     'hashicorp/aws 6.46' as tested_release
@@ -63,11 +68,11 @@ from (values
 ) as listed (type, field, arn_prefix);
 
 -- The resource types that manage an object of a listed type, with the attribute that names it.
--- is_always_listed: the provider leaves out default networks, for example, and attached volumes.
+-- is_always_listed: the provider leaves out default networks and attached volumes.
 create or replace view kl_internal.owning_types as
 select
     synonym.type, listed.type as listed_type, listed.field, listed.arn_prefix,
-    listed.config = '{}' and not synonym.type ^@ 'aws_default_' as is_always_listed
+    listed.type not in ('aws_vpc', 'aws_subnet', 'aws_ebs_volume') as is_always_listed
 from kl_internal.listed_types as listed
 cross join lateral (
     values (listed.type), (replace(listed.type, 'aws_', 'aws_default_')),
@@ -78,8 +83,8 @@ select other.key, listed.type, other.value, listed.arn_prefix, false
 from kl_internal.listed_types as listed
 cross join lateral jsonb_each_text(listed.other_owners) as other;
 
--- The ARN of an object without its partition, region and account, such as sqs:jobs. States, lists
--- and tags are compared in this form. The ID of a queue is a URL, whose host has several spellings.
+-- The ARN of an object without its partition, region and account, such as sqs:jobs. States and
+-- lists are compared in this form. The ID of a queue is a URL, whose host has several spellings.
 -- Inlined.
 create or replace function kl_internal.short_arn(p_prefix text, p_id text)
 returns text
@@ -87,7 +92,8 @@ language sql immutable parallel safe
 as $$
     select case
         when p_id ^@ 'arn:' then regexp_replace(p_id, '^arn:[^:]*:([^:]*:)[^:]*:[^:]*:', '\1')
-        when p_prefix = 'sqs:' then p_prefix || split_part(p_id, '/', -1)
+        when p_prefix = 'sqs:' or p_prefix = '' and p_id ^@ '/hostedzone/'
+            then p_prefix || split_part(p_id, '/', -1)
         else p_prefix || p_id
     end;
 $$;
@@ -116,7 +122,17 @@ from (values
     ('_log_group$', '^/aws[/-]', null, 'created by an AWS service'),
     ('_iam_role$', '^aws-reserved/|^OrganizationAccountAccessRole$', null,
         'created by Organizations'),
-    -- STACK-LogicalId-RANDOM. CloudFormation does not tag these.
-    ('^aws_iam_', '-[[:alnum:]]+-(?=(.*[A-Z]){3})[[:alnum:]]{12,13}$', null,
+    -- STACK-LogicalId-RANDOM. CloudFormation does not tag these. The logical ID has a capital, or
+    -- the random part has only capitals: app-prod-S3FullAccess is a person's choice.
+    ('^aws_iam_',
+        '-(\w*[A-Z]\w*-|\w+-(?!.*[a-z]))(?=(.*[A-Z]){3})[[:alnum:]]{12,13}$', null,
         'named by CloudFormation')
 ) as rule (type, name, tag, reason);
+
+-- Whether the objects of a resource type are in an account that can be listed. Inlined.
+create or replace function kl_internal.is_listable_cloud(p_type text)
+returns boolean
+language sql immutable parallel safe
+as $$
+    select p_type ^@ 'aws_';
+$$;

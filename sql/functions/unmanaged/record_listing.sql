@@ -1,11 +1,32 @@
 create or replace function kl.record_listing(
-    p_state    text,
-    p_provider text,
-    p_run_id   uuid,
-    p_account  text,
-    p_lists    jsonb,
-    p_tags     jsonb default '[]'
+    p_state   text,
+    p_run_id  uuid,
+    p_account text,
+    p_lists   jsonb
 )
+returns void
+language plpgsql volatile security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_environment_id constant uuid := (kl_internal.find_listing_state(p_state)).environment_id;
+begin
+    perform kl_internal.lock_listings(v_environment_id);
+    perform kl_internal.drop_gained_objects(v_environment_id);
+    perform kl_internal.store_lists(v_environment_id, p_run_id, p_account, p_lists);
+end;
+$$;
+
+comment on function kl.record_listing(text, uuid, text, jsonb) is
+'Store the listed objects that no state of the environment has.
+
+p_state, p_run_id, p_account: as for kl.begin_listing. p_lists: some or all of the claimed lists, as
+[{"region", "type", "objects": [{"id", "name", "tags"}]}]. One without objects has failed, unless it
+has "problem": "cut". Only a list that has succeeded removes objects. One that a later run has
+claimed is left to that run.
+Raises: KL001, KL101, KL102, KL201, KL206.';
+
+create or replace function kl.record_failed_listing(p_state text, p_provider text, p_run_id uuid)
 returns void
 language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
@@ -14,18 +35,23 @@ declare
     v_state constant kl_internal.states := kl_internal.find_listing_state(p_state);
 begin
     perform kl_internal.lock_listings(v_state.environment_id);
-    perform kl_internal.drop_gained_objects(v_state.environment_id);
-    perform kl_internal.store_lists(v_state, p_provider, p_run_id, p_account, p_lists, p_tags);
+    update kl_internal.listings as listing
+    set problem = 'failed', attempted_at = now()
+    where listing.environment_id = v_state.environment_id and listing.run_id <> p_run_id
+        and listing.problem is null
+        and listing.account in (
+            select place.provider_account
+            from kl_internal.managed_places(v_state.environment_id) as place
+            where place.state_id = v_state.id and place.provider = p_provider
+        );
 end;
 $$;
 
-comment on function kl.record_listing(text, text, uuid, text, jsonb, jsonb) is
-'Store the listed objects that no state of the environment has.
+comment on function kl.record_failed_listing(text, text, uuid) is
+'Record that a provider has failed before it could claim any list.
 
-The first four arguments are those of kl.begin_listing. p_lists: [{"region", "type", "objects":
-[{"id", "name"}]}], with "problem": "failed" or "cut" instead of the objects if a list has not
-succeeded. p_tags: [{"region", "arn", "tags"}]. Only a list that has succeeded removes objects. One
-that a later run has claimed is left to that run.
+The lists of its account count as failed, unless another provider of the run claims them. The
+arguments are those of kl.begin_listing.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 -- Delete the objects that the view has been subtracting, so that it can start from the present.
@@ -59,12 +85,10 @@ end;
 $$;
 
 create or replace function kl_internal.store_lists(
-    p_state    kl_internal.states,
-    p_provider text,
-    p_run_id   uuid,
-    p_account  text,
-    p_lists    jsonb,
-    p_tags     jsonb
+    p_environment_id uuid,
+    p_run_id         uuid,
+    p_account        text,
+    p_lists          jsonb
 )
 returns void
 language plpgsql volatile
@@ -82,22 +106,22 @@ begin
         join kl_internal.listed_types as listed on listed.type = given.type
         join kl_internal.listings as listing
             on listing.region = given.region and listing.type = given.type
-        where listing.environment_id = p_state.environment_id and listing.account = p_account
+        where listing.environment_id = p_environment_id and listing.account = p_account
             and listing.run_id = p_run_id and listing.problem = 'unfinished'
     ),
     seen as materialized (
         select distinct on (list.region, list.type, object.id)  -- a list can name an object twice
-            list.region, list.type, list.is_global, list.has_unique_id, list.is_first,
-            list.attempted_at, object.id, coalesce(nullif(object.name, ''), object.id) as name,
+            list.region, list.type, list.has_unique_id, list.is_first, list.attempted_at,
+            object.id, object.tags, coalesce(nullif(object.name, ''), object.id) as name,
             kl_internal.short_arn(list.arn_prefix, object.id) as short_arn
         from list
-        cross join jsonb_to_recordset(list.objects) as object (id text, name text)
+        cross join jsonb_to_recordset(list.objects) as object (id text, name text, tags jsonb)
     ),
     -- An object that was destroyed after the lists began may still be in them.
     held as materialized (
         select held.*
         from kl_internal.held_objects(
-            p_state.environment_id, (select min(list.attempted_at) from list)
+            p_environment_id, (select min(list.attempted_at) from list)
         ) as held
     ),
     unmatched as materialized (
@@ -112,14 +136,30 @@ begin
                 )
         )
     ),
+    configurations as (
+        select distinct
+            place.state_id, place.provider, place.provider_account, place.provider_region
+        from kl_internal.managed_places(p_environment_id) as place
+    ),
+    -- A refresh keeps an object whose deletion it cannot confirm.
+    deleted as (
+        select finding.state_id, finding.before_id
+        from kl_internal.drift as finding
+        where finding.settled_at is null and finding.kind = 'deleted'
+    ),
     witnesses as materialized (
-        select held.type, coalesce(held.region, agreed.region) as region, held.short_arn
+        select
+            held.type, coalesce(held.region, configuration.provider_region) as region,
+            held.short_arn
         from held
-        left join kl_internal.agreed_locations as agreed
-            on agreed.state_id = held.state_id and agreed.provider = held.provider
-        where held.is_witness and p_account = coalesce(held.account, agreed.account, case
-            when held.state_id = p_state.id and held.provider = p_provider then p_account
-        end)
+        left join configurations as configuration
+            on configuration.state_id = held.state_id and configuration.provider = held.provider
+        where held.is_witness and coalesce(held.account, configuration.provider_account) = p_account
+            and not exists (
+                select
+                from deleted
+                where (deleted.state_id, deleted.before_id) = (held.state_id, held.id)
+            )
     ),
     -- Some lists silently skip each object that the role may not read. So if the states have
     -- objects of its type in this place, a list must name one of them.
@@ -144,7 +184,7 @@ begin
     removed as (
         delete from kl_internal.unmatched_objects as object
         using judged as list
-        where object.environment_id = p_state.environment_id and object.account = p_account
+        where object.environment_id = p_environment_id and object.account = p_account
             and (object.region, object.type) = (list.region, list.type) and list.problem is null
             and not exists (
                 select
@@ -153,27 +193,19 @@ begin
                     = (object.region, object.type, object.resource_id)
             )
     ),
-    tagged as materialized (
-        select distinct on (1, 2)
-            given.region, kl_internal.short_arn('', given.arn) as short_arn, given.tags
-        from jsonb_to_recordset(p_tags) as given (region text, arn text, tags jsonb)
-        where jsonb_typeof(given.tags) = 'object'
-    ),
     stored as (
         insert into kl_internal.unmatched_objects (
             environment_id, account, region, type, resource_id, name, tags, first_seen_at,
             last_seen_at, is_inherited
         )
         select
-            p_state.environment_id, p_account, unmatched.region, unmatched.type, unmatched.id,
-            unmatched.name,
-            case when not unmatched.is_global
-                then kl_internal.masked_tags(unmatched.type, coalesce(tagged.tags, '{}'))
-            end,
-            unmatched.attempted_at, unmatched.attempted_at, unmatched.is_first
+            p_environment_id, p_account, unmatched.region, unmatched.type, unmatched.id,
+            shown.name, shown.tags, unmatched.attempted_at, unmatched.attempted_at,
+            unmatched.is_first
         from unmatched
-        left join tagged
-            on (tagged.region, tagged.short_arn) = (unmatched.region, unmatched.short_arn)
+        cross join lateral kl_internal.masked_listing(
+            unmatched.type, unmatched.id, unmatched.name, unmatched.tags
+        ) as shown
         on conflict on constraint unmatched_objects_pkey do update
         set name = excluded.name, tags = excluded.tags, last_seen_at = excluded.last_seen_at
     )
@@ -183,18 +215,28 @@ begin
             when list.problem is null then listing.attempted_at else listing.listed_at
         end
     from judged as list
-    where listing.environment_id = p_state.environment_id and listing.account = p_account
+    where listing.environment_id = p_environment_id and listing.account = p_account
         and (listing.region, listing.type) = (list.region, list.type);
 end;
 $$;
 
--- Tags, masked as those of a managed object would be.
-create or replace function kl_internal.masked_tags(p_type text, p_tags jsonb)
-returns jsonb
+-- The name and the tags of a listed object, masked as those of a managed one would be. A provider
+-- may have made the name from the tag Name.
+create or replace function kl_internal.masked_listing(
+    p_type   text,
+    p_id     text,
+    p_name   text,
+    p_tags   jsonb,
+    out name text,
+    out tags jsonb
+)
 language sql immutable
 set search_path = pg_catalog, pg_temp
 as $$
-    select kl_internal.masked_attributes(
+    select
+        case when masked #> '{tags,Name}' <> p_tags -> 'Name' then p_id else p_name end,
+        nullif(masked -> 'tags', 'null')
+    from kl_internal.masked_attributes(
         jsonb_build_object('attributes', jsonb_build_object('tags', p_tags)), p_type, '{}'
-    ) -> 'tags';
+    ) as masked;
 $$;

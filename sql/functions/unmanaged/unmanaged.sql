@@ -3,7 +3,7 @@
 --
 -- 1. A client asks which lists to run (begin_listing.sql), and sends what the provider returns.
 -- 2. The objects of the states are subtracted, and only the rest is stored (record_listing.sql). So
---    a later destroy adds no row, and the masked name of a managed object is never copied.
+--    a later destroy adds no row, and a name that a state masks is not copied while it has it.
 -- 3. The view subtracts what the states have gained since then. So an import shows at once, and
 --    reading costs nothing for a state that has not changed.
 -- 4. A rule can set an object aside (ignore_unmanaged.sql).
@@ -31,7 +31,7 @@ from kl_internal.unmanaged_objects as object;
 comment on view kl.unmanaged is
 'One row for each object that a provider has listed, and that no state of the environment has.
 
-kl refresh -unmanaged lists some types of AWS, and kl.unmanaged_gaps says what it has not looked at.
+kl refresh -unmanaged lists some types of AWS, and kl.listing_gaps says what it has not looked at.
 Ignored objects have rows, too. Reading needs state:view for the whole environment.';
 comment on column kl.unmanaged.environment is 'The Kilolock environment, as WORKSPACE/ENVIRONMENT.';
 comment on column kl.unmanaged.account is 'The AWS account.';
@@ -84,8 +84,8 @@ create or replace function kl.count_unmanaged(p_environment text default null)
 returns table (
     objects           bigint,
     ignored           bigint,
-    attempts          bigint,
     lists             bigint,
+    problems          bigint,
     oldest_listed_at  timestamptz
 )
 language plpgsql stable security definer
@@ -97,8 +97,8 @@ declare
         select viewed.name from kl_internal.viewed_environments(p_environment) as viewed
     );
 begin
-    select count(*), count(listing.listed_at), min(listing.listed_at)
-    into attempts, lists, oldest_listed_at
+    select count(listing.listed_at), count(listing.problem), min(listing.listed_at)
+    into lists, problems, oldest_listed_at
     from kl.listings as listing
     where listing.environment = any (v_environments);
 
@@ -113,8 +113,9 @@ $$;
 comment on function kl.count_unmanaged(text) is
 'Count the unmanaged objects that need attention, and the ignored ones.
 
-p_environment: as for kl.list_unmanaged. attempts: the rows of kl.listings. lists: those that have
-ever succeeded; without any, nothing is known. oldest_listed_at: the time of the oldest results.
+p_environment: as for kl.list_unmanaged. lists: the rows of kl.listings that have ever succeeded;
+without any, nothing is known. problems: those whose last attempt has not succeeded.
+oldest_listed_at: the time of the oldest results.
 Raises: KL101, KL102, KL206.';
 
 -- The stored objects, without those that a state has gained since they were compared.
@@ -155,7 +156,7 @@ $$;
 -- deposed ones. p_versions leaves out those that these versions had written already.
 --
 -- The values are real, so masks do not matter, and they must never be shown. account and region are
--- null if the object does not name them. is_witness: a complete list must have the object.
+-- null if the object does not name them. is_witness: a list from p_since on should have the object.
 create or replace function kl_internal.held_objects(
     p_environment_id uuid,
     p_since          timestamptz,
@@ -163,6 +164,7 @@ create or replace function kl_internal.held_objects(
 )
 returns table (
     state_id    uuid,
+    id          bigint,
     provider    text,
     type        text,
     short_arn   text,
@@ -182,17 +184,19 @@ begin
         select
             object.state_id, object.id, owner.listed_type, owner.field, owner.arn_prefix,
             block.type, coalesce(object.provider, block.provider) as provider,
-            owner.is_always_listed and object.closed_no is null and object.deposed is null
-                and state.deleted_at is null as is_witness
+            owner.is_always_listed and opening.created_at < p_since and object.closed_no is null
+                and object.deposed is null and state.deleted_at is null as is_witness
         from kl_internal.states as state
         cross join coalesce((p_versions ->> state.id::text)::bigint, 0) as compared (version_no)
         cross join lateral (
-            select object.state_id, object.id, object.block, object.provider, object.deposed,
-                object.closed_no
+            select
+                object.state_id, object.id, object.block, object.provider, object.deposed,
+                object.opened_no, object.closed_no
             from kl_internal.objects as object
             where object.state_id = state.id and object.opened_no > compared.version_no
             offset 0  -- forces a lookup for each state
         ) as object
+        left join lateral kl_internal.version_of(state.id, object.opened_no) as opening on true
         left join lateral kl_internal.version_of(state.id, object.closed_no) as closing on true
         cross join lateral kl_internal.block_of(state.id, object.block) as block
         join kl_internal.owning_types as owner on owner.type = block.type
@@ -201,7 +205,7 @@ begin
             and coalesce(closing.created_at, 'infinity') >= p_since and block.mode = 'managed'
     )
     select
-        written.state_id, written.provider, written.listed_type,
+        written.state_id, written.id, written.provider, written.listed_type,
         kl_internal.short_arn(written.arn_prefix, coalesce(
             nullif(real.attributes ->> written.field, ''),
             real.attributes ->> 'id'  -- a queue has no url in old states

@@ -5,12 +5,17 @@ select
     environment.name as environment, listing.account, listing.region, listing.type,
     listing.listed_at, listing.attempted_at, listing.problem
 from kl_internal.visible_environments as environment
-join kl_internal.listings as listing on listing.environment_id = environment.id;
+cross join lateral (
+    select listing.*
+    from kl_internal.listings as listing
+    where listing.environment_id = environment.id
+    offset 0  -- with a reader's conditions inside, EXPLAIN would count other environments' rows
+) as listing;
 
 comment on view kl.listings is
 'One row for each account, region and type that kl refresh -unmanaged has tried to list.
 
-kl.unmanaged_gaps also names the places that have no row. Reading needs state:view for the whole
+kl.listing_gaps also names the places that have no row. Reading needs state:view for the whole
 environment.';
 comment on column kl.listings.environment is 'The Kilolock environment, as WORKSPACE/ENVIRONMENT.';
 comment on column kl.listings.account is 'The AWS account.';
@@ -23,157 +28,190 @@ comment on column kl.listings.problem is
 'Null if the last attempt succeeded. Otherwise failed, cut (too many objects), incomplete (it named
 none of the managed objects) or unfinished (it is running, or was stopped).';
 
+create or replace view kl.listing_gaps
+with (security_barrier)
+as
+select environment.name as environment, gap.cause, gap.message
+from kl_internal.visible_environments as environment
+cross join lateral kl_internal.gaps_of(environment.id) as gap
+where environment.database is null;
+
+comment on view kl.listing_gaps is
+'One row for each thing that the search for unmanaged objects has not looked at.
+
+cause: a problem of kl.listings; "never listed" for an account or a region with managed objects;
+"encrypted" for states whose objects cannot be subtracted; or "types", for all that is beyond the
+listed types and regions. Reading needs state:view for the whole environment.';
+
 create or replace function kl.unmanaged_gaps(p_environment text default null)
-returns table (environment text, cause text, message text)
+returns setof kl.listing_gaps
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the query before it may have run without
 set jit = off
 as $$
 declare
-    v_ids     constant uuid[] := array(
-        select viewed.id from kl_internal.viewed_environments(p_environment) as viewed
-    );
-    v_types   constant bigint := (select count(*) from kl_internal.listed_types);
-    v_release constant text := (
-        select max(listed.tested_release) from kl_internal.listed_types as listed
+    v_environments constant text[] := array(
+        select viewed.name from kl_internal.viewed_environments(p_environment) as viewed
     );
 begin
     return query
-    with viewed as (
-        select named.* from kl_internal.named_environments as named where named.id = any (v_ids)
-    ),
-    managed as materialized (
-        select viewed.name as environment, place.*
-        from viewed
-        join kl_internal.managed_places as place on place.environment_id = viewed.id
-    ),
-    lists as materialized (
-        select listing.*
-        from viewed
-        join kl.listings as listing on listing.environment = viewed.name
-    ),
-    -- Each account with managed objects also has global ones.
-    wanted as (
-        select distinct managed.environment, managed.account, place.region
-        from managed
-        cross join lateral (values (managed.region), ('global')) as place (region)
-        where managed.is_listable and place.region is not null
-    ),
-    attempts as (
-        select list.environment, list.account, list.region, list.type, list.problem
-        from lists as list
-        union all
-        select wanted.environment, wanted.account, wanted.region, listed.type, 'never listed'
-        from wanted
-        join kl_internal.listed_types as listed on listed.is_global = (wanted.region = 'global')
-        where not exists (
-            select
-            from lists as list
-            where (list.environment, list.region, list.type)
-                    = (wanted.environment, wanted.region, listed.type)
-                and list.account = coalesce(wanted.account, list.account)
-        )
-    ),
-    problems as (
-        select
-            attempt.environment, attempt.problem, attempt.account, attempt.region,
-            case when count(*) < sum(count(*)) over place then kl_internal.first_names(
-                array_agg(attempt.type order by attempt.type)
-            ) end as types
-        from attempts as attempt
-        group by attempt.environment, attempt.problem, attempt.account, attempt.region
-        window place as (partition by attempt.environment, attempt.account, attempt.region)
-    ),
-    managed_types as (
-        select
-            managed.type, sum(managed.objects) as objects,
-            managed.type in (select owner.type from kl_internal.owning_types as owner) as has_list
-        from managed
-        group by managed.type
+    with gaps as materialized (
+        select gap.* from kl.listing_gaps as gap where gap.environment = any (v_environments)
     )
-    select gap.environment, gap.cause, gap.message
+    select gap.*
     from (
-        select
-            1, problem.environment, problem.problem,
-            format(
-                '%s%s %s: %s', problem.types || ' in ',
-                coalesce(problem.account, 'an unknown account,'),
-                kl_internal.first_names(array_agg(problem.region order by problem.region)),
-                kl_internal.describe_list_problem(problem.problem, v_release)
-            )
-        from problems as problem
-        where problem.problem is not null
-        group by problem.environment, problem.problem, problem.account, problem.types
-
+        select gaps.* from gaps
         union all
-        select 2, null, 'never listed', 'nothing was listed; run: kl refresh -unmanaged'
-        where not exists (select from attempts)
-
-        union all
-        select
-            3, viewed.name, 'encrypted',
-            format(
-                '%s: encrypted, so the objects there count as unmanaged',
-                kl_internal.first_names(array_agg(state.short_name order by state.short_name))
-            )
-        from viewed
-        join kl.states as state on state.env_public_id = viewed.public_id and state.encrypted
-        group by viewed.name
-
-        union all
-        select
-            4, null, 'types',
-            format(
-                'only %s types of AWS are listed; %s of %s managed types have no list%s', v_types,
-                count(*) filter (where not managed.has_list), count(*),
-                ': ' || kl_internal.first_names(
-                    array_agg(managed.type order by managed.objects desc, managed.type)
-                        filter (where not managed.has_list)
-                )
-            )
-        from managed_types as managed
-    ) as gap (rank, environment, cause, message)
-    order by gap.rank, gap.environment, gap.message collate "C";
+        select null, 'never listed', 'nothing was listed; run: kl refresh -unmanaged'
+        where not exists (select from gaps where gaps.cause = 'never listed') and not exists (
+            select from kl.listings as listing where listing.environment = any (v_environments)
+        )
+    ) as gap
+    order by gap.cause = 'types', gap.environment, gap.message collate "C";
 end;
 $$;
 
 comment on function kl.unmanaged_gaps(text) is
-'List what the search for unmanaged objects has not looked at.
+'List the rows of kl.listing_gaps, and one without an environment if nothing was ever listed.
 
-cause: a problem of kl.listings; "never listed" for an account or a region with managed objects;
-"encrypted" for states whose objects cannot be subtracted; or "types", which is always there.
-environment: null if the row is about all. p_environment: as for kl.list_unmanaged.
+p_environment: as for kl.list_unmanaged.
 Raises: KL101, KL102, KL206.';
 
-create or replace function kl_internal.describe_list_problem(p_problem text, p_release text)
+create or replace function kl_internal.gaps_of(p_environment_id uuid)
+returns table (cause text, message text)
+language plpgsql stable rows 3
+security definer  -- analysts call it through views
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = on  -- the caller may turn it off
+set jit = off
+as $$
+begin
+    return query
+    with managed as materialized (
+        select
+            place.*, kl_internal.is_listable_cloud(place.type) as is_listable,
+            place.type in (select owner.type from kl_internal.owning_types as owner) as has_list
+        from kl_internal.managed_places(p_environment_id) as place
+    ),
+    -- The ARN of an attachment or a share can name a partner's account.
+    wanted as (
+        select distinct managed.account, managed.region
+        from managed
+        where managed.is_listable and managed.account in (
+            select own.account
+            from managed as own
+            where own.has_list or own.account = own.provider_account
+        )
+    ),
+    types as (
+        select managed.type, managed.has_list, sum(managed.objects) as objects
+        from managed
+        group by managed.type, managed.has_list
+    )
+    select problem.cause, problem.message
+    from kl_internal.list_problems(
+        p_environment_id, (select jsonb_agg(wanted) from wanted)
+    ) as problem
+
+    union all
+    select 'never listed', format(
+        '%s: never listed, as far as is known: no object names its account; run kl refresh'
+            ' -unmanaged there',
+        kl_internal.first_names(array_agg(distinct managed.state_name))
+    )
+    from managed
+    where managed.is_listable and managed.account is null
+    having count(*) > 0
+
+    union all
+    select 'encrypted', format(
+        '%s: encrypted, so the objects there count as unmanaged',
+        kl_internal.first_names(array_agg(state.name order by state.name))
+    )
+    from kl_internal.states as state
+    cross join lateral kl_internal.version_of(state.id, state.version_no) as version
+    where state.environment_id = p_environment_id and state.deleted_at is null and version.encrypted
+    having count(*) > 0
+
+    union all
+    select 'types', format(
+        'only %s types of AWS are listed, and %s; %s of %s managed types have no list%s',
+        (select count(*) from kl_internal.listed_types),
+        (
+            select coalesce('only in ' || string_agg(distinct listing.region, ', '), 'in no region')
+            from kl_internal.listings as listing
+            where listing.environment_id = p_environment_id and listing.region <> 'global'
+        ),
+        count(*) filter (where not types.has_list), count(*),
+        ': ' || kl_internal.first_names(
+            array_agg(types.type order by types.objects desc, types.type)
+                filter (where not types.has_list)
+        )
+    )
+    from types
+    having count(*) > 0;
+end;
+$$;
+
+-- The lists that have not succeeded, and those that p_places ([{"account", "region"}]) lack. Lists
+-- with the same problem share a line, which names types only if others of that place are fine.
+create or replace function kl_internal.list_problems(p_environment_id uuid, p_places jsonb)
+returns table (cause text, message text)
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    with lists as (
+        select listing.account, listing.region, listing.type, listing.problem
+        from kl_internal.listings as listing
+        where listing.environment_id = p_environment_id
+    ),
+    missing as (
+        select given.account, place.region, listed.type
+        from jsonb_to_recordset(p_places) as given (account text, region text)
+        cross join lateral (values (given.region), ('global')) as place (region)
+        join kl_internal.listed_types as listed on listed.is_global = (place.region = 'global')
+        except
+        select lists.account, lists.region, lists.type from lists
+    ),
+    problems as (
+        select
+            list.problem, list.account, list.region,
+            case when count(*) < sum(count(*)) over (partition by list.account, list.region)
+                then kl_internal.first_names(array_agg(list.type order by list.type))
+            end as types
+        from (
+            select lists.* from lists union all select missing.*, 'never listed' from missing
+        ) as list
+        group by list.problem, list.account, list.region
+    )
+    select problem.problem, format(
+        '%s%s %s: %s', problem.types || ' in ', problem.account,
+        kl_internal.first_names(array_agg(problem.region order by problem.region)),
+        kl_internal.describe_list_problem(problem.problem)
+    )
+    from problems as problem
+    where problem.problem is not null
+    group by problem.problem, problem.account, problem.types;
+$$;
+
+create or replace function kl_internal.describe_list_problem(p_problem text)
 returns text
-language sql immutable
+language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
     select case p_problem
         when 'failed' then 'the last list failed; the log of kl refresh says why'
         when 'cut' then 'the last list was cut, because there are too many objects'
-        when 'incomplete' then 'the last list was incomplete: it had none of the managed objects,'
-            ' so the role may lack a permission'
+        when 'incomplete' then 'the last list may be incomplete: it had none of the managed'
+            ' objects, so they are gone, or the role lacks a permission'
         when 'unfinished' then 'the last list is still running, or was stopped'
-        else format('never listed; run kl refresh -unmanaged with %s or later', p_release)
+        else format(
+            'never listed; run kl refresh -unmanaged with %s or later',
+            (select max(listed.tested_release) from kl_internal.listed_types as listed)
+        )
     end;
 $$;
-
--- Where the managed objects are, as the inventory shows it. account and region may be null.
-create or replace view kl_internal.managed_places as
-select
-    environment.id as environment_id, counted.*, counted.type ^@ 'aws_' as is_listable
-from (
-    select
-        object.state_id, object.provider, object.type, object.account, object.region,
-        count(*) as objects
-    from kl.inventory as object
-    group by object.state_id, object.provider, object.type, object.account, object.region
-) as counted
-join kl.states as state on state.state_id = counted.state_id
-join kl_internal.environments as environment on environment.public_id = state.env_public_id;
 
 -- The lines of kl.query_notices for the views of unmanaged objects. A caller who may view no whole
 -- environment gets no rows from them, and is told why.

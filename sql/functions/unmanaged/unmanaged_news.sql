@@ -22,8 +22,11 @@ begin
         object.account, object.region, object.type, object.resource_id, object.name,
         object.is_inherited
     from kl_internal.unmanaged_objects as object
+    join kl_internal.listings as listing
+        on (listing.environment_id, listing.account, listing.region, listing.type)
+            = (object.environment_id, object.account, object.region, object.type)
     where object.environment_id = v_environment_id and object.ignored_reason is null
-        and not object.is_announced
+        and not object.is_announced and listing.listed_at is not null  -- the first list is done
         and (object.is_inherited or object.last_seen_at >= object.first_seen_at + interval '1 hour')
     order by
         object.first_seen_at, object.account, object.region, object.type, object.name collate "C";
