@@ -19,6 +19,8 @@ from pyengine.provider.schemas import ProviderSchemas
 # The release whose lists were tested.
 RELEASE: Final = "hashicorp/aws 6.46"
 GLOBAL: Final = "global"
+# A provider that does not know its account lists no VPC, and reports no error.
+OVERRIDES: Final = {"skip_requesting_account_id": False}
 # The tagging API takes no more ARNs at a time. Asking for a whole region instead would take the
 # provider a time that is quadratic in its objects.
 TAGGED_AT_ONCE: Final = 100
@@ -74,7 +76,8 @@ class Aws:
         cloud = cls(provider, await provider.get_schema(), await provider.identity_schemas())
         caller = await cloud._read("aws_caller_identity", {})
         cloud.account, cloud._partition = caller["account_id"], caller["arn"].split(":")[1]
-        cloud.region = (await cloud._read("aws_region", {}))["id"]
+        region = await cloud._read("aws_region", {})
+        cloud.region = region.get("region") or region["name"]  # the latter before version 6
         return cloud
 
     async def list_objects(self, claim: Claim) -> list[FoundObject] | None:
@@ -101,14 +104,20 @@ class Aws:
     async def add_tags(self, region: str, objects: Sequence[tuple[Claim, FoundObject]]) -> None:
         """Read the tags of some objects. No other source has those that start with "aws:"."""
         by_arn = [(self._arn(claim, item), item) for claim, item in objects]
-        response = await self._read(
-            "aws_resourcegroupstaggingapi_resources",
-            {"region": region, "resource_arn_list": sorted({arn for arn, _ in by_arn})},
-        )
-        mappings = response["resource_tag_mapping_list"] or ()
-        tags = {mapping["resource_arn"]: mapping["tags"] for mapping in mappings}
+        tags = await self._read_tags(region, sorted({arn for arn, _ in by_arn}))
         for arn, item in by_arn:
             item.tags = tags.get(arn) or {}
+
+    async def require_tags(self, region: str) -> None:
+        """Fail with a single request if the region is unknown, or its tags may not be read."""
+        await self._read_tags(region, [f"arn:{self._partition}:sqs:{region}:{self.account}:any"])
+
+    async def _read_tags(self, region: str, arns: Sequence[str]) -> dict[str, Any]:
+        response = await self._read(
+            "aws_resourcegroupstaggingapi_resources", {"region": region, "resource_arn_list": arns}
+        )
+        mappings = response["resource_tag_mapping_list"] or ()
+        return {mapping["resource_arn"]: mapping["tags"] for mapping in mappings}
 
     async def _is_customer_key(self, region: str, key_id: str) -> bool:
         """Return false for a key such as aws/s3. Nobody can manage it, or tell it by its name."""

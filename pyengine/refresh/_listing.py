@@ -16,9 +16,9 @@ from msgspec import Struct
 from pyengine.codec import CodecError
 from pyengine.errors import KilolockError
 from pyengine.provider.errors import ProviderError
-from pyengine.refresh._aws import GLOBAL, TAGGED_AT_ONCE, Aws, Claim, FoundObject, is_aws
+from pyengine.refresh._aws import GLOBAL, OVERRIDES, TAGGED_AT_ONCE, Aws, Claim, FoundObject, is_aws
 from pyengine.refresh.providers import Providers, RequiredProvider, Session
-from pyengine.refresh.result import Listing, Options
+from pyengine.refresh.result import Listing, Options, Result
 
 _CALL_SECONDS: Final = 600
 # More lists at a time would be throttled sooner.
@@ -39,7 +39,7 @@ class _List(Struct, omit_defaults=True):
 async def list_unmanaged(
     session: Session,
     providers: Providers,
-    state: str,
+    refreshed: Result,
     required: Sequence[RequiredProvider],
     options: Options,
     deadline: float | None,
@@ -49,7 +49,7 @@ async def list_unmanaged(
     for provider in required:
         if not is_aws(provider.provider):
             continue
-        lister = _Lister(session, state, provider, options)
+        lister = _Lister(session, refreshed, provider, options)
         try:
             await lister.run(providers, deadline)
         except KilolockError as exc:
@@ -63,11 +63,14 @@ class _Lister:
     """The lists of one provider configuration."""
 
     def __init__(
-        self, session: Session, state: str, required: RequiredProvider, options: Options
+        self, session: Session, refreshed: Result, required: RequiredProvider, options: Options
     ) -> None:
         self.listing = Listing(required.provider)
         self._required, self._options = required, options
-        self._call = partial(session.call, state=state, run_id=options.listing_id)
+        self._call = partial(session.call, state=refreshed.state, run_id=options.listing_id)
+        # With another account's credentials, a refresh fails, or finds objects deleted.
+        has_deletions = any(change.kind == "deleted" for change in refreshed.changes)
+        self._is_confirmed = refreshed.status == "succeeded" and not has_deletions
         self._slots = asyncio.Semaphore(min(_PARALLELISM, options.parallelism))
         # The claimed lists, by region and type. Each counts as failed until it has its result.
         self._lists: dict[tuple[str, str], _List] = {}
@@ -77,8 +80,9 @@ class _Lister:
         provider = self._required.provider
         if not await self._call(bool, "needs_listing", provider=provider):
             return
+        starting = providers.ready(self._required, overrides=OVERRIDES)
         try:
-            async with asyncio.timeout_at(deadline), providers.ready(self._required) as ready:
+            async with asyncio.timeout_at(deadline), starting as ready:
                 self.listing.version = ready.found.version
                 await self._list_account(await Aws.open(ready.client))
         except TimeoutError:
@@ -100,6 +104,7 @@ class _Lister:
             region=cloud.region,
             types=cloud.types,
             regions=self._options.listing_regions,
+            is_confirmed=self._is_confirmed,
         )
         for claim in claims:
             self._lists[claim.region, claim.type] = _List(claim.region, claim.type)
@@ -109,20 +114,24 @@ class _Lister:
                 tasks.create_task(self._list_region(cloud, region, of_region))
 
     async def _list_region(self, cloud: Aws, region: str, claims: Sequence[Claim]) -> None:
-        results = await asyncio.gather(*(self._list_type(cloud, claim) for claim in claims))
-        objects = [
-            (claim, item)
-            for claim, result in zip(claims, results, strict=True)
-            for item in result.objects or ()
-            if region != GLOBAL
-        ]
         # Without its tags, what controllers create would look hand-made. So the lists fail, too.
         with suppress(_FailedError):
-            for start in range(0, len(objects), TAGGED_AT_ONCE):
+            if region != GLOBAL:
                 async with self._turn(f"the tags of {region}"):
-                    await cloud.add_tags(region, objects[start : start + TAGGED_AT_ONCE])
+                    await cloud.require_tags(region)
+            results = await asyncio.gather(*(self._list_type(cloud, claim) for claim in claims))
+            if region != GLOBAL:
+                await self._add_tags(cloud, region, zip(claims, results, strict=True))
             for result in results:
                 self._lists[region, result.type] = result
+
+    async def _add_tags(
+        self, cloud: Aws, region: str, lists: Iterable[tuple[Claim, _List]]
+    ) -> None:
+        objects = [(claim, item) for claim, result in lists for item in result.objects or ()]
+        for start in range(0, len(objects), TAGGED_AT_ONCE):
+            async with self._turn(f"the tags of {region}"):
+                await cloud.add_tags(region, objects[start : start + TAGGED_AT_ONCE])
 
     async def _list_type(self, cloud: Aws, claim: Claim) -> _List:
         try:

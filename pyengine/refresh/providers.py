@@ -140,10 +140,15 @@ class Providers:
 
     @asynccontextmanager
     async def ready(
-        self, required: RequiredProvider, *, validate: bool = False
+        self,
+        required: RequiredProvider,
+        *,
+        validate: bool = False,
+        overrides: Mapping[str, object] | None = None,
     ) -> AsyncIterator[ReadyProvider]:
         """Run a provider with its stored configuration, its block, or an empty configuration.
 
+        `overrides` replaces some of its arguments, if the provider has them.
         Raises ProviderError, and CodecError if the configuration does not fit the schema.
         """
         found = await self._find(parse_config_address(required.provider))
@@ -153,6 +158,8 @@ class Providers:
                 schemas = await self._schemas(found, required.types, client)
                 accepted = ProviderConfig(bytes(schemas.provider))
                 config, guess, notices = self._choose_config(required, accepted)
+                if overrides:
+                    config = _override(config, overrides)
                 try:
                     warnings = await client.configure(config, validate=validate)
                 except ProviderError as exc:
@@ -317,6 +324,14 @@ class Providers:
         if not for_all_states and self._state is not None:
             await cache(resources=needed, state=self._state)
         return Schemas(Raw(schemas.provider), needed)
+
+
+def _override(config: bytes, overrides: Mapping[str, object]) -> bytes:
+    arguments = msgpack.unpackb(config)
+    packed: bytes = msgpack.packb(
+        {name: overrides.get(name, value) for name, value in arguments.items()}
+    )
+    return packed
 
 
 def _compare(accepted: ProviderConfig, stored: bytes, block: ProviderBlock) -> dict[str, str]:

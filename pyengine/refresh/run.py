@@ -86,7 +86,7 @@ async def refresh(
     if options.listing_id and result.status != "cancelled" and not options.dry_run:
         # After the commit, so that it cannot delay or fail the refresh.
         result.listings = await list_unmanaged(
-            session, providers, state, work.required, options, deadline
+            session, providers, result, work.required, options, deadline
         )
     return result
 

@@ -22,8 +22,10 @@ pytestmark = [
 
 PROVIDER = """
 provider "aws" {
-  region            = "eu-west-1"
-  s3_use_path_style = true
+  region                      = "eu-west-1"
+  s3_use_path_style           = true
+  skip_credentials_validation = true
+  skip_requesting_account_id  = true
 }
 """
 MANAGED = """

@@ -17,7 +17,8 @@ from tests.support.listing import (
 )
 
 TYPES = (
-    f"kl: only 29 types of AWS are listed, and only in {REGION}; 0 of 1 managed types have no list"
+    f"kl: only 29 types of AWS are listed, and at most in {REGION};"
+    " 0 of 1 managed types have no list"
 )
 HOSTILE = '=cmd("${x}") <b>\x1b[31m'
 

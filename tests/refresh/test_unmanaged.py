@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.support.documents import ENCRYPTED
 from tests.support.findings import Team, aws
 from tests.support.listing import (
     ACCOUNT,
@@ -185,7 +186,7 @@ def test_a_bucket_is_a_witness_although_it_names_no_account(service, team):
 
 
 def test_what_the_provider_leaves_out_is_no_witness(service, team):
-    default = aws("aws_vpc.default", id="vpc-1", arn=arn("ec2", "vpc/vpc-1"))
+    default = aws("aws_default_vpc.a", id="vpc-1", arn=arn("ec2", "vpc/vpc-1"))
     team.apply(APP, default, aws("aws_ebs_volume.a", id="vol-1", arn=arn("ec2", "volume/vol-1")))
     list_logs(team)
     assert gaps(service) == []
@@ -204,6 +205,14 @@ def test_an_object_that_a_refresh_has_missed_is_no_witness(service, team):
     assert service.rows("select count(*) from kl.inventory") == [(1,)]
     run_listing(team.backend)
     assert gaps(service) == []
+
+
+def test_what_a_state_had_before_its_encryption_is_no_witness(service, team):
+    sealed = Team(service.backend())
+    sealed.apply(aws("aws_sns_topic.a", arn=arn("sns", "a")))
+    sealed.backend.post(ENCRYPTED.replace(b'"serial":3', b'"serial":2000')).raise_for_status()
+    list_logs(team)
+    assert [row["cause"] for row in service.call("unmanaged_gaps")] == ["encrypted", "types"]
 
 
 def test_a_provider_that_cannot_start_fails_the_lists_of_its_account(service, team):
@@ -230,6 +239,15 @@ def test_objects_that_name_no_place_are_in_that_of_their_provider(service, team)
     assert gaps(service)[0].startswith(f"{OTHER_ACCOUNT} {REGION}, global: never listed")
     run_listing(archive.backend, found(LOGS, "a"), account=OTHER_ACCOUNT)
     assert gaps(service) == []
+
+
+@pytest.mark.usefixtures("team")
+def test_a_doubtful_refresh_does_not_place_its_objects(service):
+    archive = Team(service.backend())
+    archive.apply(aws("aws_s3_bucket.b", bucket="b", region=REGION))
+    with pytest.raises(AssertionError, match="in which no state has an object"):
+        Listing(archive.backend, OTHER_ACCOUNT).begin(is_confirmed=False)
+    assert Listing(archive.backend, OTHER_ACCOUNT).begin().claims
 
 
 def test_a_partners_account_is_no_gap(service, team):
@@ -302,13 +320,12 @@ def test_what_was_not_looked_at_is_named(service, team):
     assert gap.startswith(f"{ACCOUNT} {REGION}, global: never listed; run kl refresh -unmanaged")
     assert gap.endswith("hashicorp/aws 6.46 or later")
     team.apply(APP, aws("aws_db_instance.a"), log_group("b", account=OTHER_ACCOUNT))
-    sealed = {"serial": 1, "lineage": "a", "encrypted_data": "AAAA", "encryption_version": "v0"}
-    service.backend("sealed").post(sealed).raise_for_status()
+    service.backend("sealed").post(ENCRYPTED).raise_for_status()
     list_logs(team)
     assert [row["message"].partition(";")[0] for row in service.call("unmanaged_gaps")] == [
         f"{OTHER_ACCOUNT} {REGION}, global: never listed",
-        "sealed: encrypted, so the objects there count as unmanaged",
-        f"only 29 types of AWS are listed, and only in {REGION}",
+        "sealed: encrypted, so its objects may count as unmanaged",
+        f"only 29 types of AWS are listed, and at most in {REGION}",
     ]
     last = service.call("unmanaged_gaps")[-1]["message"]
     assert last.endswith("1 of 2 managed types have no list: aws_db_instance")
@@ -323,9 +340,15 @@ def test_a_region_without_managed_objects_is_forgotten(service, team):
     )
     list_logs(team, "hand")
     assert (names(service), gaps(service)) == (["east", "hand"], [])
-    let_time_pass(service, "31 days")
+    Listing(team.backend).fail()
     list_logs(team, "hand")
-    assert names(service) == ["hand"]
+    assert gaps(service) == []
+
+    let_time_pass(service, "9 days")
+    (gap,) = gaps(service)
+    assert gap.startswith(f"{ACCOUNT} {REGION}, global, us-east-1: the last list is outdated")
+    list_logs(team, "hand")
+    assert (names(service), gaps(service)) == (["hand"], [])
 
 
 def test_built_in_rules_set_aside_what_aws_and_controllers_create(service, team):

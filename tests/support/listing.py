@@ -43,7 +43,7 @@ class Listing:
     def fail(self):
         self._server.call("record_failed_listing", **self._arguments, provider=AWS)
 
-    def begin(self, types=None, regions=()):
+    def begin(self, types=None, regions=(), *, is_confirmed=True):
         """Claim lists, by default of every type."""
         every = [name for (name,) in self._server.rows("select type from kl_internal.listed_types")]
         self.claims = self._server.call(
@@ -54,6 +54,7 @@ class Listing:
             region=REGION,
             types=every if types is None else types,
             regions=regions,
+            is_confirmed=is_confirmed,
         )
         return self
 

@@ -110,8 +110,8 @@ def _describe_old_providers(outcomes: Sequence[RefreshOutcome]) -> list[str]:
     served = {listing.account for listing in listings if listing.can_list}
     versions = {listing.account: listing.version for listing in listings}
     return [
-        f"cannot list {account}: its provider has version {version}; one root module of the account"
-        f" needs {RELEASE} or later"
+        f"cannot list {account}: its provider has version {version}; one root module with objects"
+        f" in the account needs {RELEASE} or later"
         for account, version in versions.items()
         if account not in served
     ]

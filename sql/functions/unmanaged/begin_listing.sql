@@ -36,13 +36,14 @@ those lists have failed. The provider then need not start. p_run_id: as for kl.b
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 create or replace function kl.begin_listing(
-    p_state    text,
-    p_provider text,
-    p_run_id   uuid,
-    p_account  text,
-    p_region   text,
-    p_types    text[],
-    p_regions  text[] default '{}'
+    p_state        text,
+    p_provider     text,
+    p_run_id       uuid,
+    p_account      text,
+    p_region       text,
+    p_types        text[],
+    p_regions      text[] default '{}',
+    p_is_confirmed boolean default false
 )
 returns table (region text, type text, field text, arn_prefix text, config jsonb)
 language plpgsql volatile security definer
@@ -64,7 +65,8 @@ begin
             errcode = 'KL001', detail = '{}', message = 'invalid account or region';
     end if;
     insert into kl_internal.provider_places (state_id, provider, account, region)
-    values (v_state.id, p_provider, p_account, p_region)
+    select v_state.id, p_provider, p_account, p_region
+    where p_is_confirmed
     on conflict on constraint provider_places_pkey do update
     set account = p_account, region = p_region;
     v_regions := kl_internal.regions_to_list(v_state.environment_id, p_account) || p_regions;
@@ -97,15 +99,16 @@ begin
 end;
 $$;
 
-comment on function kl.begin_listing(text, text, uuid, text, text, text[], text[]) is
+comment on function kl.begin_listing(text, text, uuid, text, text, text[], text[], boolean) is
 'Claim the lists that a provider should run to find unmanaged objects.
 
 p_state, p_provider: a state, and the address of the provider configuration in it. p_run_id: the
 client''s ID of the whole command; it gets a list again only if most have failed. p_account,
 p_region: the provider''s. p_types: those that it can list. p_regions: others than those with
-managed objects. Returns the region or "global", the type, the field of its identity, the start of
-its ARNs, and the arguments of each list. End with kl.record_listing. Needs state:write and
-state:view for the whole environment.
+managed objects. p_is_confirmed: a refresh has just found all objects of the state, so those that
+name no place are in the provider''s. Returns the region or "global", the type, the field of its
+identity, the start of its ARNs, and the arguments of each list. End with kl.record_listing. Needs
+state:write and state:view for the whole environment.
 Raises: KL001, KL101, KL102, KL201, KL206, KL309.';
 
 -- The state through which a client lists. Raises: KL102 unless it may do so for the environment.
@@ -174,7 +177,7 @@ end;
 $$;
 
 -- Nothing lists a retired account again, or a mistyped region. So a place without managed objects
--- is forgotten 30 days after its last listing, or by its account's next run if it has only failed.
+-- is forgotten once its lists are outdated, or by its account's next run if they have only failed.
 create or replace function kl_internal.forget_listings(
     p_environment_id uuid,
     p_account        text,
@@ -187,7 +190,7 @@ as $$
     delete from kl_internal.listings as listing
     where listing.environment_id = p_environment_id and listing.run_id <> p_run_id
         and (
-            listing.attempted_at < now() - interval '30 days'
+            kl_internal.is_outdated(listing.attempted_at)
             or listing.account = p_account and listing.listed_at is null
                 and listing.problem = 'failed'
         )

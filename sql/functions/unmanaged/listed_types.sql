@@ -72,7 +72,7 @@ from (values
 create or replace view kl_internal.owning_types as
 select
     synonym.type, listed.type as listed_type, listed.field, listed.arn_prefix,
-    listed.type not in ('aws_vpc', 'aws_subnet', 'aws_ebs_volume') as is_always_listed
+    listed.config = '{}' and not synonym.type ^@ 'aws_default_' as is_always_listed
 from kl_internal.listed_types as listed
 cross join lateral (
     values (listed.type), (replace(listed.type, 'aws_', 'aws_default_')),

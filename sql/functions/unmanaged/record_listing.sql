@@ -32,18 +32,24 @@ language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_state constant kl_internal.states := kl_internal.find_listing_state(p_state);
+    v_state   constant kl_internal.states := kl_internal.find_listing_state(p_state);
+    v_account constant text := (
+        select min(place.provider_account)
+        from kl_internal.managed_places(v_state.environment_id) as place
+        where place.state_id = v_state.id and place.provider = p_provider
+    );
+    v_regions text[];
 begin
+    if v_account is null then  -- the gaps name such a state anyway
+        return;
+    end if;
+    v_regions := kl_internal.regions_to_list(v_state.environment_id, v_account) || 'global'::text;
     perform kl_internal.lock_listings(v_state.environment_id);
     update kl_internal.listings as listing
     set problem = 'failed', attempted_at = now()
     where listing.environment_id = v_state.environment_id and listing.run_id <> p_run_id
         and listing.problem is null
-        and listing.account in (
-            select place.provider_account
-            from kl_internal.managed_places(v_state.environment_id) as place
-            where place.state_id = v_state.id and place.provider = p_provider
-        );
+        and listing.account = v_account and listing.region = any (v_regions);
 end;
 $$;
 

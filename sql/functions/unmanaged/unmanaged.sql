@@ -185,7 +185,8 @@ begin
             object.state_id, object.id, owner.listed_type, owner.field, owner.arn_prefix,
             block.type, coalesce(object.provider, block.provider) as provider,
             owner.is_always_listed and opening.created_at < p_since and object.closed_no is null
-                and object.deposed is null and state.deleted_at is null as is_witness
+                and object.deposed is null and state.deleted_at is null and not latest.encrypted
+                as is_witness
         from kl_internal.states as state
         cross join coalesce((p_versions ->> state.id::text)::bigint, 0) as compared (version_no)
         cross join lateral (
@@ -196,6 +197,7 @@ begin
             where object.state_id = state.id and object.opened_no > compared.version_no
             offset 0  -- forces a lookup for each state
         ) as object
+        left join lateral kl_internal.version_of(state.id, state.version_no) as latest on true
         left join lateral kl_internal.version_of(state.id, object.opened_no) as opening on true
         left join lateral kl_internal.version_of(state.id, object.closed_no) as closing on true
         cross join lateral kl_internal.block_of(state.id, object.block) as block

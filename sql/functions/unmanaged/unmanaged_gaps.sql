@@ -39,9 +39,9 @@ where environment.database is null;
 comment on view kl.listing_gaps is
 'One row for each thing that the search for unmanaged objects has not looked at.
 
-cause: a problem of kl.listings; "never listed" for an account or a region with managed objects;
-"encrypted" for states whose objects cannot be subtracted; or "types", for all that is beyond the
-listed types and regions. Reading needs state:view for the whole environment.';
+cause: a problem of kl.listings; "outdated" after 8 days; "never listed" for an account or a region
+with managed objects; "encrypted" for states whose objects cannot be subtracted; or "types", for all
+beyond the listed types and regions. Reading needs state:view for the whole environment.';
 
 create or replace function kl.unmanaged_gaps(p_environment text default null)
 returns setof kl.listing_gaps
@@ -126,7 +126,7 @@ begin
 
     union all
     select 'encrypted', format(
-        '%s: encrypted, so the objects there count as unmanaged',
+        '%s: encrypted, so its objects may count as unmanaged',
         kl_internal.first_names(array_agg(state.name order by state.name))
     )
     from kl_internal.states as state
@@ -139,7 +139,9 @@ begin
         'only %s types of AWS are listed, and %s; %s of %s managed types have no list%s',
         (select count(*) from kl_internal.listed_types),
         (
-            select coalesce('only in ' || string_agg(distinct listing.region, ', '), 'in no region')
+            select coalesce(
+                'at most in ' || string_agg(distinct listing.region, ', '), 'in no region'
+            )
             from kl_internal.listings as listing
             where listing.environment_id = p_environment_id and listing.region <> 'global'
         ),
@@ -162,7 +164,11 @@ language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
     with lists as (
-        select listing.account, listing.region, listing.type, listing.problem
+        select
+            listing.account, listing.region, listing.type,
+            coalesce(listing.problem, case
+                when kl_internal.is_outdated(listing.listed_at) then 'outdated'
+            end) as problem
         from kl_internal.listings as listing
         where listing.environment_id = p_environment_id
     ),
@@ -195,6 +201,14 @@ as $$
     group by problem.problem, problem.account, problem.types;
 $$;
 
+-- A weekly job renews its lists before this. Inlined.
+create or replace function kl_internal.is_outdated(p_listed_at timestamptz)
+returns boolean
+language sql stable
+as $$
+    select p_listed_at < now() - interval '8 days';
+$$;
+
 create or replace function kl_internal.describe_list_problem(p_problem text)
 returns text
 language sql stable
@@ -205,6 +219,7 @@ as $$
         when 'cut' then 'the last list was cut, because there are too many objects'
         when 'incomplete' then 'the last list may be incomplete: it had none of the managed'
             ' objects, so they are gone, or the role lacks a permission'
+        when 'outdated' then 'the last list is outdated; run kl refresh -unmanaged there'
         when 'unfinished' then 'the last list is still running, or was stopped'
         else format(
             'never listed; run kl refresh -unmanaged with %s or later',
