@@ -9,6 +9,8 @@ from pyengine import db
 from pyengine.errors import KilolockError
 from tests.support.clusters import Database
 
+_TOKEN = "select current_setting('kl.token', true)"
+
 
 def _fails_with(database: Database, statement: str, *, user: str = "postgres") -> KilolockError:
     async def run() -> None:
@@ -85,6 +87,103 @@ def test_an_ended_connection_is_database_unavailable_and_replaced(database: Data
             await conn.execute("select 1")
 
     _run(database, work)
+
+
+def _end_all_sessions(database: Database) -> None:
+    database.cluster.execute(
+        "select pg_terminate_backend(pid, 60000) from pg_stat_activity"
+        f" where datname = '{database.name}' and backend_type = 'client backend'"
+    )
+
+
+async def _backend_pid(conn: db.Connection) -> int:
+    return int(await db.fetch_value(conn, "select pg_backend_pid()"))
+
+
+def test_a_new_session_takes_over_from_dead_ones_with_all_settings(database: Database) -> None:
+    names = ("kl.token", "kl.release", "transaction_read_only", "transaction_isolation")
+    attempts: list[list[str]] = []
+
+    async def note_settings(conn: db.Connection) -> None:
+        query = "select current_setting(%s)"
+        attempts.append([await db.fetch_value(conn, query, (name,)) for name in names])
+
+    async def run() -> None:
+        async with db.Database(f"{database.conninfo()} options='-c kl.release=1.2.3'") as pool:
+            async with pool.connection(), pool.connection(), pool.connection():
+                pass
+            _end_all_sessions(database)
+            await pool.run(note_settings, db.Caller(token="t"), read_only=True)
+            assert pool.statistics()["returns_bad"] == 1  # the others were replaced untried
+
+    asyncio.run(run())
+    assert attempts == [["t", "1.2.3", "on", "read committed"]]
+
+
+def test_a_session_without_a_transaction_is_alive_too(database: Database) -> None:
+    async def work(pool: db.Database) -> None:
+        _end_all_sessions(database)
+        async with pool.connection() as conn:
+            assert await db.fetch_value(conn, "select 1") == 1
+
+    _run(database, work)
+
+
+def test_work_that_has_begun_is_not_repeated_on_a_new_session(database: Database) -> None:
+    attempts: list[int] = []
+
+    async def interrupted(conn: db.Connection) -> None:
+        attempts.append(1)
+        _end_all_sessions(database)
+        await conn.execute("select 1")
+
+    async def work(pool: db.Database) -> None:
+        with pytest.raises(KilolockError) as caught:
+            await pool.run(interrupted)
+        assert caught.value.code == "database_unavailable"
+
+    _run(database, work)
+    assert len(attempts) == 1
+
+
+def test_a_dead_single_session_is_not_replaced(database: Database) -> None:
+    async def run() -> None:
+        async with db.SingleSession(database.conninfo(), "test") as session:
+            _end_all_sessions(database)
+            await session.run(_backend_pid)
+
+    with pytest.raises(KilolockError) as caught:
+        asyncio.run(run())
+    assert (caught.value.code, caught.value.details) == ("database_unavailable", {})
+
+
+def test_a_refused_setting_costs_no_session(database: Database) -> None:
+    async def work(pool: db.Database) -> None:
+        pid = await pool.run(_backend_pid)
+        with pytest.raises(KilolockError) as caught:
+            await pool.run(_backend_pid, db.Caller(actor="a\0b"))
+        assert caught.value.code == "invalid_request"
+        assert await pool.run(_backend_pid) == pid
+
+    _run(database, work)
+
+
+def test_a_cancelled_transaction_leaves_nothing_to_the_next_user(database: Database) -> None:
+    """It is cancelled after each number of steps of the event loop, so also while it begins."""
+
+    async def run() -> None:
+        async with db.Database(database.conninfo(), max_size=1) as pool:
+            for steps in range(12):
+                task = asyncio.create_task(pool.run(_backend_pid, db.Caller(token="t")))
+                for _ in range(steps):
+                    await asyncio.sleep(0)
+                task.cancel()
+                await asyncio.wait([task])
+                async with pool.connection() as conn:
+                    assert not await db.fetch_value(conn, _TOKEN)
+                    assert conn.info.transaction_status.name == "IDLE"
+
+    asyncio.run(run())
 
 
 @pytest.mark.parametrize("sqlstate", ["40001", "40P01"])

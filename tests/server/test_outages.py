@@ -164,6 +164,40 @@ def test_a_waiting_request_outlasts_failed_reconnections(postgres):
 
 
 @pytest.mark.slow
+def test_a_request_outlasts_an_outage_behind_pgbouncer(postgres):
+    """PgBouncer accepts each new session, and ends it at its first statement."""
+
+    async def run(pooled):
+        async with db.Database(f"{pooled} user=kl_server", timeout=60) as pool:
+            postgres.stop()
+            request = asyncio.create_task(pool.run(lambda conn: db.fetch_value(conn, "select 1")))
+            await asyncio.to_thread(wait_for, lambda: pool.statistics().get("returns_bad", 0) > 2)
+            postgres.start()
+            assert await request == 1
+
+    with pgbouncer(postgres, "server_login_retry = 0.1\nquery_wait_timeout = 0.1") as pooled:
+        asyncio.run(run(pooled))
+
+
+@pytest.mark.slow
+def test_a_request_gives_up_on_an_outage_behind_pgbouncer(postgres):
+    async def run(pooled):
+        async with db.Database(f"{pooled} user=kl_server", timeout=3) as pool:
+            postgres.stop()
+            try:
+                await pool.run(lambda conn: db.fetch_value(conn, "select 1"))
+            finally:
+                postgres.start()
+
+    with (
+        pgbouncer(postgres, "query_wait_timeout = 0.1") as pooled,
+        pytest.raises(KilolockError) as caught,
+    ):
+        asyncio.run(run(pooled))
+    assert (caught.value.code, caught.value.details) == ("database_unavailable", {})
+
+
+@pytest.mark.slow
 def test_not_ready_while_the_database_is_down_or_a_standby(postgres, client):
     postgres.stop()
     down = client.get("/readyz")

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import sys
 
 import pytest
 
@@ -49,6 +50,20 @@ def test_a_download_takes_one_transaction_for_each_page(
     body, on_primary, _ = download(backend.server.database, backend.name)
     assert canonical(body) == canonical(json.dumps(document(objects)))
     assert on_primary == transactions
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="psycopg traces only on Linux")
+def test_a_transaction_begins_in_one_round_trip(service, tmp_path):
+    async def trace_a_transaction(file):
+        async with db.Database(service.database.conninfo(), max_size=1) as pool:
+            async with pool.connection() as conn:
+                conn.pgconn.trace(file.fileno())
+            async with pool.transaction(db.Caller(actor="ann")):
+                conn.pgconn.untrace()
+
+    with (tmp_path / "trace").open("w") as file:
+        asyncio.run(trace_a_transaction(file))
+    assert (tmp_path / "trace").read_text().count("ReadyForQuery") == 1
 
 
 def test_a_first_page_of_only_outputs(backend, monkeypatch):
