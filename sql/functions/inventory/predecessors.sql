@@ -66,7 +66,7 @@ begin
         with compared as materialized (
             select
                 closed.id as old_id, opened.id as new_id, closed.first_seen_at, closed.changed_at,
-                closed.is_found,
+                closed.is_found, opened.mode = 'managed' as is_managed,
                 case when closed.id is not null and opened.id is not null then coalesce(
                     kl_internal.relation_in_place(closed, opened, p_version),
                     case when p_version.source = 'rollback'
@@ -92,8 +92,8 @@ begin
             count(pair.relation),
             array_remove(array_agg(pair.old_id) filter (where pair.relation is null), null),
             array_remove(array_agg(pair.new_id) filter (where pair.relation is null), null),
-            array_agg(pair.old_id) filter (where pair.relation = 'updated'),
-            array_agg(pair.new_id) filter (where pair.relation = 'updated')
+            array_agg(pair.old_id) filter (where pair.relation = 'updated' and pair.is_managed),
+            array_agg(pair.new_id) filter (where pair.relation = 'updated' and pair.is_managed)
         into v_pairs, p_closed, p_opened, v_old_ids, v_new_ids
         from compared as pair;
         perform kl_internal.record_bookkeeping(
