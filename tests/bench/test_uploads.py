@@ -1,0 +1,191 @@
+"""The CPU time of Terraform's requests with real AWS objects, beside release 0.10.2.
+
+It counts kld and its sessions in PostgreSQL. The two releases take turns with the same documents,
+so that a slow phase of the machine affects both. The work that an upload leaves to the server's
+background task is done after each upload, and counted apart.
+"""
+
+import json
+import re
+import statistics
+import time
+from collections import defaultdict
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+import httpx
+import pytest
+
+from tests.bench.table import Table
+from tests.support import real_aws
+from tests.support.clusters import running_cluster
+from tests.support.documents import lock_info
+from tests.support.measuring import process_of, sizes
+from tests.support.releases import Checkout
+from tests.support.service import Server, running_server
+
+pytestmark = pytest.mark.bench
+
+BEFORE, COMMIT, NOW = "0.10.2", "a4c855e", "now"
+FIRST, ONE_CHANGE = "first upload", "one change"
+UPGRADE, DEFAULT_TAG = "provider's upgrade", "new default tag"
+# The most that a request may cost, as a multiple of its cost before, by the objects in the state.
+_LIMITS = {
+    (FIRST, 100): 0.5,
+    (UPGRADE, 100): 0.5,
+    (UPGRADE, 1000): 0.8,
+    (UPGRADE, 10_000): 0.8,
+    (DEFAULT_TAG, 100): 0.7,
+    (DEFAULT_TAG, 1000): 0.7,
+}
+_OTHER_LIMIT = 1.15
+_EDITS = (
+    *[(ONE_CHANGE, real_aws.change_one)] * 2,
+    (UPGRADE, real_aws.upgrade_provider),
+    (DEFAULT_TAG, real_aws.add_default_tag),
+)
+_ROUNDS = {100: 15, 1000: 5}  # one round with 10,000 objects takes minutes
+_OTHER_STATES = 80
+_SESSIONS = """
+    select pid from pg_stat_activity
+    where datname = current_database() and application_name = 'kld'
+"""
+# The server's background task uses the same sessions as the requests.
+_STOP_THE_BACKGROUND_TASK = """
+    alter function kl.fill_cache() rename to fill_cache_now;
+    create function kl.fill_cache() returns integer language sql return 0
+"""
+
+
+def cpu_milliseconds(pid):
+    """Read the CPU clock of a Linux process. psutil has only ticks of 10 ms."""
+    return time.clock_gettime((~pid << 3) | 2) * 1000
+
+
+class Installation:
+    """A server, with the CPU milliseconds of its requests by their kind."""
+
+    def __init__(self, server):
+        self.server, self.costs = server, defaultdict(list)
+        self._pid = process_of(server).pid
+        server.superuser.execute(_STOP_THE_BACKGROUND_TASK)
+
+    def apply(self, kind, name, body):
+        """Send the requests of one `terraform apply`."""
+        lock = json.dumps(lock_info("bench"))
+        self.send("lock", "LOCK", name, lock)
+        if kind != FIRST:
+            self.send("read", "GET", name)
+        upload = self.send(kind, "POST", f"{name}?ID=bench", body)
+        self.send("unlock", "UNLOCK", name, lock)
+        self.costs[f"{kind} with its deferred work"].append(upload + self.do_deferred_work())
+
+    def do_deferred_work(self):
+        """Return its CPU milliseconds."""
+        pid = self.server.superuser.info.backend_pid
+        before = cpu_milliseconds(pid)
+        while self.server.rows("select kl.fill_cache_now()") != [(0,)]:
+            pass
+        return cpu_milliseconds(pid) - before
+
+    def peak_megabytes(self):
+        status = Path(f"/proc/{self._pid}/status").read_text()
+        return int(re.search(r"VmHWM:\s*(\d+) kB", status)[1]) / 1024
+
+    def send(self, kind, method, name, body=None):
+        """Send one request, and return its CPU milliseconds."""
+        before = self._clocks()
+        self.server.client.request(method, f"/v1/states/{name}", content=body).raise_for_status()
+        cost = sum(used - before.get(pid, 0) for pid, used in self._clocks().items())
+        self.costs[kind].append(cost)
+        return cost
+
+    def _clocks(self):
+        sessions = [pid for (pid,) in self.server.rows(_SESSIONS)]
+        assert sessions, "the database's share would be missing"
+        return {pid: cpu_milliseconds(pid) for pid in (self._pid, *sessions)}
+
+
+@contextmanager
+def both_releases(directory):
+    release = Checkout(COMMIT, directory)
+    with ExitStack() as stack:
+        cluster = stack.enter_context(running_cluster(durable=True))
+        current = stack.enter_context(running_server(stack.enter_context(cluster.clone())))
+        database = stack.enter_context(cluster.empty_database())
+        release.run("kld migrate", directory, KL_DATABASE_URL=database.conninfo("postgres"))
+        url = stack.enter_context(release.serving(database))
+        client = stack.enter_context(httpx.Client(base_url=url, timeout=60))
+        superuser = stack.enter_context(database.connect("postgres"))
+        earlier = Server(url, database, client, superuser, superuser)
+        yield {BEFORE: Installation(earlier), NOW: Installation(current)}
+
+
+@pytest.fixture(scope="module")
+def installations(tmp_path_factory):
+    with both_releases(tmp_path_factory.mktemp("release")) as both:
+        fill(both)
+        yield both
+
+
+def fill(installations):
+    """Add other states, because an empty database hides costs. Then warm up the sessions."""
+    for number in range(_OTHER_STATES):
+        body = as_terraform_writes(real_aws.document(100, f"other{number}"))
+        for installation in installations.values():
+            installation.apply(FIRST, f"other{number}", body)
+    run_round(installations, 100, "warm0")
+    for installation in installations.values():
+        installation.server.superuser.execute("vacuum analyze")
+    for name in ("warm1", "warm2"):
+        run_round(installations, 100, name)
+
+
+def as_terraform_writes(document):
+    return json.dumps(document, indent=2).encode() + b"\n"
+
+
+def run_round(installations, size, name):
+    """Upload a new state, and each of its edits."""
+    document = real_aws.document(size, name)
+    uploads = [(FIRST, as_terraform_writes(document))]
+    for kind, edit in _EDITS:
+        edit(document)
+        uploads.append((kind, as_terraform_writes(document)))
+    for kind, body in uploads:
+        for installation in installations.values():
+            installation.apply(kind, name, body)
+
+
+@pytest.mark.parametrize("size", sizes(100, 1000, 10_000))
+def test_real_uploads(installations, size):
+    for installation in installations.values():
+        installation.costs.clear()
+    for number in range(_ROUNDS.get(size, 1)):
+        in_turn = dict(sorted(installations.items(), reverse=number % 2 == 1))
+        run_round(in_turn, size, f"r{size}x{number}")
+
+    table, before, now = Table(), installations[BEFORE], installations[NOW]
+    for kind in sorted(now.costs):
+        for release, installation in installations.items():
+            table.note(f"{kind}: {release}, CPU ms", statistics.median(installation.costs[kind]))
+        pairs = zip(now.costs[kind], before.costs[kind], strict=True)
+        ratio = statistics.median(cost / earlier for cost, earlier in pairs)
+        table.ratio(f"{kind}: now / {BEFORE}", ratio, _LIMITS.get((kind, size), _OTHER_LIMIT))
+    table.show()
+
+
+def test_memory_for_real_uploads(tmp_path):
+    """It takes new servers, because the allocator keeps a varying part of what was freed."""
+    document, table = real_aws.document(10_000, "large"), Table()
+    with both_releases(tmp_path) as both:
+        for _ in range(3):
+            real_aws.change_one(document)
+            for installation in both.values():
+                installation.send("upload", "POST", "large", as_terraform_writes(document))
+                installation.send("read", "GET", "large")
+        peaks = {release: installation.peak_megabytes() for release, installation in both.items()}
+    for release, peak in peaks.items():
+        table.note(f"peak memory of kld: {release}, MiB", peak)
+    table.ratio(f"peak memory of kld: now / {BEFORE}", peaks[NOW] / peaks[BEFORE], _OTHER_LIMIT)
+    table.show()
