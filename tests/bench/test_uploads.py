@@ -44,7 +44,7 @@ _EDITS = (
     (UPGRADE, real_aws.upgrade_provider),
     (DEFAULT_TAG, real_aws.add_default_tag),
 )
-_ROUNDS = {100: 15, 1000: 5}  # one round with 10,000 objects takes minutes
+_ROUNDS = {100: 15, 1000: 7}  # other sizes get three
 _OTHER_STATES = 80
 _SESSIONS = """
     select pid from pg_stat_activity
@@ -161,7 +161,7 @@ def run_round(installations, size, name):
 def test_real_uploads(installations, size):
     for installation in installations.values():
         installation.costs.clear()
-    for number in range(_ROUNDS.get(size, 1)):
+    for number in range(_ROUNDS.get(size, 3)):
         in_turn = dict(sorted(installations.items(), reverse=number % 2 == 1))
         run_round(in_turn, size, f"r{size}x{number}")
 
