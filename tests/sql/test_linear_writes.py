@@ -44,6 +44,7 @@ def analyzed(database):
 
 
 def rows_read(database, relations="%"):
+    database.close_warm_sessions()
     with database.connect("postgres") as conn:
         wait_for(lambda: not conn.execute(_WRITERS).fetchall())  # they report when they exit
         return conn.execute(_ROWS_READ, (relations,)).fetchone()[0]

@@ -347,5 +347,6 @@ def test_a_deadlock_between_states_that_read_each_other_fails_no_write(database)
     # Both stop after they have locked their upstream, and before they lock their own secrets.
     write_together(database, documents, "output_secrets in access exclusive")
     assert (shown(database), shown(database, "db")) == ([MASKED], [MASKED])
+    database.close_warm_sessions()
     deadlocks = "select deadlocks from pg_stat_database where datname = current_database()"
     wait_for(lambda: rows(database, deadlocks) != [(0,)])

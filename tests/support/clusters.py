@@ -9,15 +9,15 @@ import itertools
 import os
 import shutil
 import tempfile
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
 from functools import cache, cached_property
 from pathlib import Path
 from typing import Any, Final
 
 import psycopg
 
-from pyengine import install, programs
+from pyengine import db, install, programs
 from pyengine.embedded import EmbeddedServer
 
 Connection = psycopg.Connection[Any]
@@ -81,6 +81,8 @@ class Cluster:
     @contextmanager
     def clone(self, source: "Database | None" = None) -> Iterator["Database"]:
         """Lend a copy of a database that nobody uses. Without one, it is a new migrated one."""
+        if source:
+            source.close_warm_sessions()
         with self._dropped(self._copy(source.name if source else self._template)) as database:
             yield database
 
@@ -107,6 +109,7 @@ class Cluster:
         try:
             yield database
         finally:
+            database.close_warm_sessions()
             self.execute(f"drop database {database.name} with (force)")
 
     @cached_property
@@ -129,6 +132,7 @@ class Database:
         self.cluster = cluster
         self.name = name
         self._sessions: dict[str, Connection] = {}
+        self._warm: dict[str, list[db.SingleSession]] = {}  # those that are idle, by user
 
     def conninfo(self, user: str = "kl_server") -> str:
         """Return how `user` connects."""
@@ -148,6 +152,26 @@ class Database:
             yield session
         finally:
             session.rollback()
+
+    @asynccontextmanager
+    async def warm_session(self, user: str) -> AsyncIterator[db.SingleSession]:
+        """Lend a session that earlier blocks have used, because its functions are compiled."""
+        idle = self._warm.setdefault(user, [])
+        try:
+            session = idle.pop()
+        except IndexError:
+            session = db.SingleSession(self.conninfo(user), "kilolock")
+            await session.open()
+        try:
+            yield session
+        finally:
+            idle.append(session)
+
+    def close_warm_sessions(self) -> None:
+        """Close them, so that they report their statistics, or the database can be copied."""
+        for idle in self._warm.values():
+            while idle:
+                asyncio.run(idle.pop().close())
 
 
 @cache

@@ -20,11 +20,11 @@ def put(
     options = {"source": "import"} | options
 
     async def write() -> None:
-        async with db.Database(database.conninfo(login)) as pool:
+        async with database.warm_session(login) as session:
             for document in documents:
                 body = document if isinstance(document, bytes) else encoded(document)
                 await states.write_state(
-                    Places(pool), db.Caller(), name, statefile.split(body), **options
+                    Places(session), db.Caller(), name, statefile.split(body), **options
                 )
 
     asyncio.run(write())
