@@ -65,8 +65,13 @@ left join lateral kl_internal.version_of(series.state_id, upper(series.versions)
 -- one that begins earlier counts.
 create or replace view kl_internal.unknown_histories as
 select oldest.state_id, oldest.created_at as known_from
-from kl_internal.state_versions as oldest
-where kl_internal.begins_midway(oldest) and oldest.state_id not in (
+from (
+    select version.state_id, version.created_at
+    from kl_internal.state_versions as version
+    where kl_internal.begins_midway(version)
+    offset 0  -- otherwise the search for repeated imports would run even without such a state
+) as oldest
+where oldest.state_id not in (
     select case
         when deleted.created_at < repeat.repeated_from then repeat.new_id else repeat.deleted_id
     end
