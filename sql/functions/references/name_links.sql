@@ -53,7 +53,7 @@ begin
                 case jsonb_typeof(object.attributes)
                     when 'object' then object.attributes - 'id'
                 end,
-                'strict $.** ? (@.type() == "string" && @ != "")'
+                'strict $.** ? (@ > "")'  -- only strings compare, and this is the fastest test
             ) #>> '{}' as value
             from kl.resources as object
             where object.deposed_key is null

@@ -131,6 +131,7 @@ begin
             -- Before 0.13, a provider had no namespace. Terraform then writes a dash.
             'registry.terraform.io/-/' || substring(used.address from 'provider\.([\w-]+)')
         )
+        offset 0  -- otherwise they would run again for each use of the source
     ) as named (source)
     where named.source !~ '^(terraform\.io/builtin|registry\.terraform\.io/-)/terraform$'
         and kl_internal.common_name(named.source) <> all (v_recorded);
