@@ -102,7 +102,7 @@ roots-demo: $(PROGRAMS) ## plan a repository of root modules, with the effects d
 chaos: setup ## inject faults under concurrent writes, and fuzz the parsers
 	$(BIN)/python -m pytest -m chaos tests/chaos -s $(PYTEST_ARGS)
 
-bench: setup ## measure, and print tables with the limits; KL_BENCH_LARGE=1 adds sizes that take hours
+bench: setup ## measure, and fail with a list of the missed limits; KL_BENCH_LARGE=1 adds sizes that take hours
 	$(BIN)/python -m pytest -m bench tests/bench -s --durations=0 --durations-min=10 \
 		$(PYTEST_ARGS) 2>.venv/bench.log
 

@@ -1,12 +1,25 @@
-"""The server that measurements use."""
+"""The server that measurements use, and the list of misses that ends a run."""
 
 from collections.abc import Iterator
+from functools import partial
 
 import pytest
 
+from tests.bench import misses
 from tests.support.clusters import Database, running_cluster
 from tests.support.measuring import fill_database, settle
 from tests.support.service import Server, running_server
+
+
+def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
+    """Fail a run that has misses, and list them after all other output."""
+    has_benchmarks = any(item.get_closest_marker("bench") for item in session.items)
+    if not has_benchmarks or session.config.option.collectonly:
+        return
+    is_complete = exitstatus == pytest.ExitCode.OK
+    if is_complete and misses.FOUND:
+        session.exitstatus = pytest.ExitCode.TESTS_FAILED
+    session.config.add_cleanup(partial(misses.show, is_complete=is_complete))
 
 
 @pytest.fixture(autouse=True)

@@ -1,9 +1,10 @@
-"""The tables that `make bench` prints: what was measured, and what DESIGN allows."""
+"""The tables that `make bench` prints: the figures, and their limits."""
 
 from collections.abc import Mapping
 from types import MappingProxyType
 
 from cli.output import print_table
+from tests.bench import misses
 
 
 class Table:
@@ -19,6 +20,7 @@ class Table:
     def ratio(self, name: str, value: float, most: float) -> None:
         """Add a ratio of two numbers of this run."""
         self._rows[name] = (value, f"≤ {most:g}")
+        misses.check(name, value, most)
 
     limit = ratio
 
@@ -32,14 +34,23 @@ class Table:
 class SizeTable:
     """Numbers with a column for each number of objects."""
 
-    def __init__(self, title: str = "", limits: Mapping[str, float] = MappingProxyType({})) -> None:
-        self._title, self._limits = title, limits
+    def __init__(
+        self,
+        title: str = "",
+        limits: Mapping[str, float] = MappingProxyType({}),
+        limited_from: Mapping[str, int] = MappingProxyType({}),
+    ) -> None:
+        """`limited_from` has the smallest size for a limit that fixed costs would exceed."""
+        self._title, self._limits, self._limited_from = title, limits, limited_from
         self.rows: dict[str, dict[int, float]] = {}
 
     def add(self, size: int, numbers: Mapping[str, float]) -> None:
         """Fill a part of the column of a size."""
         for name, value in numbers.items():
             self.rows.setdefault(name, {})[size] = value
+            if name in self._limits and size >= self._limited_from.get(name, 0):
+                row = f"{self._title}: {name}" if self._title else name
+                misses.check(f"{row}, at {size:,}", value, self._limits[name])
 
     def show(self) -> None:
         """Print the table."""
@@ -50,8 +61,15 @@ class SizeTable:
                 (
                     name,
                     *(f"{values[size]:.3f}" if size in values else "" for size in sizes),
-                    f"≤ {self._limits[name]:g}" if name in self._limits else "",
+                    self._describe_limit(name),
                 )
                 for name, values in self.rows.items()
             ],
         )
+
+    def _describe_limit(self, name: str) -> str:
+        if name not in self._limits:
+            return ""
+        if name in self._limited_from:
+            return f"≤ {self._limits[name]:g} from {self._limited_from[name]:,}"
+        return f"≤ {self._limits[name]:g}"

@@ -1,4 +1,4 @@
-"""What findings and their owners cost, in CPU time with PostgreSQL, beside the last release."""
+"""What findings and their owners cost, in CPU time with PostgreSQL, beside the baseline."""
 
 import resource as usage
 import statistics
@@ -15,6 +15,7 @@ import psutil
 import pytest
 
 from pyengine.provider.discovery import SearchPath
+from tests.bench.baseline import MOST_SLOWDOWN
 from tests.bench.table import SizeTable, Table
 from tests.provider_stub.install import install_program
 from tests.support import releases
@@ -33,10 +34,10 @@ pytestmark = pytest.mark.bench
 _PORTS = range(1, 10)
 _ROUNDS = 3
 _LIMITS = {
-    "refresh / last release": 1.05,
+    "refresh / baseline": 1.05,
     "refresh with ten unchanged findings / without": 1.15,
     "refresh beside 20,000 / 2,000 rules": 1.1,
-    "upload / last release": 1.05,
+    "upload / baseline": MOST_SLOWDOWN,
 }
 _BLOCKS = """
 resource "aws_security_group" "a" { count = %d }
@@ -121,12 +122,12 @@ def _measure(old, new, cloud, directory, size):
     many = statistics.median(new.refresh(roots["new"]) for _ in range(_ROUNDS))
     return {
         "refresh": few,
-        "refresh / last release": few / before,
+        "refresh / baseline": few / before,
         "refresh that plans ten findings": with_findings[0],
         "refresh with ten unchanged findings / without": statistics.median(with_findings[1:]) / few,
         "refresh beside 20,000 / 2,000 rules": many / few,
         "the first refresh after 18,000 new rules": first,
-        "upload / last release": statistics.median(now / earlier for earlier, now in uploads),
+        "upload / baseline": statistics.median(now / earlier for earlier, now in uploads),
     }
 
 

@@ -3,7 +3,6 @@
 The figures are CPU time of the analyst's session. KL_BENCH_STATES=30,1000 sets other sizes.
 """
 
-import asyncio
 import json
 import subprocess
 from collections import defaultdict
@@ -14,27 +13,25 @@ from itertools import pairwise
 from pathlib import Path
 from statistics import median
 
-import httpx
 import msgspec
 import pglast
 import pytest
 
-from cli.output import print_table
-from pyengine import install, programs
+from pyengine import programs
 from pyengine._statement_reads import find_reads
+from tests.bench.baseline import MOST_SLOWDOWN, running_baseline, upgraded_copy
 from tests.bench.table import SizeTable, Table
-from tests.support import releases
 from tests.support.clusters import VERSIONS, running_cluster
 from tests.support.dated_estate import DatedState, upload
 from tests.support.documents import lock_info
 from tests.support.measuring import IS_LARGE, settle, sizes
 from tests.support.questions import QUESTIONS
-from tests.support.service import Server, running_server
+from tests.support.service import running_server
 from tests.support.writing import put
 
 pytestmark = pytest.mark.bench
 
-SIZES = sizes(30, 300, setting="KL_BENCH_STATES")
+SIZES = sizes(30, 120, larger=[300], setting="KL_BENCH_STATES")
 FILTER = """
     select state_name, address from resources where attributes @> '{"instance_type": "m7g.xlarge"}'
 """
@@ -43,6 +40,7 @@ LOOKUPS = {
     "who ever had an ID": QUESTIONS["who ever had an ID"],
 }
 # Their warnings name the states without a refresh, or without a record of their root module.
+# That takes a lookup for each state, so their limit is the filter, which reads every object.
 WITH_RECORDS = {
     "providers": "select provider, version, count(*) from provider_versions group by 1, 2",
     "drift": "select state_name, address from drift where drift_kind = 'changed'",
@@ -61,9 +59,11 @@ MOST_FILTERS = {
     **dict.fromkeys(("count by account", "count by region", "count by tag"), 3),
     **dict.fromkeys(LOOKUPS, 2),
 }
-# Linear growth is 1, and quadratic growth is 10. Sorting and the CPU's caches account for the rest.
+# Linear growth is 1, and quadratic growth is at least 4. Sorting and the CPU's caches add a little.
 MOST_GROWTH = 1.5
-_BEFORE_PROPERTIES = "1139e41"
+MOST_GROWTH_OF_REFERENCES = 1.2
+# These also follow references by name, which the baseline does not, so it is no measure for them.
+REFERENCES = [name for name, query in QUESTIONS.items() if "resource_references" in query]
 _ROUNDS = 5
 _ENOUGH_MILLISECONDS = 1000
 # Diffs are left out. Each costs the same at any size, and all of them together would take minutes.
@@ -114,56 +114,72 @@ def test_questions(estates):
     filters = SizeTable("filters", MOST_FILTERS)
     for size, taken in times.items():
         filters.add(size, {name: taken[name] / taken["filter"] for name in MOST_FILTERS})
-    show_growth(estates, times)
+    show_growth(times)
+    filters.show()
+
+
+def test_queries_with_warnings(estates):
+    queries = {"filter": FILTER} | WITH_RECORDS
+    times = measure(estates, {name: with_warnings(query) for name, query in queries.items()})
+    filters = SizeTable("filters", dict.fromkeys(WITH_RECORDS, 1))
+    for size, taken in times.items():
+        filters.add(size, {name: taken[name] / taken["filter"] for name in WITH_RECORDS})
+    show_growth(times)
     filters.show()
 
 
 def test_every_view(estates):
     with estates[SIZES[0]].connect("kl_query") as conn:
         queries = dict(conn.execute(_SELECT_FROM_EACH_VIEW).fetchall())
-    show_growth(estates, measure(estates, queries))
+    show_growth(measure(estates, queries))
 
 
-@pytest.mark.parametrize("size", SIZES)
-def test_properties(clusters, size, tmp_path):
-    """The same estate in the last release without that column, and after the upgrade."""
+def test_properties(estates):
+    table = SizeTable("properties / attributes", dict.fromkeys(FILTERS, 2))
+    for size in SIZES if IS_LARGE else SIZES[:1]:
+        for name, query in FILTERS.items():
+            pairs = [(estates[size], query.format(each)) for each in ("properties", "attributes")]
+            table.add(size, {name: cpu_ratio(*pairs)})
+    table.show()
+
+
+@pytest.mark.parametrize("size", sizes(30, larger=[300], setting="KL_BENCH_STATES"))
+def test_against_the_baseline(clusters, size):
+    """The cache, and each query with its warnings, before and after the upgrade."""
     with clusters[max(VERSIONS)].empty_database() as old:
-        fill_with_release(_BEFORE_PROPERTIES, old, size, tmp_path)
-        with old.cluster.clone(old) as new:
-            asyncio.run(install.migrate(new.conninfo("postgres")))
-            show_cost_of_properties(old, new)
+        with running_baseline(old) as server:
+            for no in range(size):
+                upload(server, DatedState(no))
+        with upgraded_copy(old) as new:
+            ratios = ratios_to_baseline(new, old)
+    table = Table()
+    for name, ratio in ratios.items():
+        if name in REFERENCES:
+            table.note(f"{name} / baseline", ratio)
+        else:
+            table.ratio(f"{name} / baseline", ratio, MOST_SLOWDOWN)
+    table.show()
 
 
-def test_against_the_last_release(clusters, tmp_path):
-    """Filling the cache, and each query with its warnings, before and after the upgrade."""
-    queries = {"filter": FILTER} | QUESTIONS | LOOKUPS | WITH_RECORDS
-    # These have more rows than in that release, so only their growth is limited.
-    references = {name: text for name, text in queries.items() if "resource_references" in text}
-    limits = dict.fromkeys(["filling the cache", *queries.keys() - references.keys()], 1.15)
-    table = SizeTable("/ last release", limits)
-    upgraded = {}
-    with ExitStack() as stack:
-        for size in SIZES:
-            old = stack.enter_context(clusters[max(VERSIONS)].empty_database())
-            (tmp_path / str(size)).mkdir()
-            fill_with_release(releases.LATEST, old, size, tmp_path / str(size))
-            upgraded[size] = stack.enter_context(old.cluster.clone(old))
-            asyncio.run(install.migrate(upgraded[size].conninfo("postgres")))
-            table.add(size, ratios_to_release(upgraded[size], old, queries))
-        table.show()
-        show_growth(upgraded, measure(upgraded, references), most=1.2)
-
-
-def ratios_to_release(new, old, queries):
-    fills = [fill_milliseconds(new) / fill_milliseconds(old) for _ in range(3)]
-    ratios = {"filling the cache": median(fills)}
+def ratios_to_baseline(new, old):
     for database in (old, new):
-        packed_cache_bytes(database)
-    for name, query in queries.items():
-        reads = msgspec.json.encode(find_reads(pglast.parse_sql(query)[0].stmt)).decode()
-        now = f"{query}; select kl.query_notices(null, '{reads}')"
-        ratios[name] = cpu_ratio((new, now), (old, f"{query}; select kl.query_notice()"))
+        with database.connect("postgres") as root:
+            settle(root)  # the upgrade's own backlog is no part of a fill
+    fills = [fill_milliseconds(new) / fill_milliseconds(old) for _ in range(3)]
+    ratios = {
+        "filling the cache": median(fills),
+        "size of the cache": packed_cache_bytes(new) / packed_cache_bytes(old),
+    }
+    for name, query in ({"filter": FILTER} | QUESTIONS | LOOKUPS).items():
+        in_baseline = f"{query}; select kl.query_notice()"
+        ratios[name] = cpu_ratio((new, with_warnings(query)), (old, in_baseline))
     return ratios
+
+
+def with_warnings(query):
+    """Add the search for warnings that follows a query of `kl query`."""
+    reads = msgspec.json.encode(find_reads(pglast.parse_sql(query)[0].stmt)).decode()
+    return f"{query}; select kl.query_notices(null, '{reads}')"
 
 
 def fill_milliseconds(database):
@@ -252,30 +268,6 @@ def measure(databases, queries):
     return times
 
 
-def fill_with_release(commit, database, size, directory):
-    release = releases.Checkout(commit, directory)
-    release.run("kld migrate", directory, KL_DATABASE_URL=database.conninfo("postgres"))
-    with (
-        release.serving(database) as url,
-        httpx.Client(base_url=url, timeout=600) as client,
-        database.connect("postgres") as root,
-        database.connect() as conn,
-    ):
-        for no in range(size):
-            upload(Server(url, database, client, root, conn), DatedState(no))
-
-
-def show_cost_of_properties(old, new):
-    table = Table()
-    table.ratio("size of the cache", packed_cache_bytes(new) / packed_cache_bytes(old), 2)
-    for name, query in FILTERS.items():
-        queries = [(new, query.format(column)) for column in ("properties", "attributes")]
-        table.ratio(f"properties / attributes: {name}", cpu_ratio(*queries), 2)
-    for name, query in ({"filter": FILTER} | QUESTIONS | LOOKUPS).items():
-        table.ratio(f"new / old: {name}", cpu_ratio((new, query), (old, query)), 1.15)
-    table.show()
-
-
 def packed_cache_bytes(database):
     """Fill the cache, and remove the free space that earlier rows have left in it."""
     with database.connect("postgres") as root:
@@ -315,11 +307,16 @@ def cpu_milliseconds(conn, query):
     return (int(counters.read_text("ascii").split()[0]) - before) / 1e6
 
 
-def show_growth(estates, times, most=MOST_GROWTH):
-    small, large = SIZES[0], SIZES[-1]
-    rows = []
-    for name, taken in times[large].items():
-        growth = taken / times[small][name] / (large / small)
-        rows.append((name, f"{times[small][name]:.1f}", f"{taken:.1f}", f"{growth:.2f}"))
-    title = f"PostgreSQL {estates[small].cluster.version}, CPU ms"
-    print_table((title, str(small), str(large), f"growth / states, ≤ {most}"), rows)
+def show_growth(times):
+    """Print the times, and their growth from the smallest estate."""
+    smallest = min(times)
+    limits = dict.fromkeys(times[smallest], MOST_GROWTH)
+    limits |= dict.fromkeys(REFERENCES, MOST_GROWTH_OF_REFERENCES)
+    absolute, growth = SizeTable("CPU ms"), SizeTable("growth / growth of the states", limits)
+    for size, taken in times.items():
+        absolute.add(size, taken)
+        if size > smallest:
+            for name, first in times[smallest].items():
+                growth.add(size, {name: taken[name] / first / (size / smallest)})
+    absolute.show()
+    growth.show()

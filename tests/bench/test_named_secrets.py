@@ -1,19 +1,16 @@
-"""What the rule on names costs: beside release 0.9.5, and for ten times the text."""
+"""What the rule on names costs: beside the baseline, and for ten times the text."""
 
-import asyncio
 import gzip
 import json
 from collections import defaultdict
 from contextlib import ExitStack
 
-import httpx
 import psutil
 import pytest
 
-from pyengine import install
 from pyengine.install import _catalog
+from tests.bench.baseline import MOST_SLOWDOWN, running_baseline, upgraded_copy
 from tests.bench.table import Table
-from tests.support import releases
 from tests.support.documents import instance, resource, state
 from tests.support.measuring import sizes
 from tests.support.old_states import block, filled
@@ -21,7 +18,6 @@ from tests.support.writing import put
 
 pytestmark = pytest.mark.bench
 
-_RELEASE = "1139e41"
 _TYPES = (
     *("aws_instance", "aws_security_group", "aws_subnet", "aws_iam_role", "aws_s3_bucket"),
     *("aws_route", "aws_lb", "aws_kms_key", "aws_lambda_function", "aws_ecs_task_definition"),
@@ -62,26 +58,22 @@ def estate(size):
     ]
 
 
-@pytest.mark.parametrize("size", sizes(500, 5_000))
-def test_filling_the_cache(newest_cluster, tmp_path, size):
-    assert newest_cluster.shared_database  # creates the roles
+@pytest.mark.parametrize("size", sizes(500, larger=[5_000]))
+def test_filling_the_cache(newest_cluster, size):
     seconds = defaultdict(float)
     with ExitStack() as stack:
         old = stack.enter_context(newest_cluster.empty_database())
-        releases.load(_RELEASE, old.conninfo("postgres"))
-        with releases.Checkout(_RELEASE, tmp_path).serving(old) as url:
-            document = state(1, *estate(size))
-            httpx.post(f"{url}/v1/states/s", json=document, timeout=600).raise_for_status()
-        new = stack.enter_context(newest_cluster.clone(old))
-        asyncio.run(install.migrate(new.conninfo("postgres")))
+        with running_baseline(old) as server:
+            server.backend("s").post(state(1, *estate(size))).raise_for_status()
+        new = stack.enter_context(upgraded_copy(old))
         connections = [stack.enter_context(each.connect("postgres")) for each in (old, new)]
         for conn in connections:
-            fill_seconds(conn)  # this also fills the other states
+            fill_seconds(conn)  # warms the session up
         for conn in connections * 3:
             seconds[conn] += fill_seconds(conn)
     table = Table()
     before, after = seconds.values()
-    table.ratio(f"filling the cache, {size:,} objects / release 0.9.5, CPU", after / before, 1.25)
+    table.ratio(f"filling the cache, {size:,} objects / baseline", after / before, MOST_SLOWDOWN)
     table.show()
 
 

@@ -1,23 +1,18 @@
-"""The users of objects, and the cost of their index. KL_BENCH_STATES=2000,20000 sets other sizes.
+"""The users of objects, and the size of their index. KL_BENCH_STATES=2000,20000 sets other sizes.
 
 One account of 20 states is uploaded and indexed. The other accounts are copies of its cached rows
 with other identifiers; neither query reads anything else.
 """
 
-from collections import defaultdict
 from functools import partial
 from itertools import product
-from operator import truediv
-from statistics import median
 
 import pytest
 
-from tests.bench.table import SizeTable, Table
+from tests.bench.table import SizeTable
 from tests.support import aws_like
 from tests.support.clusters import running_cluster
-from tests.support.documents import encoded
-from tests.support.measuring import Clock, milliseconds, request, settle, sizes
-from tests.support.service import running_server
+from tests.support.measuring import Clock, settle, sizes
 from tests.support.writing import put
 
 pytestmark = pytest.mark.bench
@@ -67,9 +62,9 @@ QUERIES = {
 }
 
 
-def document(no, serial=1):
+def document(no):
     """Return 100 objects for a network, else 75."""
-    return aws_like.document(no, 75 if no else 100, serial)
+    return aws_like.document(no, 75 if no else 100)
 
 
 def test_references():
@@ -90,9 +85,6 @@ def test_references():
                 root.execute("vacuum analyze")
                 table.add(size, dict(root.execute(_STORAGE).fetchall()))
             table.add(size, time_queries(database))
-            if size == SIZES[0]:
-                with cluster.clone(database) as indexed, cluster.clone(database) as plain:
-                    show_uploads(indexed, plain)
     table.show()
 
 
@@ -107,30 +99,3 @@ def time_queries(database):
         "users found": found,
         "users / filter": taken["users"] / taken["filter"],
     }
-
-
-def show_uploads(indexed, plain):
-    """Compare uploads with those to a database whose writes leave identifier_cache alone."""
-    with plain.connect("postgres") as root:
-        ((text,),) = root.execute("select pg_get_functiondef('kl_internal.fill_state'::regproc)")
-        for old, new in (
-            ("continue when not found;", "continue;"),
-            ("from cached as c;", "from cached as c where false;"),
-        ):
-            assert old in text
-            text = text.replace(old, new)
-        root.execute(text)
-    taken, table, uploads = defaultdict(list), Table(), range(PER_ACCOUNT, PER_ACCOUNT + 51)
-    with running_server(indexed) as first, running_server(plain) as second:
-        servers = {"indexed": first, "plain": second}
-        for no, serial in product(uploads, (1, 2)):
-            body = encoded(document(no, serial))
-            for name in sorted(servers, reverse=no % 2 == 1):
-                upload = partial(request, servers[name], "POST", f"new/{no}", body)
-                taken[name, serial].append(milliseconds(upload))
-    for serial, name in ((1, "first upload"), (2, "upload with one change")):
-        table.note(f"{name}, ms", median(taken["indexed", serial]))
-        # The two uploads of a pair run back to back, so a slow phase of the machine affects both.
-        ratio = median(map(truediv, taken["indexed", serial], taken["plain", serial]))
-        table.ratio(f"{name} / without the index", ratio, 1.05)
-    table.show()

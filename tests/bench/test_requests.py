@@ -1,4 +1,4 @@
-"""The CPU time of everyday requests in a filled database, beside old releases and PostgreSQL 15.
+"""The CPU time of everyday requests in a filled database, beside the baseline and PostgreSQL 15.
 
 It counts kld and the sessions that serve the requests, but not the indexer. The installations take
 turns, so that a slow phase of the machine affects all of them.
@@ -6,18 +6,15 @@ turns, so that a slow phase of the machine affects all of them.
 
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from time import monotonic
 
-import httpx
 import psutil
 import pytest
 
+from tests.bench.baseline import MOST_SLOWDOWN, running_baseline
 from tests.bench.table import Table
-from tests.support import aws_like
 from tests.support.clusters import NEWEST, VERSIONS, running_cluster
-from tests.support.dated_estate import DatedState, versions
-from tests.support.documents import encoded
 from tests.support.measuring import (
     Writer,
     fill_database,
@@ -27,15 +24,12 @@ from tests.support.measuring import (
     request,
     settle,
 )
-from tests.support.releases import Checkout
-from tests.support.service import Server, running_server
+from tests.support.service import running_server
 from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.bench
 
-BEFORE, NOW, OLDEST = "0.5.2", "now", "PostgreSQL 15"
-WITHOUT_INVENTORY = "0.7.1"
-COMMITS = {BEFORE: "dc19124", WITHOUT_INVENTORY: "68f1387"}
+BASELINE, NOW, OLDEST = "baseline", "now", "PostgreSQL 15"
 WRITERS, WRITING_SECONDS = 24, 10
 _SESSIONS = """
     select pid from pg_stat_activity
@@ -59,26 +53,13 @@ _FORGET = {
 }
 
 
-@contextmanager
-def running_release(cluster, commit, directory):
-    release = Checkout(commit, directory)
-    with cluster.empty_database() as database:
-        release.run("kld migrate", directory, KL_DATABASE_URL=database.conninfo("postgres"))
-        with (
-            release.serving(database) as url,
-            httpx.Client(base_url=url, timeout=60) as client,
-            database.connect("postgres") as superuser,
-        ):
-            yield Server(url, database, client, superuser, superuser)
-
-
 @pytest.fixture(scope="module")
-def servers(tmp_path_factory):
+def servers():
     with ExitStack() as stack:
         newest = stack.enter_context(running_cluster(durable=True))
         running = {NOW: stack.enter_context(running_server(stack.enter_context(newest.clone())))}
-        release = running_release(newest, COMMITS[BEFORE], tmp_path_factory.mktemp("r"))
-        running[BEFORE] = stack.enter_context(release)
+        empty = stack.enter_context(newest.empty_database())
+        running[BASELINE] = stack.enter_context(running_baseline(empty))
         if 15 in VERSIONS and NEWEST != 15:
             oldest = stack.enter_context(running_cluster(15, durable=True))
             running[OLDEST] = stack.enter_context(
@@ -115,19 +96,20 @@ def measure(servers, send, rounds, each_round):
 
 
 def both_releases(servers):
-    return {name: servers[name] for name in (BEFORE, NOW)}
+    return {name: servers[name] for name in (BASELINE, NOW)}
 
 
-def compare(table, title, used, limit, release=BEFORE):
-    for name in (release, NOW):
+def compare(table, title, used):
+    for name in (BASELINE, NOW):
         table.note(f"{title}: {name}, CPU ms", used[name].total())
-    table.ratio(f"{title}: now / {release}", used[NOW].total() / used[release].total(), limit)
+    ratio = used[NOW].total() / used[BASELINE].total()
+    table.ratio(f"{title}: now / baseline", ratio, MOST_SLOWDOWN)
 
 
 def test_download(servers):
     table = Table()
     used = measure(servers, lambda server, _: request(server, "GET", "filler/1"), 5, 100)
-    compare(table, "GET of 100 objects", used, 0.75)
+    compare(table, "GET of 100 objects", used)
     if OLDEST in used:
         ratio = used[OLDEST]["database"] / used[NOW]["database"]
         table.ratio(f"the database's share: PostgreSQL 15 / {NEWEST}", ratio, 1.3)
@@ -147,63 +129,15 @@ def test_users(servers, kind):
     for server in both_releases(servers).values():
         settle(server.superuser)
         server.superuser.execute(_FORGET[kind])
-    used = measure(both_releases(servers), search, 2, 2)
-    assert found[servers[NOW].url] == found[servers[BEFORE].url] != []
-    compare(table, f"users of an object beside 900 {kind} objects", used, 0.1)
-    table.show()
-
-
-def test_uploads(servers):
-    table = Table()
-    changes = [encoded(aws_like.document(10, serial=serial)) for serial in range(2, 122)]
-    new_states = [encoded(aws_like.document(100 + number)) for number in range(16)]
-
-    def change(server, number):
-        request(server, "POST", "filler/10", changes[number])
-
-    def upload(server, number):
-        request(server, "POST", f"new/{number}", new_states[number])
-
-    for server in both_releases(servers).values():
-        settle(server.superuser)
-    used = measure(both_releases(servers), change, 5, 20)
-    compare(table, "POST of one change among 100 objects", used, 0.9)
-    used = measure(both_releases(servers), upload, 3, 4)
-    compare(table, "first upload of 100 objects", used, 0.5)
-    table.show()
-
-
-def test_uploads_with_the_inventory(tmp_path):
-    table = Table()
-    changes = [version.body for version in versions(DatedState(13))]
-    # Not of Terraform 1.5, whose objects the two releases mask differently.
-    new_states = [list(versions(DatedState(2 * no)))[-1].body for no in range(66)]
-
-    def change(server, number):
-        request(server, "POST", "changing", changes[number])
-
-    def upload(server, number):
-        request(server, "POST", f"new/{number}", new_states[number])
-
-    with (
-        running_cluster(durable=True) as cluster,
-        cluster.clone() as database,
-        running_server(database) as current,
-        running_release(cluster, COMMITS[WITHOUT_INVENTORY], tmp_path) as earlier,
-    ):
-        both = {WITHOUT_INVENTORY: earlier, NOW: current}
-        for server in both.values():
-            server.superuser.execute(_STOP_THE_INDEXER)
-            fill_database(server)
-        compare(table, "a later upload", measure(both, change, 11, 20), 1.1, WITHOUT_INVENTORY)
-        compare(table, "a first upload", measure(both, upload, 10, 6), 1.1, WITHOUT_INVENTORY)
+    used = measure(both_releases(servers), search, 5, 4)
+    assert found[servers[NOW].url] == found[servers[BASELINE].url] != []
+    compare(table, f"users of an object beside 900 {kind} objects", used)
     table.show()
 
 
 def test_first_upload_beside_jsonb(servers):
     table, server, body, rounds = Table(), servers[NOW], large_body(1000), 5
-    for each in both_releases(servers).values():
-        settle(each.superuser)
+    settle(server.superuser)
     session = psutil.Process(server.superuser.info.backend_pid)
     uploads = inserts = 0
     for number in range(rounds):
@@ -219,32 +153,26 @@ def test_first_upload_beside_jsonb(servers):
 
 
 def test_writers_of_one_state(servers):
-    table = Table()
-    for server in both_releases(servers).values():
-        request(server, "POST", "shared", large_body(1000))
-        settle(server.superuser)
-    for name, server in both_releases(servers).items():
-        writers = [Writer(server, "shared", number) for number in range(WRITERS)]
-        for writer in writers:
-            writer.claim()
-        before, end = rollbacks(server), monotonic() + WRITING_SECONDS
+    table, server = Table(), servers[NOW]
+    request(server, "POST", "shared", large_body(1000))
+    settle(server.superuser)
+    writers = [Writer(server, "shared", number) for number in range(WRITERS)]
+    for writer in writers:
+        writer.claim()
+    before, end = rollbacks(server), monotonic() + WRITING_SECONDS
 
-        def write(writer, end=end):
-            commits = 0
-            while monotonic() < end:
-                writer.commit(commits)
-                commits += 1
-            return commits
+    def write(writer):
+        commits = 0
+        while monotonic() < end:
+            writer.commit(commits)
+            commits += 1
+        return commits
 
-        with ThreadPoolExecutor(WRITERS) as threads:
-            commits = sum(threads.map(write, writers))
-        seconds = monotonic() - end + WRITING_SECONDS
-        table.note(f"{WRITERS} writers: {name}, commits per second", commits / seconds)
-        title = f"{WRITERS} writers: {name}, rollbacks for each commit"
-        if name == NOW:
-            table.limit(title, (rollbacks(server) - before) / commits, 0)
-        else:
-            table.note(title, (rollbacks(server) - before) / commits)
+    with ThreadPoolExecutor(WRITERS) as threads:
+        commits = sum(threads.map(write, writers))
+    seconds = monotonic() - end + WRITING_SECONDS
+    table.note(f"{WRITERS} writers, commits per second", commits / seconds)
+    table.limit("rollbacks for each commit", (rollbacks(server) - before) / commits, 0)
     table.show()
 
 

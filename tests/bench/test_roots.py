@@ -114,7 +114,7 @@ def _beside(loop, repository, measure, planned_after_edit):
 
 def test_many_roots_without_a_provider(terraform, server):
     """Each root has 5 resources, and reads an output of another one. At least 4 roots."""
-    table = SizeTable("roots", {EACH: 10, BOUNDED: 1.05})
+    table = SizeTable("roots", {EACH: 10, BOUNDED: 1.05}, limited_from={EACH: 100})
     repository = _new_repository(terraform, server, "many")
     repository.root("r0", CHEAP_ROOT % '"v"')
     repository.apply()

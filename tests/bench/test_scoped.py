@@ -10,7 +10,7 @@ import pytest
 
 from tests.bench.table import SizeTable
 from tests.support.costs import Cost, cost
-from tests.support.measuring import IS_LARGE, settle, sizes
+from tests.support.measuring import settle, sizes
 from tests.support.scoped_plans import kl
 from tests.support.service import Backend, Server
 from tests.support.terraform import Terraform, programs
@@ -20,7 +20,7 @@ pytestmark = pytest.mark.bench
 SIZES = sizes(1_000, larger=[10_000, 100_000])
 RESOURCES = 100  # in each file
 ROUNDS = 3
-_LIMITS = {  # from 10,000 resources
+_LIMITS = {
     "kl plan -f / terraform plan, CPU": 0.1,
     "beside the first size, CPU": 2,
     "-changed / terraform plan, CPU": 0.067,
@@ -47,7 +47,8 @@ with Invocation(Terminal()) as invocation:
 
 
 def test_plan_of_one_file(service: Server, tmp_path: Path) -> None:
-    table, warm = SizeTable(limits=_LIMITS if IS_LARGE else {}), dict[int, Cost]()
+    table = SizeTable(limits=_LIMITS, limited_from=dict.fromkeys(_LIMITS, 10_000))
+    warm: dict[int, Cost] = {}
     for size in SIZES:
         backend = service.backend()
         folder = _project(backend, tmp_path / str(size), size // RESOURCES)

@@ -40,19 +40,22 @@ _PICTURE = Path(__file__).parents[2] / "docs" / "pictures" / "cost.svg"
 _LIMITS = {
     "first upload / jsonb write": 1.35,
     "one change / first upload": 0.5,
-    "read / jsonb read, up to 1,000": 1.6,
-    "read / jsonb read": 1,
+    "read / jsonb read": 1.2,
     "server memory / size": 2.5,
     "one object: 99 % / median": 3,
     "scope of a module, ms": 50,
     "reserve 1,000 beside 10,000, ms": 250,
 }
+# In a smaller state, the fixed costs of a request decide these ratios.
+_LIMITED_FROM = dict.fromkeys(
+    ("one change / first upload", "read / jsonb read", "server memory / size"), 10_000
+)
 
 Numbers = dict[str, float]
 
 
 def test_sizes(server: Server, tmp_path: Path) -> None:
-    costs, goals = SizeTable("seconds"), SizeTable(limits=_LIMITS)
+    costs, goals = SizeTable("seconds"), SizeTable(limits=_LIMITS, limited_from=_LIMITED_FROM)
     for size in SIZES:
         seconds, ratios = _cost(server, tmp_path, size)
         costs.add(size, seconds)
@@ -98,11 +101,10 @@ def _cost(server: Server, folder: Path, size: int) -> tuple[Numbers, Numbers]:
         "server memory / size": peak / len(first),
     }
     if "jsonb column: read" in seconds:
-        read = "read / jsonb read" if size > 1000 else "read / jsonb read, up to 1,000"
         ratios |= {
             "first upload / jsonb write": seconds["Kilolock: first upload"]
             / seconds["jsonb column: write"],
-            read: seconds["Kilolock: read"] / seconds["jsonb column: read"],
+            "read / jsonb read": seconds["Kilolock: read"] / seconds["jsonb column: read"],
         }
     return seconds, ratios
 

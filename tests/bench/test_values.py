@@ -9,7 +9,7 @@ import pytest
 from tests.bench.table import SizeTable
 from tests.support import documents
 from tests.support.costs import cpu_seconds, postmaster
-from tests.support.measuring import process_of
+from tests.support.measuring import IS_LARGE, process_of, sizes
 from tests.support.monorepo import Monorepo
 from tests.support.terraform import Terraform, programs
 
@@ -50,16 +50,16 @@ R "release" {
   })
 }"""
 WORKLOADS = {
-    "upstream": ("objects that read an upstream secret", UPSTREAM, (30, 300)),
-    "tasks": ("tasks with one secret each", TASKS, (300, 3000)),
-    "yaml": ("kilobytes of YAML with a secret", YAML, (1000, 10_000)),
+    "upstream": ("objects that read an upstream secret", UPSTREAM, 300),
+    "tasks": ("tasks with one secret each", TASKS, 300),
+    "yaml": ("kilobytes of YAML with a secret", YAML, 1000),
 }
 
 
 @pytest.mark.parametrize("workload", WORKLOADS)
 def test_values(server, tmp_path, capsys, workload):
     """Every object changes."""
-    title, app, sizes = WORKLOADS[workload]
+    title, app, usual = WORKLOADS[workload]
     processes = [process_of(server), postmaster(server.superuser)]
 
     def used():
@@ -75,7 +75,8 @@ def test_values(server, tmp_path, capsys, workload):
         return planned - start, used() - planned
 
     table = SizeTable(f"with -values against without, CPU time; {title}", {"plan": 1.5})
-    for size, rounds in zip(sizes, (3, 1), strict=True):  # a large round takes minutes
+    for size in (usual, 10 * usual) if IS_LARGE else (usual,):
+        rounds = 3 if size == usual else 1  # a large round takes minutes
         terraform = Terraform(tmp_path.resolve() / str(size), programs()["terraform"])
         repository = Monorepo(terraform, server.url, f"{workload}-{size}")
         repository.root("vault", VAULT)
@@ -110,7 +111,7 @@ def test_stored_secrets(server, capsys):
     after = {"sum": hashlib.sha256(b"secret-0").hexdigest()}
     change = {"address": "thing.a", "type": "thing", "actions": ["create"], "after": after}
     table = SizeTable("masking one change against the state's first upload, CPU time; objects")
-    for size in (10_000, 100_000):
+    for size in sizes(10_000, larger=[100_000]):
         name = f"secrets-{size}"
         upload, _ = cost(f"/v1/states/{name}", documents.state(1, *map(block, range(size))))
         plan = {"state": name, "terraform_version": "1.15.0", "objects": [change]}

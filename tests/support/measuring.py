@@ -55,10 +55,8 @@ def settle(conn: Connection) -> None:
     pending = (
         "select from kl_internal.cache_backlog"
         " union all select from kl_internal.identifier_cache where identifier is null"
+        " union all select from kl_internal.change_backlog"
     )
-    # The benchmarks also run releases that have no index of changes.
-    if conn.execute("select from pg_tables where tablename = 'change_backlog'").fetchall():
-        pending += " union all select from kl_internal.change_backlog"
 
     def is_indexed():
         conn.execute("select kl.fill_cache()")  # a server would work only half of the time
