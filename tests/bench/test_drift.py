@@ -22,6 +22,7 @@ from tests.support import releases
 from tests.support.cloud import find_mirror, running_cloud
 from tests.support.clusters import Database, running_cluster
 from tests.support.company import cloud_variables
+from tests.support.costs import postmaster
 from tests.support.documents import encoded, instance, resource, state
 from tests.support.findings import ANYWHERE, AWS, Team, aws, port
 from tests.support.live_cloud import PROVIDER
@@ -33,6 +34,8 @@ pytestmark = pytest.mark.bench
 
 _PORTS = range(1, 10)
 _ROUNDS = 3
+# Two refreshes of one release can differ by more than the limit between releases.
+_ROUNDS_BESIDE_BASELINE = 7
 _LIMITS = {
     "refresh / baseline": 1.05,
     "refresh with ten unchanged findings / without": 1.15,
@@ -56,15 +59,16 @@ class Release:
     kl: tuple[str, ...]
     url: str
     database: Database
+    postmaster: psutil.Process
 
     def upload(self, name, document):
         """Return the CPU seconds of the upload."""
         body = encoded(document)
         with self.database.connect("postgres") as conn:
-            before = _cpu_seconds()
+            before = _cpu_seconds(self.postmaster)
             httpx.post(f"{self.url}/v1/states/{name}", content=body, timeout=600).raise_for_status()
             settle(conn)
-            return _cpu_seconds() - before
+            return _cpu_seconds(self.postmaster) - before
 
     def forget_drift(self, name):
         """Replace a state by a new one with the same document."""
@@ -76,11 +80,11 @@ class Release:
     def refresh(self, terraform):
         """Return the CPU seconds of a refresh in the root module."""
         env = environment(**terraform.variables)
-        before = _cpu_seconds()
+        before = _cpu_seconds(self.postmaster)
         subprocess.run(
             [*self.kl, "refresh"], cwd=terraform.folder, env=env, check=True, capture_output=True
         )
-        return _cpu_seconds() - before
+        return _cpu_seconds(self.postmaster) - before
 
 
 def test_findings(tmp_path):
@@ -108,8 +112,11 @@ def _measure(old, new, cloud, directory, size):
         release.refresh(roots[name])
     with new.database.connect("postgres") as conn:
         assert conn.execute("select summary from kl.list_findings()").fetchall() == []
-    pairs = [(old.refresh(roots["old"]), new.refresh(roots["new"])) for _ in range(_ROUNDS)]
-    before, few = map(statistics.median, zip(*pairs, strict=True))
+    pairs = [
+        (old.refresh(roots["old"]), new.refresh(roots["new"]))
+        for _ in range(_ROUNDS_BESIDE_BASELINE)
+    ]
+    few = statistics.median(now for _, now in pairs)
 
     with_findings = _refresh_with_findings(new, roots["new"], cloud, document)
 
@@ -122,8 +129,8 @@ def _measure(old, new, cloud, directory, size):
     many = statistics.median(new.refresh(roots["new"]) for _ in range(_ROUNDS))
     return {
         "refresh": few,
-        "refresh / baseline": few / before,
-        "refresh that plans ten findings": with_findings[0],
+        "refresh / baseline": statistics.median(now / earlier for earlier, now in pairs),
+        "refresh that plans ten findings / without": with_findings[0] / few,
         "refresh with ten unchanged findings / without": statistics.median(with_findings[1:]) / few,
         "refresh beside 20,000 / 2,000 rules": many / few,
         "the first refresh after 18,000 new rules": first,
@@ -181,15 +188,18 @@ def _releases(directory):
     with running_cluster() as cluster, cluster.empty_database() as empty, cluster.clone() as own:
         checkout.run("kld migrate", directory, KL_DATABASE_URL=empty.conninfo("postgres"))
         with checkout.serving(empty) as url, running_server(own) as server:
+            shared = postmaster(server.superuser)
             kl = (sys.executable, "-c", "from cli.main import main; main()")
-            yield Release(checkout.kl, url, empty), Release(kl, server.url, own)
+            yield Release(checkout.kl, url, empty, shared), Release(kl, server.url, own, shared)
 
 
-def _cpu_seconds():
+def _cpu_seconds(postgresql):
     """Return the CPU time of kl with its providers, of the servers, and of PostgreSQL."""
     ended = usage.getrusage(usage.RUSAGE_CHILDREN)
     seconds = ended.ru_utime + ended.ru_stime
-    for process in psutil.Process().children(recursive=True):
+    # PostgreSQL is a daemon, and so no descendant of this process.
+    daemons = [postgresql, *postgresql.children(recursive=True)]
+    for process in psutil.Process().children(recursive=True) + daemons:
         try:
             if "serial_moto" not in " ".join(process.cmdline()):
                 seconds += sum(process.cpu_times()[:4])
