@@ -40,7 +40,7 @@ LOOKUPS = {
     "who ever had an ID": QUESTIONS["who ever had an ID"],
 }
 # Their warnings name the states without a refresh, or without a record of their root module.
-# That takes a lookup for each state, so their limit is the filter, which reads every object.
+# The baseline looks up neither, so their limits are multiples of the filter with its warnings.
 WITH_RECORDS = {
     "providers": "select provider, version, count(*) from provider_versions group by 1, 2",
     "drift": "select state_name, address from drift where drift_kind = 'changed'",
@@ -59,6 +59,8 @@ MOST_FILTERS = {
     **dict.fromkeys(("count by account", "count by region", "count by tag"), 3),
     **dict.fromkeys(LOOKUPS, 2),
 }
+# The first reads the blocks of each state twice: for its rows, and for its warning.
+MOST_FILTERS_WITH_WARNINGS = {"providers": 3, "drift": 1}
 # Linear growth is 1, and quadratic growth is at least 4. Sorting and the CPU's caches add a little.
 MOST_GROWTH = 1.5
 MOST_GROWTH_OF_REFERENCES = 1.2
@@ -121,7 +123,7 @@ def test_questions(estates):
 def test_queries_with_warnings(estates):
     queries = {"filter": FILTER} | WITH_RECORDS
     times = measure(estates, {name: with_warnings(query) for name, query in queries.items()})
-    filters = SizeTable("filters", dict.fromkeys(WITH_RECORDS, 1))
+    filters = SizeTable("filters", MOST_FILTERS_WITH_WARNINGS)
     for size, taken in times.items():
         filters.add(size, {name: taken[name] / taken["filter"] for name in WITH_RECORDS})
     show_growth(times)

@@ -11,11 +11,8 @@ def cloud_id(no, index):
     return f"subnet-{MARK}a{no:05}a{index:05}"
 
 
-def document(no, objects=100, serial=1):
-    """Return a state of objects of 1 kB. Each uses the first of them, and one of state 0.
-
-    Only the first object depends on the serial.
-    """
+def document(no, objects=100):
+    """Return a state of objects of 1 kB. Each uses the first of them, and one of state 0."""
     resources = []
     for index in range(objects):
         own = cloud_id(no, index)
@@ -25,7 +22,7 @@ def document(no, objects=100, serial=1):
         attributes = {
             "id": own,
             "arn": f"{arn}/{own}",
-            "ami": f"ami-{serial if index == 0 else 1}",
+            "ami": "ami-1",
             "subnet_id": cloud_id(0, (no + index) % 100),
             "tags": tags,
             "tags_all": tags,
@@ -34,4 +31,4 @@ def document(no, objects=100, serial=1):
             **{f"optional_setting_{k}": (False, "", [], None)[k % 4] for k in range(14)},
         }
         resources.append(resource(f"r{index}", instance(attributes), type="aws_subnet"))
-    return state(serial, *resources)
+    return state(1, *resources)
