@@ -55,14 +55,15 @@ as $$
     );
 $$;
 
--- A coarser test of the same, which is ten times as fast on a short text. Inlined.
+-- A coarser test of the same, which is much faster. One pattern reads an object only once, unlike
+-- a list for LIKE. Inlined.
 create or replace function kl_internal.has_stem(p_text text)
 returns boolean
 language sql immutable parallel safe
 as $$
-    select lower(p_text collate "C") like any (
-        '{%pass%,%pw%,%secret%,%token%,%key%,%string%,%sig%,%dsn%,%hook%,%credential%,%@%}'
-        || '{%bearer%,%gh_\\_%,%\\_pat\\_%,%gl%-%,%gr134%,%xox%,%xapp-%,%xwfp-%}'::text[]
+    select lower(p_text collate "C") ~ (
+        'pass|pw|secret|token|key|string|sig|dsn|hook|credential|@'
+        || '|bearer|gh._|_pat_|gl.*-|gr134|xox|xapp-|xwfp-'
     );
 $$;
 
