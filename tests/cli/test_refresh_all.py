@@ -54,6 +54,7 @@ def test_all_states_that_were_not_refreshed_lately(
     rows = {line.split()[0]: line.split()[1:3] for line in done.lines[1:]}
     assert rows == {"broken": ["1", "-"], "quiet": ["1", "-"], "web": ["1", "widget_thing.w"]}
     assert "widget_thing.b: token t0p refused" in done.lines[1]
+    assert "could not refresh broken; if a state is no longer in use, remove it" in done.err
     assert [text.splitlines()[:-1] for text in texts] == [
         [
             "Could not refresh broken; the log of this job says why",
@@ -71,6 +72,7 @@ def test_all_states_that_were_not_refreshed_lately(
     assert again == [{"state": "broken", "checked": 1, **quiet}]
     later = kl("refresh", "-all")
     assert later.exit_code == 0
+    assert "kl delete" not in later.err
     assert b"widget_thing.w" in later.out
     assert len(texts) == 1
 

@@ -9,6 +9,7 @@ from pyengine._workflows.client import ServerClient
 from pyengine._workflows.migration.source_check import check_source
 from pyengine._workflows.refreshing.summary import RefreshOutcome, RefreshTarget, Use, summarize
 from pyengine._workflows.reporter import Reporter
+from pyengine._workflows.text import shorten
 from pyengine.errors import KilolockError
 from pyengine.provider.discovery import SearchPath
 from pyengine.refresh.providers import Session
@@ -48,6 +49,12 @@ def refresh_every_state(
         return await asyncio.gather(*(refresh_in_turn(item.name) for item in stale))
 
     outcomes: list[RefreshOutcome] = use(work)
+    # No checkout selects the states, so an abandoned one fails in every run until it is deleted.
+    if failed := [outcome.summary.state for outcome in outcomes if outcome.summary.error]:
+        reporter.notice(
+            f"could not refresh {shorten(failed)}; if a state is no longer in use, remove it with:"
+            " kl delete STATE"
+        )
     return outcomes
 
 
