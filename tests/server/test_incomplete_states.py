@@ -184,6 +184,24 @@ def test_a_pruned_period_is_named_only_where_it_may_matter(database: Database) -
         assert warnings_of(server, "select * from inventory_at(now())") is None
 
 
+@pytest.mark.slow
+def test_a_purged_state_is_no_gap(database: Database) -> None:
+    put(database, "app", state(2, resource("a")), ENCRYPTED)
+    with running_server(database) as server:
+        [(moment,)] = server.rows("select clock_timestamp()")
+        past = f"select * from inventory_at('{moment}')"
+        server.call("delete_state", state="app")
+        causes = "select cause from kl.incomplete_states order by 1"
+        assert server.rows(causes) == [("encrypted in history",), ("unknown history",)]
+        assert warnings_of(server, past) is not None
+
+        server.call("prune_state", state="app", keep="0 seconds", apply=True)
+        assert server.rows(causes) == []
+        assert warnings_of(server, past) is None
+        assert warnings_of(server, "select * from inventory_at('2020-01-01')") is None
+        assert warnings_of(server, "table resource_changes") is None
+
+
 def test_objects_in_the_flat_format_are_named(database: Database) -> None:
     flat = resource("a", {"schema_version": 0, "attributes_flat": {"id": "x"}})
     put(database, "flat", state(1, flat, terraform_version="0.12.31"))

@@ -46,7 +46,12 @@ begin
                 and (version.state_deleted_at is null or version.state_deleted_at > p_at)
             order by version.state_id, version.version_no desc
         ) as newest
-        where newest.pruned or newest.encrypted
+        where (newest.pruned or newest.encrypted) and exists (
+            -- A purged state has no such version, and is no gap (delete_state.sql).
+            select
+            from kl.state_versions as kept
+            where kept.state_id = newest.state_id and not kept.pruned
+        )
         union all
         select oldest.state_id, oldest.state_name, 'unknown history'
         from kl.state_versions as oldest

@@ -73,6 +73,8 @@ where kl_internal.begins_midway(oldest) and oldest.state_id not in (
     from kl_internal.repeated_imports() as repeat
     join kl_internal.state_versions as deleted
         on deleted.state_id = repeat.deleted_id and deleted.version_no = 1
+    union all
+    select purged.id from kl_internal.purged_states as purged
 );
 
 -- Each deleted state whose source was imported again, into a state that the caller may read. The

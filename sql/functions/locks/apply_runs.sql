@@ -24,7 +24,10 @@ select
     kl_internal.strings_in(r.info -> 'failed_addresses') as failed_addresses
 from kl_internal.run_results as r
 join kl_internal.permitted_states as s on s.id = r.state_id
-where not r.is_edit;
+where not r.is_edit and case
+    when s.deleted_at is null then true
+    when s.id not in (select purged.id from kl_internal.purged_states as purged) then true
+end is not null;  -- keeps the condition out of the row estimate
 
 comment on view kl.apply_runs is
 'One row for each kl apply and each run of the state engine protocol, finished or not.

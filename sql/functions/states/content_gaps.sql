@@ -43,7 +43,8 @@ from (
     group by version.state_id
 ) as encrypted
 join kl_internal.permitted_states as state on state.id = encrypted.state_id
-where encrypted.last_no < state.version_no or state.deleted_at is not null
+where (encrypted.last_no < state.version_no or state.deleted_at is not null)
+    and state.id not in (select purged.id from kl_internal.purged_states as purged)
 
 union all
 
@@ -63,6 +64,7 @@ from (
     group by version.state_id
 ) as pruned
 join kl_internal.permitted_states as state on state.id = pruned.state_id
+where state.id not in (select purged.id from kl_internal.purged_states as purged)
 
 union all
 

@@ -19,6 +19,15 @@ comment on function kl.delete_state(text) is
 
 Locks: state row. Raises: KL001, KL101, KL102, KL201, KL206, KL303.';
 
+-- The deleted states of which kl.prune_state has left no version. They were removed on purpose and
+-- for good, so they are no gap in the history. Only their events and versions are still listed.
+create or replace view kl_internal.purged_states as
+select state.id
+from kl_internal.states as state
+join kl_internal.state_versions as version
+    on version.state_id = state.id and version.version_no = state.version_no
+where state.deleted_at is not null and version.pruned;
+
 -- For the history views, the deletion of a state is like one more version, which has no objects.
 create or replace view kl_internal.deletions as
 select

@@ -18,7 +18,11 @@ left join kl_internal.state_versions as f on f.state_id = r.state_id and f.versi
 left join kl_internal.state_versions as t on t.state_id = r.state_id and t.version_no = r.to_no
 cross join lateral (
     select r.status = 'running' and r.renewed_at < now() - interval '15 seconds'
-) as k (was_killed);
+) as k (was_killed)
+where case
+    when s.deleted_at is null then true
+    when s.id not in (select purged.id from kl_internal.purged_states as purged) then true
+end is not null;  -- keeps the condition out of the row estimate
 
 comment on view kl.refresh_runs is
 'One row for each refresh by Kilolock: running, succeeded, failed, cancelled or superseded.
