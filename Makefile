@@ -16,10 +16,10 @@ unexport PYTHONDONTWRITEBYTECODE
 PROGRAMS := .venv/.kilolock-programs
 STAMP := .venv/.kilolock-setup
 
-.PHONY: help setup db serve test test-slow test-matrix test-lowest test-wheel chaos lint lint-python format proto catalog verify demo big-demo drift-demo roots-demo bench shots docs surface dist constraints clean
+.PHONY: help setup db serve remove-sample test test-slow test-matrix test-lowest test-wheel chaos lint lint-python format proto catalog verify demo big-demo drift-demo roots-demo bench sample shots docs surface dist constraints clean
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 setup: $(STAMP) ## make .venv with everything installed, also the tools for tests
 	@$(BIN)/python -m tests.support.prerequisites
@@ -43,12 +43,12 @@ $(PROGRAMS): pyproject.toml | $(BIN)/python
 db: $(PROGRAMS) ## open psql on the embedded database
 	$(BIN)/kld psql
 
-# The shell may name a server for kl: this one, which is not running yet, or a team's.
-serve: $(PROGRAMS) ## run the server on the embedded database; a new one gets a demo state
-	@set -o pipefail; unset KL_STATE_URL TF_HTTP_ADDRESS; \
-		$(BIN)/kl list 2>&1 >/dev/null | sed '/there is no database/d' >&2 \
-		|| $(BIN)/kl state push examples/demo/sample.tfstate -state demo
+serve: $(PROGRAMS) ## run the server on the embedded database; a new one gets a sample company
+	@$(BIN)/python -m examples.sample.load
 	$(BIN)/kld serve
+
+remove-sample: $(PROGRAMS) ## delete the sample company and its history
+	@PATH="$(CURDIR)/$(BIN):$$PATH" examples/sample/remove.sh
 
 test: setup ## run the tests
 	$(PYTEST) $(PYTEST_ARGS)
@@ -105,6 +105,9 @@ chaos: setup ## inject faults under concurrent writes, and fuzz the parsers
 bench: setup ## measure, and print tables with the limits; KL_BENCH_LARGE=1 adds sizes that take hours
 	$(BIN)/python -m pytest -m bench tests/bench -s --durations=0 --durations-min=10 \
 		$(PYTEST_ARGS) 2>.venv/bench.log
+
+sample: setup ## record the sample company again; needs the AWS provider that .ci/get-tools installs
+	GOGC=800 $(BIN)/python -m examples.sample.record
 
 shots: setup ## take the screenshots in docs/pictures; needs chromium
 	$(BIN)/python -m docs.generators.screenshots

@@ -52,13 +52,16 @@ def test_every_page_with_commands_has_a_test() -> None:
 
 
 @pytest.mark.slow
-def test_tutorial(tmp_path: Path) -> None:
+@pytest.mark.parametrize("start", ["kld serve", "make serve"])
+def test_tutorial(tmp_path: Path, start: str) -> None:
     command = [sys.executable, "-m", "tests.provider_stub.local"]
     source = "registry.terraform.io/hashicorp/local"
     install_program(tmp_path / "mirror", command, source=source, version="2.5.3")
     with reading(tmp_path) as reader:
         # The server of this test does not use the default data directory.
         reader.run('kld() { KL_DATA_DIR=$HOME/data command kld "$@"; }')
+        if start == "make serve":
+            reader.run("KL_DATA_DIR=~/data python -m examples.sample.load", must_succeed=True)
         reader.read("docs/tutorial.md")
 
 

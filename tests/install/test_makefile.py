@@ -26,22 +26,31 @@ def write_script(path, text):
     path.chmod(0o755)
 
 
-@pytest.mark.costly
-def test_the_sample_state_goes_to_the_embedded_database_and_not_to_a_server(tmp_path):
-    kl = Path(sys.executable).with_name("kl")
+@pytest.mark.slow
+def test_only_a_new_embedded_database_gets_the_sample(tmp_path):
+    for name in ("kl", "python"):
+        write_script(tmp_path / name, f'exec "{Path(sys.executable).with_name(name)}" "$@"')
     # The real server would never end, so this one only lists the states that it would serve.
-    write_script(tmp_path / "kld", "KL_STATE_URL= ./kl list")
+    write_script(tmp_path / "kld", "./kl query 'select count(*) from states'")
     (tmp_path / "examples").symlink_to(ROOT / "examples")
     with tempfile.TemporaryDirectory() as parent, socket.socket() as stopped_server:
         Path(parent).chmod(0o755)  # PostgreSQL does not run as root
-        # This replaces the default directory, which also counts only if no server is named.
-        default = f'[ -n "$KL_STATE_URL" ] || export KL_DATA_DIR="{parent}/data"'
-        write_script(tmp_path / "kl", f'{default}\nexec "{kl}" "$@"')
         stopped_server.bind(("127.0.0.1", 0))
-        url = f"http://127.0.0.1:{stopped_server.getsockname()[1]}"
-        done = make(tmp_path, "serve", "BIN=.", "PROGRAMS=", KL_STATE_URL=url, KL_DATA_DIR="")
-    assert done.returncode == 0, done.stderr
-    assert done.stdout.splitlines()[-1].startswith("demo ")
+        variables = {
+            "KL_DATA_DIR": f"{parent}/data",
+            "KL_STATE_URL": f"http://127.0.0.1:{stopped_server.getsockname()[1]}",
+            "KL_AUTH": "database",
+        }
+        first, second, removal, third = (
+            make(tmp_path, target, "BIN=.", "PROGRAMS=", **variables)
+            for target in ("serve", "serve", "remove-sample", "serve")
+        )
+    for done in (first, second, removal, third):
+        assert (done.returncode, done.stderr) == (0, "")
+    assert [done.stdout.split()[-1] for done in (first, second, third)] == ["5", "5", "0"]
+    assert "make remove-sample" in first.stdout
+    assert "make remove-sample" in second.stdout
+    assert "sample" not in third.stdout
 
 
 def test_a_failed_virtual_environment_is_created_again(tmp_path):

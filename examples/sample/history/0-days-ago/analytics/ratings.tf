@@ -1,0 +1,4 @@
+module "ratings" {
+  source = "../modules/pipeline"
+  name   = "ratings"
+}

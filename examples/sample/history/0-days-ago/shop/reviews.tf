@@ -1,0 +1,4 @@
+module "reviews" {
+  source = "../modules/service"
+  name   = "reviews"
+}

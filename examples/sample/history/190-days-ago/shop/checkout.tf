@@ -1,0 +1,8 @@
+module "checkout" {
+  source = "../modules/service"
+  name   = "checkout"
+}
+
+output "order_events_arn" {
+  value = module.checkout.events_arn
+}

@@ -1,0 +1,4 @@
+module "payments" {
+  source = "../modules/service"
+  name   = "payments"
+}

@@ -1,0 +1,4 @@
+module "cart" {
+  source = "../modules/service"
+  name   = "cart"
+}

@@ -1,0 +1,4 @@
+module "catalog" {
+  source = "../modules/service"
+  name   = "catalog"
+}

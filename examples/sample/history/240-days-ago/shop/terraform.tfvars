@@ -1,0 +1,2 @@
+servers = 2
+image   = "ami-1e749f67"

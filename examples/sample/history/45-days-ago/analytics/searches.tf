@@ -1,0 +1,4 @@
+module "searches" {
+  source = "../modules/pipeline"
+  name   = "searches"
+}

@@ -1,0 +1,2 @@
+servers = 3
+image   = "ami-785db401"

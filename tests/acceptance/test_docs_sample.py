@@ -1,0 +1,140 @@
+"""The sample company of `make serve`: what it shows, what it leaves alone, and its removal."""
+
+import html
+import re
+
+import pytest
+from psycopg import sql
+
+from examples.sample.recording import FILE, replay
+from tests.support.documents import encoded, resource, state
+from tests.support.pages import ROOT
+from tests.support.reader import reading
+from tests.support.service import running_server
+
+pytestmark = pytest.mark.slow
+
+SHOP = "sample/shop"
+# Each page of the web UI, with a text that only the sample's content puts there.
+PAGES = {
+    "/ui": "analytics",
+    "/ui/inventory": "444455556666",
+    f"/ui/state?name={SHOP}": "checkout",
+    f"/ui/history?name={SHOP}": "ci@sample",
+    "/ui/changes?name=sample/database&to=v3": "db.m7g.large",
+    "/ui/find?q=aws_vpc": "network",
+    "/ui/impact?state=sample/network&address=aws_vpc.main": "6 subnets",
+    "/ui/downstream?state=sample/network&address=aws_vpc.main": "database",
+    "/ui/runs?only=apply": "5 root modules",
+    "/ui/runs?only=refresh": "security",
+    "/ui/drift": "0.0.0.0/0",
+    "/ui/outputs": "analytics",
+    "/ui/versions": "hashicorp/aws",
+}
+
+
+@pytest.fixture(scope="module")
+def loaded(newest_cluster):
+    with newest_cluster.clone() as database:
+        with running_server(database) as server:
+            replay(server.url)
+        yield database
+
+
+@pytest.fixture
+def server(newest_cluster, loaded):
+    with newest_cluster.clone(loaded) as database, running_server(database) as running:
+        yield running
+
+
+@pytest.fixture
+def reader(tmp_path, server):
+    with reading(tmp_path, server.database, KL_STATE_URL=server.url) as started:
+        yield started
+
+
+def remove_sample(reader):
+    reader.administrate()
+    reader.run(f"export KL_QUERY_URL='{reader.database.conninfo('kl_query')}'")
+    return reader.run(f"{ROOT}/examples/sample/remove.sh", must_succeed=True)
+
+
+def views_that_name_the_sample(server):
+    views = server.rows("select viewname from pg_views where schemaname = 'kl' order by 1")
+    search = sql.SQL("select exists (select from kl.{} as found where found::text ~ 'sample/')")
+    return [
+        view
+        for (view,) in views
+        if server.superuser.execute(search.format(sql.Identifier(view))).fetchone()[0]
+    ]
+
+
+def test_the_recording_is_small():
+    assert sum(path.stat().st_size for path in FILE.parent.rglob("*.*")) < 500_000
+
+
+def test_its_page(reader):
+    reader.read("docs/sample.md")
+
+
+def test_each_page_of_the_web_ui_has_content_and_no_warning(server):
+    for path, content in PAGES.items():
+        page = html.unescape(server.client.get(path).raise_for_status().text)
+        assert content in page, path
+        assert not re.findall(r'<p class="note.*|drift is unknown|no schema', page), path
+
+
+def test_its_history_ends_today_and_has_no_gap(server):
+    ages = "select now() - min(created_at), now() - max(created_at) from kl.state_versions"
+    assert [age.days for age in server.rows(ages)[0]] == [330, 0]
+    assert server.rows("select state_name, cause from kl.incomplete_states") == []
+
+
+def test_a_mirror_does_not_mention_it(reader):
+    (reader.home / "states").mkdir()
+    (reader.home / "states/own.tfstate").write_bytes(encoded(state(1, resource("a"))))
+    printed = reader.run("kl mirror ~/states -delete-missing", must_succeed=True)
+    assert "1 imported" in printed
+    assert "sample/" not in printed
+    assert "warning" not in printed
+
+
+def test_a_refresh_of_all_states_says_how_to_remove_it(reader):
+    assert "remove it with: kl delete STATE" in reader.run("cd; kl refresh -all")
+
+
+def test_a_refresh_has_no_account_and_no_bucket_to_contact(server):
+    configured = "select state_name from kl.provider_configs where config::text ~ 'NO_AWS_ACCOUNT'"
+    assert len(server.rows(configured)) == 5
+    assert server.rows("select state_name from kl.state_sources where is_mirrored") == []
+
+
+def test_after_its_removal_only_the_audit_trail_names_it(reader, server):
+    assert remove_sample(reader) == "The database has no sample now.\n"
+
+    assert views_that_name_the_sample(server) == ["events", "state_versions"]
+    assert server.rows("select source from kl.provider_schemas") == []
+    for command in (
+        "kl drift -detailed-exitcode",
+        "kl refresh -all",
+        "kl query 'select * from resource_changes'",
+        "kl query \"select * from inventory_at(now() - interval '100 days')\"",
+    ):
+        assert "sample" not in reader.run(command, must_succeed=True), command
+    for path in ("/ui", "/ui/inventory", "/ui/runs", "/ui/drift", "/ui/outputs", "/ui/versions"):
+        assert "sample" not in server.client.get(path).raise_for_status().text, path
+
+
+def test_its_removal_covers_a_deleted_state_and_keeps_those_of_the_user(reader, server):
+    for name in ("sample/analytics", SHOP):
+        server.call("delete_state", state=name)
+    for name in ("sample/own", SHOP):
+        for serial in (1, 2):
+            server.backend(name).post(state(serial, resource(f"r{serial}"))).raise_for_status()
+
+    remove_sample(reader)
+
+    assert server.rows("select state_name from kl.states order by 1") == [("sample/own",), (SHOP,)]
+    assert server.backend(SHOP).get("v1").status_code == 200
+    past = "select from kl.inventory_history where state_name = 'sample/analytics'"
+    assert server.rows(past) == []
