@@ -4,29 +4,28 @@ from pathlib import Path
 
 from playwright.sync_api import sync_playwright
 
-from tests.support import estate
+from examples.sample.recording import replay
 from tests.support.browsing import launch
 from tests.support.clusters import running_cluster
 from tests.support.service import running_server
 
 DIRECTORY = Path(__file__).parents[1] / "pictures"
 PICTURES = {
-    "state.png": ("/ui/state?name=payments/prod", 1280, 820),
-    "changes.png": ("/ui/changes?name=payments/prod&to=v20", 1280, 640),
+    "state.png": ("/ui/state?name=sample/shop", 1280, 820),
+    "changes.png": ("/ui/changes?name=sample/database&to=v3", 1280, 640),
     "inventory.png": ("/ui/inventory?tag.team=(any)", 1280, 820),
 }
 
 
 def take() -> None:
-    """Start a server with sample states, and write the screenshots."""
+    """Start a server with the sample company, and write the screenshots."""
     with (
         running_cluster() as cluster,
         cluster.clone() as database,
         running_server(database) as server,
         sync_playwright() as playwright,
     ):
-        estate.fill(server)
-        estate.add_accounts(server)
+        replay(server.url)
         browser = launch(playwright)
         for name, (path, width, height) in PICTURES.items():
             page = browser.new_page(viewport={"width": width, "height": height})

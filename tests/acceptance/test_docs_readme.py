@@ -1,4 +1,4 @@
-"""The examples of the README. Its AWS provider is simulated, and its bucket is in moto."""
+"""The examples of the README. The first use the sample. The others simulate AWS and a bucket."""
 
 import pytest
 
@@ -54,14 +54,19 @@ def bucket(reader, monkeypatch):
 
 
 def test_readme(reader, server, bucket):
+    def serve_sample():
+        reader.here[". .venv/bin/activate"] = "export KL_DATA_DIR=~/data"
+        reader.run("KL_DATA_DIR=~/data python -m examples.sample.load", must_succeed=True)
+
     def enter_old_repository():
+        reader.run("examples/sample/remove.sh", must_succeed=True)
         _install_provider(reader)
-        reader.run("export KL_DATA_DIR=~/data")  # The mirror needs no server.
         _fill_bucket(reader, bucket)
 
     def enter_prod():
         checked = reader.run("kl query 'select sum(resources_checked) from refresh_runs'")
         assert checked.split() == ["SUM", "60"]
+        assert "ingress + tcp 22 0.0.0.0/0" in reader.run("kl drift shop")
         reader.run("unset KL_DATA_DIR; mkdir ~/prod; cd ~/prod")
         sample.add_buckets(server, "prod")
 
@@ -83,6 +88,7 @@ def test_readme(reader, server, bucket):
         reader.run(f"cd {repository.top}; export KL_STATE_URL={server.url}")
 
     before = {
+        "kilolock": serve_sample,
         "try-it-on-your-bucket": enter_old_repository,
         "use-it-as-a-backend": enter_prod,
         "apply-concurrently": meet_colleague,

@@ -120,26 +120,6 @@ def fill(server: Server, services: Sequence[str] = SERVICES) -> None:
     _reserve(server, "ines@macbook", "module.ledger_db", "module.ledger")
 
 
-def add_accounts(server: Server) -> None:
-    """Write states in several accounts and regions, which have grown for two years."""
-    places = (
-        ("shop", "prod", "111122223333", "eu-central-1"),
-        ("shop", "staging", "444455556666", "eu-central-1"),
-        ("analytics", "prod", "777788889999", "us-east-1"),
-        ("search", "prod", "111122223333", "eu-west-1"),
-    )
-    dice = random.Random(20)
-    for number, (team, stage, account, region) in enumerate(places):
-        resources: list[Json] = []
-        for serial, days in enumerate(range(700 - 130 * number, 0, -70), start=1):
-            for kind in dice.choices(("instance", "ebs_volume", "security_group", "subnet"), k=20):
-                name = f"{team}_{len(resources)}"
-                arn = f"arn:aws:ec2:{region}:{account}:{kind}/{name}"
-                tags = {"team": team, "stage": stage}
-                resources.append(_aws(f"{kind}.{name}", {"id": name, "arn": arn, "tags": tags}))
-            _apply(server, f"{team}/{stage}", state(serial, *resources), "ci@deploy", days)
-
-
 def add_hostile_names(server: Server) -> None:
     """Write a state whose names, keys and values are HTML."""
     bucket = _aws("s3_bucket.x", {"id": HOSTILE, "tags": {HOSTILE: HOSTILE}})
