@@ -8,6 +8,7 @@ from tests.support.buckets import Bucket, aws_variables, use_cloud
 from tests.support.cloud import running_cloud
 from tests.support.documents import instance, resource, state
 from tests.support.monorepo import with_a_replaced_network
+from tests.support.pages import ROOT
 from tests.support.reader import reading
 from tests.support.service import running_server
 from tests.support.terraform import programs
@@ -59,13 +60,15 @@ def test_readme(reader, server, bucket):
         reader.run("KL_DATA_DIR=~/data python -m examples.sample.load", must_succeed=True)
 
     def enter_old_repository():
-        reader.run("examples/sample/remove.sh", must_succeed=True)
         _install_provider(reader)
         _fill_bucket(reader, bucket)
 
     def enter_prod():
+        # This reader has not removed the sample yet, which must not disturb a refresh.
+        assert "sample/" not in reader.run("kl refresh -recursive", must_succeed=True)
+        reader.run(f"{ROOT}/examples/sample/remove.sh", must_succeed=True)
         checked = reader.run("kl query 'select sum(resources_checked) from refresh_runs'")
-        assert checked.split() == ["SUM", "60"]
+        assert checked.split() == ["SUM", "120"]
         assert "ingress + tcp 22 0.0.0.0/0" in reader.run("kl drift shop")
         reader.run("unset KL_DATA_DIR; mkdir ~/prod; cd ~/prod")
         sample.add_buckets(server, "prod")
