@@ -1,4 +1,4 @@
-"""The CPU time of Terraform's requests with real AWS objects, beside release 0.10.2.
+"""The CPU time of Terraform's requests with real AWS objects, beside the baseline.
 
 It counts kld and its sessions in PostgreSQL. The two releases take turns with the same documents,
 so that a slow phase of the machine affects both. The work that an upload leaves to the server's
@@ -13,20 +13,19 @@ from collections import defaultdict
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-import httpx
 import pytest
 
+from tests.bench.baseline import running_baseline
 from tests.bench.table import Table
 from tests.support import real_aws
 from tests.support.clusters import running_cluster
 from tests.support.documents import lock_info
 from tests.support.measuring import process_of, sizes
-from tests.support.releases import Checkout
-from tests.support.service import Server, running_server
+from tests.support.service import running_server
 
 pytestmark = pytest.mark.bench
 
-BEFORE, COMMIT, NOW = "0.10.2", "a4c855e", "now"
+BEFORE, NOW = "baseline", "now"
 FIRST, ONE_CHANGE = "first upload", "one change"
 UPGRADE, DEFAULT_TAG = "provider's upgrade", "new default tag"
 # The most that a request may cost, as a multiple of its cost before, by the objects in the state.
@@ -107,23 +106,18 @@ class Installation:
 
 
 @contextmanager
-def both_releases(directory):
-    release = Checkout(COMMIT, directory)
+def both_releases():
     with ExitStack() as stack:
         cluster = stack.enter_context(running_cluster(durable=True))
         current = stack.enter_context(running_server(stack.enter_context(cluster.clone())))
         database = stack.enter_context(cluster.empty_database())
-        release.run("kld migrate", directory, KL_DATABASE_URL=database.conninfo("postgres"))
-        url = stack.enter_context(release.serving(database))
-        client = stack.enter_context(httpx.Client(base_url=url, timeout=60))
-        superuser = stack.enter_context(database.connect("postgres"))
-        earlier = Server(url, database, client, superuser, superuser)
+        earlier = stack.enter_context(running_baseline(database))
         yield {BEFORE: Installation(earlier), NOW: Installation(current)}
 
 
 @pytest.fixture(scope="module")
-def installations(tmp_path_factory):
-    with both_releases(tmp_path_factory.mktemp("release")) as both:
+def installations():
+    with both_releases() as both:
         fill(both)
         yield both
 
@@ -175,10 +169,10 @@ def test_real_uploads(installations, size):
     table.show()
 
 
-def test_memory_for_real_uploads(tmp_path):
+def test_memory_for_real_uploads():
     """It takes new servers, because the allocator keeps a varying part of what was freed."""
     document, table = real_aws.document(10_000, "large"), Table()
-    with both_releases(tmp_path) as both:
+    with both_releases() as both:
         for _ in range(3):
             real_aws.change_one(document)
             for installation in both.values():

@@ -325,12 +325,22 @@ as $$
         else array(
             select distinct a.key
             from (
-                select c.attributes
-                from kl_internal.resource_cache as c
-                where c.type = p_type and c.mode = 'managed'
+                -- Not the cache, which a recent upload may have left to the server.
+                select object.body, object.abbreviated
+                from kl_internal.blocks as block
+                cross join lateral (
+                    select object.body, object.abbreviated
+                    from kl_internal.objects as object
+                    where object.state_id = block.state_id and object.block = block.digest
+                        and object.closed_no is null
+                    limit 20
+                ) as object
+                where block.type = p_type and block.mode = 'managed'
                 limit 20
-            ) as c
-            cross join lateral kl_internal.members(c.attributes) as a
+            ) as stored
+            cross join lateral kl_internal.members(
+                coalesce(stored.abbreviated, kl_internal.projected(stored.body)) -> 'attributes'
+            ) as a
             where case
                 when jsonb_typeof(a.value -> 'type') = 'array'
                     or a.value ->> 'type' in ('string', 'number', 'bool')
