@@ -33,6 +33,7 @@ _PLAN_AND_APPLY: Final = {
 _REFRESH: Final = {
     "Choose states": ("-state", "-root", "-recursive", "-only", "-exclude", "-all", "-older-than"),
     "Choose what is stored": ("-dry-run", "-accept-deletions", "-upgrade"),
+    "Find unmanaged objects": ("-unmanaged", "-unmanaged-region"),
     "Configure providers": ("-var", "-var-file", "-provider-search-path"),
     "Limit time and concurrency": (
         *("-jobs", "-concurrency", "-parallelism"),

@@ -49,7 +49,7 @@ def unmanaged() -> None:
 
     Examples:
       kl unmanaged
-      kl unmanaged -import >imports.tf
+      kl unmanaged -import
       kl unmanaged ignore aws_iam_role 'vendor-*' -reason "installed by the vendor"
     """
 

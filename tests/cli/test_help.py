@@ -17,6 +17,7 @@ MAIN_COMMANDS = (
 )
 # These work on the root module's backend, on all states, or on none.
 WITHOUT_STATE = {
+    *("unmanaged list", "unmanaged ignore"),
     *("plan", "apply", "show", "env", "abort", "recover", "list", "find", "query"),
     *("login", "token", "version", "migrate from", "migrate switch", "migrate to", "mirror"),
     "provider import",

@@ -40,6 +40,7 @@ SCALARS = {
     "kl state show": "-version",
     "kl token": "-id-token-file",
     "kl undelete": "-id",
+    "kl unmanaged": "-environment -reason -tag",
     "kld": "--data-dir --database-url --format",
     "kld policy add": "--query-url",
     "kld rule create": "--audience --client-id --client-secret-file --expires --issuer --keys",
