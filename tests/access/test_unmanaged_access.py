@@ -97,3 +97,14 @@ def test_an_analyst_sees_only_their_environments(guarded, environment, has_rows)
             probe = "true" if has_rows else "environment::integer > 0"
             rows = conn.execute(f"select from kl.{view} where {probe}".encode()).fetchall()
             assert bool(rows) == has_rows
+
+
+def test_a_refresh_says_that_its_token_may_not_list(guarded, state, kl, monkeypatch):
+    monkeypatch.setenv("KL_STATE_URL", f"{guarded.server.url}/v1/states/{state}")
+    monkeypatch.setenv("KL_TOKEN", guarded.token("state:read", "state:write", state_prefix="app"))
+    done = kl("refresh", "-unmanaged")
+    assert done.exit_code == 1
+    assert done.err.splitlines()[-1].startswith(
+        "kl: forbidden: the refresh has run, but -unmanaged"
+    )
+    assert NAME not in done.err

@@ -4,7 +4,8 @@ import json
 
 import pytest
 
-from tests.support.findings import Team
+from tests.support.chat import running_chat
+from tests.support.findings import AWS, Team
 from tests.support.listing import (
     ACCOUNT,
     LOGS,
@@ -147,3 +148,18 @@ def test_a_query_is_told_what_was_not_looked_at(at, team):
     assert len(warnings) == 2
     assert f"{LOGS} in {ACCOUNT} {REGION}: the last list failed" in warnings[0]
     assert "only 29 types" in warnings[1]
+
+
+def test_a_provider_that_cannot_start_is_a_gap_and_older_news_is_still_posted(here, service, team):
+    list_logs(team)
+    list_logs(team, "<!channel> @here")
+    let_time_pass(service, "1 day")
+    list_logs(team, "<!channel> @here")
+    with running_chat() as (webhook, texts):
+        done = here("refresh", team.backend.name, "-unmanaged", "-webhook", webhook)
+        here("refresh", team.backend.name, "-unmanaged", "-webhook", webhook)
+    assert f"kl: {team.backend.name}: cannot list {AWS}: " in done.err
+    assert f"kl: {ACCOUNT} {REGION}, global: the last list failed" in done.err
+    (text,) = texts
+    assert f"- {ACCOUNT} {REGION}: {LOGS} `&lt;!channel&gt; @here`" in text.splitlines()
+    assert "Not looked at: " in text
