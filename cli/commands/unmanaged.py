@@ -36,7 +36,7 @@ _environment_option = click.option(
     "-environment",
     metavar="WORKSPACE/ENVIRONMENT",
     type=TEXT,
-    help="The Kilolock environment [that of the root module's state].",
+    help="The Kilolock environment [from the root module's backend].",
 )
 
 
@@ -111,7 +111,7 @@ def list_(
 
 
 def _choose_environment(ctx: click.Context, given: str | None) -> str | None:
-    """Return the given environment, or that of the state URL, or None."""
+    """Return the given environment, or the state URL's environment, or None."""
     if given is not None:
         return given
     state = state_or_all(ctx, None)

@@ -36,9 +36,8 @@ async def read_unmanaged(reader: Reader) -> Unmanaged | None:
         if exc.code != "forbidden":
             raise
         return None
-    if (
-        not counted.lists and not counted.problems
-    ):  # the page says so, and the gaps would only repeat it
+    # If nothing was ever listed, the page says so, and the gaps would only repeat it.
+    if not counted.lists and not counted.problems:
         return Unmanaged(counted, [], [])
     gaps = await reader.rows(_GAPS)
     return Unmanaged(counted, await reader.rows(_OBJECTS, most=_MOST_OBJECTS), gaps)

@@ -10,8 +10,8 @@ from tests.support.listing import (
     ACCOUNT,
     LOGS,
     REGION,
-    found,
     let_time_pass,
+    list_logs,
     log_group,
     remove_everything,
     run_listing,
@@ -31,10 +31,6 @@ def team(service):
     made.refresh()
     yield made
     remove_everything(service)
-
-
-def list_logs(team, *names):
-    run_listing(team.backend, found(LOGS, "app", *names))
 
 
 def test_the_newest_objects_come_first(at, service, team):

@@ -98,3 +98,13 @@ def remove_everything(server):
         "select pg_advisory_xact_lock(kl_internal.filler_key(id)) from kl_internal.states;"
         " select kl_internal.delete_states(id) from kl_internal.environments"
     )
+
+
+def list_logs(team, *names, **options):
+    """List the managed log group app, and some others."""
+    run_listing(team.backend, found(LOGS, "app", *names), **options)
+
+
+def names(service, **options):
+    """Return the names of the unmanaged objects."""
+    return sorted(row["name"] for row in service.call("list_unmanaged", **options))

@@ -1,0 +1,113 @@
+"""Which unmanaged objects are ignored, how they are masked, and which are news."""
+
+import pytest
+
+from tests.support.findings import Team
+from tests.support.listing import (
+    LOGS,
+    found,
+    let_time_pass,
+    list_logs,
+    log_group,
+    names,
+    remove_everything,
+    run_listing,
+    tagged,
+)
+
+
+@pytest.fixture
+def team(service):
+    """A state that manages the log group app."""
+    made = Team(service.backend())
+    made.apply(log_group("app"))
+    yield made
+    remove_everything(service)
+
+
+def test_built_in_rules_set_aside_what_aws_and_controllers_create(service, team):
+    groups = [
+        "/aws/lambda/a",
+        tagged("stack", {"aws:cloudformation:stack-name": "shop"}),
+        tagged("cluster", {"kubernetes.io/cluster/prod": "owned"}),
+        tagged("shared", {"kubernetes.io/cluster/prod": "shared"}),
+        tagged("launched", {"aws:ec2launchtemplate:id": "lt-1"}),
+    ]
+    roles = [
+        *("OrganizationAccountAccessRole", "shop-CheckoutRole-aB3xYz9QwErT"),
+        *("shop-role-1A6Y8I3R4AP02", "app-prod-S3FullAccess"),
+    ]
+    run_listing(
+        team.backend,
+        found(LOGS, "app", *groups),
+        found("aws_security_group", ("sg-1", "default")),
+        found("aws_iam_role", *roles, region="global"),
+    )
+    assert names(service) == ["app-prod-S3FullAccess", "launched", "shared"]
+    assert len(names(service, all=True)) == 10
+
+
+def test_tags_are_masked_also_in_names_and_for_rules(service, team):
+    url = "postgres://app:hunter2hunter2@db/x"
+    run_listing(
+        team.backend,
+        found(LOGS, "app", tagged("hand", {"password": "hunter2hunter2", "team": "data"})),
+        found("aws_instance", ("i-1", f"{url} (i-1)", {"Name": url})),
+        found("aws_iam_user", "u", region="global"),
+    )
+    assert dict(service.rows("select name, tags from kl.unmanaged")) == {
+        "hand": {"password": "(sensitive value)", "team": "data"},
+        "i-1": {"Name": "(sensitive value)"},
+        "u": None,
+    }
+    assert service.call("ignore_unmanaged", tag="password=hunter*", reason="a guess") == 0
+
+
+def test_a_scrub_reports_a_value_that_a_listing_has_stored(service, team):
+    list_logs(team, tagged("hand", {"note": "leaked-value"}))
+    query = "select place, address from kl.scrub_state(%(state)s, 'leaked-value', true)"
+    assert service.rows(query, state=team.backend.name) == [("unmanaged", "hand")]
+
+
+@pytest.mark.parametrize(
+    ("rule", "ignored"),
+    [
+        ({"type": LOGS, "name": "a_*"}, ["a_1"]),
+        ({"type": "aws_*", "name": "i-1"}, ["debug"]),
+        ({"type": "aws_instance", "name": "*"}, ["debug"]),
+        ({"name": "100%"}, []),
+        ({"tag": "team"}, ["a_1", "ab1"]),
+        ({"tag": "team=d*"}, ["a_1"]),
+        ({"tag": "tea"}, []),
+    ],
+)
+def test_a_rule_selects_by_type_and_name_or_by_tag(service, team, rule, ignored):
+    run_listing(
+        team.backend,
+        found(LOGS, "app", tagged("a_1", {"team": "data"}), tagged("ab1", {"team": "web"}), "1000"),
+        found("aws_instance", ("i-1", "debug")),
+    )
+    assert service.call("ignore_unmanaged", **rule, reason="ours") == len(ignored)
+    assert sorted({*names(service, all=True)} - {*names(service)}) == ignored
+    assert service.call("remove_unmanaged_rule", **rule) == len(ignored)
+    assert len(names(service)) == 4
+
+
+def test_a_later_object_is_news_once_it_has_lasted_an_hour(service, team):
+    def announce():
+        rows = team.call("unmanaged_news")
+        team.call("mark_unmanaged_announced", objects=rows)
+        return [(row["name"], row["is_inherited"]) for row in rows]
+
+    run_listing(team.backend, found(LOGS, "unwitnessed"))
+    assert announce() == []
+    list_logs(team, "old", "/aws/noise")
+    assert announce() == [("old", True)]
+    list_logs(team, "old", "brief", "lasting")
+    let_time_pass(service, "59 minutes")
+    list_logs(team, "old", "brief", "lasting")
+    let_time_pass(service, "1 day")
+    assert announce() == []
+    list_logs(team, "old", "lasting")
+    assert announce() == [("lasting", False)]
+    assert announce() == []
