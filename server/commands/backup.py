@@ -5,11 +5,12 @@ pg_dump needs only a role, so this works with any PostgreSQL server, and across 
 
 import asyncio
 import os
+import re
 import subprocess
 import tempfile
 from contextlib import AsyncExitStack, suppress
 from pathlib import Path
-from typing import IO
+from typing import IO, Final
 
 import click
 
@@ -20,6 +21,15 @@ from pyengine.install import format_1
 from pyengine.settings import Settings
 from server.commands.options import administrator, database_options, settings_of
 from server.commands.output import examples
+
+# The lines of pg_restore's script that hold no data, and that some servers refuse.
+_UNPORTABLE_LINE: Final = re.compile(
+    # PostgreSQL before 17 does not know this setting.
+    rb"SET transaction_timeout = 0;\n"
+    # Recent minor releases, such as 15.20, give each column this internal option. A pg_dump from
+    # before them takes it for a user's.
+    rb"|ALTER (FOREIGN )?TABLE ONLY \S+ ALTER COLUMN \S+ SET \(pg_attver=\d+\);\n"
+)
 
 _file = click.argument("file", type=click.Path(dir_okay=False, path_type=Path))
 
@@ -169,7 +179,7 @@ def _load(conninfo: str, file: Path, data_dir: Path) -> None:
         with suppress(BrokenPipeError):  # psql ends after an error
             target.stdin.write(b"begin; set role kl_owner;\n")
             for line in script.stdout:
-                if line != b"SET transaction_timeout = 0;\n":  # unknown before PostgreSQL 17
+                if not _UNPORTABLE_LINE.fullmatch(line):
                     target.stdin.write(line)
             if script.wait() == 0:
                 # If the next step is interrupted, the next start upgrades the schema.

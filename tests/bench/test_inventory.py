@@ -243,9 +243,10 @@ def copied(source, cluster):
         return
     # The clone creates the roles.
     with cluster.clone(), cluster.empty_database() as copy:
-        dump = programs.client("pg_dump", source.conninfo("postgres"))
+        # A pg_dump from before the server's minor release can write options that do not load.
+        dump = [programs.installed("pg_dump")[source.cluster.version], source.conninfo("postgres")]
         load = programs.client("psql", copy.conninfo("postgres"), "-Xq", "-v", "ON_ERROR_STOP=1")
-        with subprocess.Popen(**dump, stdout=subprocess.PIPE) as dumping:
+        with subprocess.Popen(dump, stdout=subprocess.PIPE) as dumping:
             subprocess.run(**load, stdin=dumping.stdout, stdout=subprocess.DEVNULL, check=True)
         assert dumping.returncode == 0
         cluster.execute(f"alter database {copy.name} set search_path = kl")

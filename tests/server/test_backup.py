@@ -18,7 +18,7 @@ import pytest
 from pyengine import programs
 from pyengine.embedded import system_user
 from server.commands import main
-from tests.support.clusters import Cluster, Database, short_folder
+from tests.support.clusters import VERSIONS, Cluster, Database, shared_cluster, short_folder
 from tests.support.documents import encoded, state
 from tests.support.service import Server, running_server, serving
 from tests.support.writing import put
@@ -86,6 +86,18 @@ def test_a_backup_is_complete_while_others_write(
         code, text = kld("restore", str(file), *url)
         assert code == 1, text
         assert "already has Kilolock's schema" in text
+
+
+def test_a_backup_of_the_oldest_postgresql_opens_in_the_newest(kld, newest_cluster, tmp_path):
+    """The newest pg_dump writes it, and may not know what a later minor release has added."""
+    file = str(tmp_path / "all.dump")
+    with shared_cluster(min(VERSIONS)).clone() as source:
+        put(source, "kept", state(1))
+        code, text = kld("backup", file, "--database-url", source.conninfo("postgres"))
+        assert code == 0, text
+    with newest_cluster.empty_database() as target:
+        _, text = kld("restore", file, "--database-url", target.conninfo("postgres"))
+    assert "states restored: 1, no corruption" in text
 
 
 @pytest.mark.costly
