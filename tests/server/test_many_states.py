@@ -9,6 +9,7 @@ from click.testing import CliRunner
 from server.commands import kld
 from tests.support.documents import ENCRYPTED, instance, resource, state
 from tests.support.many_states import name, remote_state
+from tests.support.measuring import settle
 from tests.support.readers import marks
 from tests.support.service import running_server
 from tests.support.waiting import wait_for
@@ -201,6 +202,15 @@ def test_analysts_get_sound_estimates_and_index_lookups(estate):
         for column in ("resource_id", "arn"):
             lines = analyst.execute(f"explain select address from resources where {column} = 'x'")
             assert f"resource_cache_{column}_idx" in str(lines.fetchall())
+
+
+def test_the_planner_expects_few_uncached_objects(estate):
+    """Masking them is so costly that it would hide the difference between two kinds of join."""
+    settle(estate.superuser)
+    with estate.database.connect("kl_query") as analyst:
+        (([plan],),) = analyst.execute("explain (format json) select address from resources")
+        ((objects,),) = analyst.execute("select count(*) from resources")
+    assert plan["Plan"]["Plan Rows"] == pytest.approx(objects, rel=0.05)
 
 
 def test_a_token_finds_only_its_states(estate):

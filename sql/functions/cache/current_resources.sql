@@ -20,7 +20,11 @@ select s.name as state_name, c.*
 from kl_internal.clear_states as s
 join kl_internal.computed_resources as c on c.state_id = s.id
 where exists (select from kl_internal.cache_backlog as b)
-    and s.id = any (array(select distinct b.state_id from kl_internal.cache_backlog as b));
+    and s.id = any (array(select distinct b.state_id from kl_internal.cache_backlog as b))
+    -- Always true, but the planner then expects one state instead of ten. Usually there is none.
+    -- Beside the cost of masking ten states, an analyst's join looks as cheap with a nested loop
+    -- as with a hash table.
+    and nullif(s.id, s.id) is null;
 
 -- The expected rows of kl_internal.resource_cache, in its column order.
 create or replace view kl_internal.computed_resources as
