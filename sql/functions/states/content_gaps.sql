@@ -19,12 +19,19 @@ select
     hidden.types, true, true, kl_internal.all_names(hidden.lists)
 from (
     select
-        object.state_id, object.hidden_cause, count(*) as objects,
-        string_agg(distinct object.type, ', ' order by object.type) as types,
-        jsonb_agg(distinct object.hidden_attributes) as lists
-    from kl_internal.current_resources as object
-    where object.hidden_cause is not null
-    group by object.state_id, object.hidden_cause
+        alike.state_id, alike.hidden_cause, sum(alike.objects)::bigint as objects,
+        string_agg(distinct alike.type, ', ' order by alike.type) as types,
+        jsonb_agg(distinct alike.hidden_attributes) as lists
+    from (
+        -- Each "distinct" above sorts its input, so equal objects are counted first.
+        select
+            object.state_id, object.hidden_cause, object.type, object.hidden_attributes,
+            count(*) as objects
+        from kl_internal.current_resources as object
+        where object.hidden_cause is not null
+        group by object.state_id, object.hidden_cause, object.type, object.hidden_attributes
+    ) as alike
+    group by alike.state_id, alike.hidden_cause
 ) as hidden
 join kl_internal.masking_causes as masking on masking.hidden_cause = hidden.hidden_cause
 join kl_internal.states as state on state.id = hidden.state_id
