@@ -179,6 +179,7 @@ def test_a_cancelled_transaction_leaves_nothing_to_the_next_user(database: Datab
                     await asyncio.sleep(0)
                 task.cancel()
                 await asyncio.wait([task])
+                assert task.cancelled() or task.exception() is None
                 async with pool.connection() as conn:
                     assert not await db.fetch_value(conn, _TOKEN)
                     assert conn.info.transaction_status.name == "IDLE"
