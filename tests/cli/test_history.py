@@ -67,6 +67,7 @@ def test_diff_shows_the_last_change(at: Kl, name: str, put: Put) -> None:
     assert "hunter2" not in " ".join(lines)
 
 
+@pytest.mark.slow
 def test_diff_shows_more_than_attributes(at: Kl, name: str, put: Put) -> None:
     """OpenTofu changes the registry, and adds a field that Terraform does not write."""
     put(*((CASES / f"54-from-terraform-to-opentofu/{number}.json").read_bytes() for number in "12"))
@@ -172,6 +173,7 @@ def test_verify_finds_damage(at: Kl, name: str, place: Place, put: Put) -> None:
     at("delete", name, "--yes")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("args", "code"),
     [

@@ -121,6 +121,7 @@ def test_root_modules_that_are_left(repository, files, reason):
     assert tree() == before
 
 
+@pytest.mark.slow
 def test_partial_backends(repository):
     key = f"{repository.prefix}.tfstate"
     repository.imported("net", key)
@@ -130,6 +131,7 @@ def test_partial_backends(repository):
     assert f'"{repository.url}/net"' in read("net/b.tf")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_workspaces_are_declared(repository, encoding):
     repository.imported("net")

@@ -78,6 +78,7 @@ def test_a_variable_config_gets_no_constant(repository, config):
     assert "varies" in repository.switch(exit_code=1)["m/r.tf"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "config"),
     [

@@ -146,6 +146,7 @@ def test_a_query_is_told_what_was_not_looked_at(at, team):
     assert "only 29 types" in warnings[1]
 
 
+@pytest.mark.slow
 def test_a_provider_that_cannot_start_is_a_gap_and_older_news_is_still_posted(here, service, team):
     list_logs(team)
     list_logs(team, "<!channel> @here")

@@ -43,6 +43,7 @@ def test_the_marks_of_a_new_state_apply_to_the_deleted_one_of_its_name(history):
     assert history.at(before, "attributes ->> 'pin'") == [("(sensitive value)",)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("first", "second"), [(0, 0), (0, 1), (2, 0)])
 def test_a_source_that_is_imported_again_counts_once(history, first, second):
     """Either import may lack the oldest versions."""
@@ -80,6 +81,7 @@ def test_a_source_without_history_continues_the_deleted_state(history):
     assert added == [("1",), ("2",), ("3",)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("written_at", [day(30), day(33)], ids=["moved", "copied"])
 def test_a_renamed_file_continues_its_history(history, written_at):
     renamed = History(history.server.backend())

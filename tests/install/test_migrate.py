@@ -86,6 +86,7 @@ def test_many_installers_at_once_end_in_one_installation(bare_cluster: Cluster) 
         assert _dump(one) == _dump(two)
 
 
+@pytest.mark.slow
 def test_a_release_may_change_everything_that_only_it_uses(cluster: Cluster) -> None:
     old = _release(
         _function("kl_internal.f(p_a integer)", "integer", "1"),
@@ -167,6 +168,7 @@ def test_a_changed_migration_and_a_later_release_are_refused(database: Database)
         _migrate(database)
 
 
+@pytest.mark.slow
 def test_readers_and_writers_only_delay_the_installation(database: Database) -> None:
     for statement in (
         "select from kl.installation",

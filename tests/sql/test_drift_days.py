@@ -47,6 +47,7 @@ class Company:
         return rules | ({f"delay 5 -> {self.delay}"} if self.delay != 5 else set())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 2])
 def test_ten_days(service, seed):
     dice, company = random.Random(seed), Company(service)

@@ -97,6 +97,7 @@ def test_a_name_counts_only_within_its_account(team, service, key, account, find
     assert team.findings() == findings
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("in_root", [True, False])
 def test_what_a_removed_owner_takes_away_is_no_finding(team, key, in_root):
     def bucket(enabled):
@@ -128,6 +129,7 @@ def test_inline_rules_are_compared_one_by_one(team, key):
     assert team.findings() == []
 
 
+@pytest.mark.slow
 def test_a_plan_can_show_that_a_dynamic_block_is_empty(team, key):
     team.blocks["aws_security_group.web"] = ["ingress"]
     team.apply(group(key, port(22)))
@@ -345,6 +347,7 @@ def test_a_resource_policy_is_its_owners_business(team, key, has_owner, count):
     assert team.findings() == ['policy.Action "a" -> "*"'] * count
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("live", "count"), [("", 0), ('{"Action": "*"}', 1)])
 def test_a_removed_owner_explains_only_that_its_policy_is_gone(team, key, live, count):
     bucket = aws("aws_s3_bucket.a", id=key, policy='{"Action": "a"}')

@@ -70,6 +70,7 @@ def ignore(backend, address, attribute):
     return backend.server.call("ignore_drift", **rule, reason="autoscaling")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("address", "attribute", "changed", "is_ignored"), CASES)
 def test_patterns(backend, address, attribute, changed, is_ignored):
     push(backend, 1, {}, "import")

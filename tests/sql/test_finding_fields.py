@@ -74,6 +74,7 @@ def test_each_new_element_of_a_set_is_a_finding(team):
     assert team.findings() == []
 
 
+@pytest.mark.slow
 def test_each_statement_of_a_policy_is_a_finding(team):
     team.apply(policy("get", "put"))
     team.refresh(policy("get", "*"))
@@ -90,6 +91,7 @@ def test_each_statement_of_a_policy_is_a_finding(team):
     assert team.findings() == []
 
 
+@pytest.mark.slow
 def test_a_set_without_certain_partners_is_one_finding(team):
     def disks(*codes, path="/"):
         return aws(
@@ -115,6 +117,7 @@ def test_a_set_without_certain_partners_is_one_finding(team):
     assert team.findings() == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("nights", "is_news"),
     [
@@ -143,6 +146,7 @@ def disk(name, code=1, **more):
     return {"name": name, "code": code} | more
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "nights",
     [
@@ -168,6 +172,7 @@ def test_drift_outlasts_a_new_shape_of_its_list_until_the_repair(team, nights):
     assert (team.findings(), team.news()) == ([], [])
 
 
+@pytest.mark.slow
 def test_a_write_that_shifts_an_element_leaves_its_finding(team):
     team.apply(aws(A, disk=[disk("b")]))
     team.refresh(aws(A, disk=[disk("b", 2)]))
@@ -180,6 +185,7 @@ def test_a_write_that_shifts_an_element_leaves_its_finding(team):
     assert team.sort(lambda _: {"disk": [disk("a"), disk("b")]}) == {A: "settled"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("index", "count"), [(0, 1), (1, 0)])
 def test_an_index_in_an_ignore_rule_selects_that_element(team, index, count):
     team.apply(aws(A, check=[disk("a")]))
@@ -209,6 +215,7 @@ def test_an_acceptance_covers_only_its_fields(team):
     assert team.findings() == ['check[0].path "/old" -> "/"']
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("attribute", ["check[1].code", 'check[name="b"]'])
 def test_an_ignore_rule_selects_a_field(team, attribute):
     def checks(code):

@@ -104,6 +104,7 @@ def test_adoption_waits_for_an_apply_even_one_without_changes(team, operation, c
     assert len(team.call("drift_to_plan", blocks=team.blocks)) == count
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("planned", "is_listed"), [("ab", True), ("ba", False)])
 def test_a_plan_adopts_a_list_only_in_its_new_order(team, planned, is_listed):
     def rules(order):
@@ -119,6 +120,7 @@ def test_a_plan_adopts_a_list_only_in_its_new_order(team, planned, is_listed):
     assert bool(team.findings()) == is_listed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("is_on", "is_listed"), [(True, False), (False, True)])
 def test_a_plan_need_not_give_the_fields_that_a_provider_fills_in(team, is_on, is_listed):
     fields = [
@@ -135,6 +137,7 @@ def test_a_plan_need_not_give_the_fields_that_a_provider_fills_in(team, is_on, i
     assert bool(team.findings()) == is_listed
 
 
+@pytest.mark.slow
 def test_a_plan_adopts_a_policy_in_another_order(team):
     def policy(*actions):
         return json.dumps({"Statement": [{"Action": actions}]})

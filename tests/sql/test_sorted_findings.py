@@ -77,6 +77,7 @@ def test_each_field_has_its_own_kind(team):
     assert [change.get("tolerated") for change in row["changes"]] == [None, True]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("plan", "kind"),
     [
@@ -131,6 +132,7 @@ def test_without_a_plan_a_finding_keeps_its_kind_and_says_why(team):
     assert team.call("findings_to_plan")[0]["inputs"] is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("plan", "reads_data", "holds", "holds_after_apply"),
     [
@@ -183,6 +185,7 @@ def test_a_tolerated_field_is_named_only_the_first_time(team):
     assert night(B, setting(size=1), size=4, note="new") == []
 
 
+@pytest.mark.slow
 def test_a_new_block_beside_a_tolerated_field_is_news(team):
     team.apply(thing(check=[{"code": 1}]))
     for checks in ([{"code": 2}], [{"code": 2}, {"code": 3}]):
@@ -191,6 +194,7 @@ def test_a_new_block_beside_a_tolerated_field_is_news(team):
         assert len(team.news()) == 1
 
 
+@pytest.mark.slow
 def test_a_further_tolerated_element_is_news(team):
     team.apply(thing(users=[]))
     for users, news in ((["bob"], 1), (["bob", "eve"], 1), ([], 0), (["eve"], 0)):
@@ -199,6 +203,7 @@ def test_a_further_tolerated_element_is_news(team):
         assert len(team.news()) == news
 
 
+@pytest.mark.slow
 def test_a_field_that_no_message_has_named_is_still_news(team):
     for size in (2, 1, 2):
         team.refresh(thing(size=size))
