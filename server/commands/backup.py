@@ -27,8 +27,8 @@ _UNPORTABLE_LINE: Final = re.compile(
     # PostgreSQL before 17 does not know this setting.
     rb"SET transaction_timeout = 0;\n"
     # Recent minor releases, such as 15.20, give each column this internal option. A pg_dump from
-    # before them takes it for a user's.
-    rb"|ALTER (FOREIGN )?TABLE ONLY \S+ ALTER COLUMN \S+ SET \(pg_attver=\d+\);\n"
+    # before them takes it for a user's. The statement's other options can only be planner hints.
+    rb"|ALTER (FOREIGN )?TABLE ONLY \S+ ALTER COLUMN \S+ SET \([^\t]*\bpg_attver=[^\t]+\);\n"
 )
 
 _file = click.argument("file", type=click.Path(dir_okay=False, path_type=Path))

@@ -93,6 +93,8 @@ def test_a_backup_of_the_oldest_postgresql_opens_in_the_newest(kld, newest_clust
     file = str(tmp_path / "all.dump")
     with shared_cluster(min(VERSIONS)).clone() as source:
         put(source, "kept", state(1))
+        with source.connect("postgres") as conn:
+            conn.execute("alter table kl_internal.objects alter address set (n_distinct = -1)")
         code, text = kld("backup", file, "--database-url", source.conninfo("postgres"))
         assert code == 0, text
     with newest_cluster.empty_database() as target:
