@@ -58,6 +58,7 @@ MOST_FILTERS = {
     **dict.fromkeys(QUESTIONS, 30),
     **dict.fromkeys(("count by account", "count by region", "count by tag"), 3),
     **dict.fromkeys(LOOKUPS, 2),
+    "servers with unencrypted volumes": 1.75,  # over 2 if this self-join gets a nested loop
 }
 # The first reads the blocks of each state twice: for its rows, and for its warning.
 MOST_FILTERS_WITH_WARNINGS = {"providers": 3, "drift": 1}
@@ -156,7 +157,7 @@ def test_against_the_baseline(clusters, size):
             ratios = ratios_to_baseline(new, old)
     table = Table()
     for name, ratio in ratios.items():
-        if name in REFERENCES:
+        if name in REFERENCES or name in WITH_RECORDS:
             table.note(f"{name} / baseline", ratio)
         else:
             table.ratio(f"{name} / baseline", ratio, MOST_SLOWDOWN)
@@ -172,7 +173,7 @@ def ratios_to_baseline(new, old):
         "filling the cache": median(fills),
         "size of the cache": packed_cache_bytes(new) / packed_cache_bytes(old),
     }
-    for name, query in ({"filter": FILTER} | QUESTIONS | LOOKUPS).items():
+    for name, query in ({"filter": FILTER} | QUESTIONS | LOOKUPS | WITH_RECORDS).items():
         in_baseline = f"{query}; select kl.query_notice()"
         ratios[name] = cpu_ratio((new, with_warnings(query)), (old, in_baseline))
     return ratios

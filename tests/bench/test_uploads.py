@@ -15,12 +15,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.bench.baseline import running_baseline
+from tests.bench.baseline import MOST_SLOWDOWN, running_baseline
 from tests.bench.table import Table
 from tests.support import real_aws
 from tests.support.clusters import running_cluster
 from tests.support.documents import lock_info
 from tests.support.measuring import process_of, sizes
+from tests.support.releases import LATEST
 from tests.support.service import running_server
 
 pytestmark = pytest.mark.bench
@@ -28,8 +29,8 @@ pytestmark = pytest.mark.bench
 BEFORE, NOW = "baseline", "now"
 FIRST, ONE_CHANGE = "first upload", "one change"
 UPGRADE, DEFAULT_TAG = "provider's upgrade", "new default tag"
-# The most that a request may cost, as a multiple of its cost before, by the objects in the state.
-_LIMITS = {
+# The most that a request may cost, as a multiple of its cost in 0.10.2, by the objects in the state.
+_GAINS = {
     (FIRST, 100): 0.5,
     (UPGRADE, 100): 0.5,
     (UPGRADE, 1000): 0.8,
@@ -37,7 +38,7 @@ _LIMITS = {
     (DEFAULT_TAG, 100): 0.7,
     (DEFAULT_TAG, 1000): 0.7,
 }
-_OTHER_LIMIT = 1.15
+_LIMITS = _GAINS if LATEST == "a4c855e" else {}  # a later baseline already has these gains
 _EDITS = (
     *[(ONE_CHANGE, real_aws.change_one)] * 2,
     (UPGRADE, real_aws.upgrade_provider),
@@ -165,7 +166,7 @@ def test_real_uploads(installations, size):
             table.note(f"{kind}: {release}, CPU ms", statistics.median(installation.costs[kind]))
         pairs = zip(now.costs[kind], before.costs[kind], strict=True)
         ratio = statistics.median(cost / earlier for cost, earlier in pairs)
-        table.ratio(f"{kind}: now / {BEFORE}", ratio, _LIMITS.get((kind, size), _OTHER_LIMIT))
+        table.ratio(f"{kind}: now / {BEFORE}", ratio, _LIMITS.get((kind, size), MOST_SLOWDOWN))
     table.show()
 
 
@@ -181,5 +182,5 @@ def test_memory_for_real_uploads():
         peaks = {release: installation.peak_megabytes() for release, installation in both.items()}
     for release, peak in peaks.items():
         table.note(f"peak memory of kld: {release}, MiB", peak)
-    table.ratio(f"peak memory of kld: now / {BEFORE}", peaks[NOW] / peaks[BEFORE], _OTHER_LIMIT)
+    table.ratio(f"peak memory of kld: now / {BEFORE}", peaks[NOW] / peaks[BEFORE], MOST_SLOWDOWN)
     table.show()
