@@ -10,7 +10,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from itertools import pairwise
-from pathlib import Path
 from statistics import median
 
 import msgspec
@@ -24,7 +23,7 @@ from tests.bench.table import SizeTable, Table
 from tests.support.clusters import VERSIONS, running_cluster
 from tests.support.dated_estate import DatedState, upload
 from tests.support.documents import lock_info
-from tests.support.measuring import IS_LARGE, settle, sizes
+from tests.support.measuring import IS_LARGE, cpu_milliseconds, settle, sizes
 from tests.support.questions import QUESTIONS
 from tests.support.service import running_server
 from tests.support.writing import put
@@ -68,7 +67,8 @@ MOST_GROWTH_OF_REFERENCES = 1.2
 # These also follow references by name, which the baseline does not, so it is no measure for them.
 REFERENCES = [name for name, query in QUESTIONS.items() if "resource_references" in query]
 _ROUNDS = 5
-_ENOUGH_MILLISECONDS = 1000
+# A quick query gets all these samples, and a slow one those that fit into this time.
+_SAMPLES, _ENOUGH_MILLISECONDS = 11, 3000
 # Diffs are left out. Each costs the same at any size, and all of them together would take minutes.
 _SELECT_FROM_EACH_VIEW = """
     select table_name, format(
@@ -263,7 +263,7 @@ def measure(databases, queries):
         sessions = {key: stack.enter_context(analyst(each)) for key, each in databases.items()}
         for name, query in queries.items():
             samples = defaultdict(list)
-            for _ in range(_ROUNDS):
+            for _ in range(_SAMPLES):
                 for key, conn in sessions.items():
                     if sum(samples[key]) < _ENOUGH_MILLISECONDS:
                         samples[key].append(cpu_milliseconds(conn, query))
@@ -302,13 +302,6 @@ def analyst(database):
         # The time of parallel workers would not be counted.
         conn.execute("set max_parallel_workers_per_gather = 0; set statement_timeout = 0")
         yield conn
-
-
-def cpu_milliseconds(conn, query):
-    counters = Path(f"/proc/{conn.info.backend_pid}/schedstat")  # finer than psutil's 10 ms
-    before = int(counters.read_text("ascii").split()[0])
-    conn.execute(query)
-    return (int(counters.read_text("ascii").split()[0]) - before) / 1e6
 
 
 def show_growth(times):

@@ -1,13 +1,13 @@
 """What masking costs, relative to parsing the same objects."""
 
 from functools import partial
+from statistics import median
 
-import psutil
 import pytest
 
 from tests.bench.table import SizeTable, Table
 from tests.support.documents import instance, output, remote_state, resource, state
-from tests.support.measuring import Clock, sizes
+from tests.support.measuring import Clock, cpu_milliseconds, sizes
 from tests.support.readers import marks
 from tests.support.writing import put
 
@@ -37,13 +37,6 @@ def test_masking(server):
     table.show()
 
 
-def cpu_seconds(conn, query):
-    backend = psutil.Process(conn.info.backend_pid)
-    before = sum(backend.cpu_times()[:2])
-    conn.execute(query)
-    return sum(backend.cpu_times()[:2]) - before
-
-
 @pytest.fixture
 def database(newest_cluster):
     with newest_cluster.clone() as clone:
@@ -69,10 +62,9 @@ def test_a_new_secret_in_every_object_of_many_readers(database, readers):
     with database.connect("postgres") as conn:
         conn.execute("analyze")
         conn.execute("set max_parallel_workers_per_gather = 0")
-        parsing = cpu_seconds(
-            conn, "select count(kl_internal.projected(body)) from kl_internal.objects"
-        )
-        marking = cpu_seconds(
+        parse = "select count(kl_internal.projected(body)) from kl_internal.objects"
+        parsing = median(cpu_milliseconds(conn, parse) for _ in range(5))
+        marking = cpu_milliseconds(
             conn,
             f"select kl.cache_provider_schema('a/b/c', '1', '{{}}', '{schemas}', p_state => 'hub')",
         )
@@ -82,6 +74,6 @@ def test_a_new_secret_in_every_object_of_many_readers(database, readers):
         )
         assert conn.execute(masked).rowcount == len(blocks)
     table = Table()
-    table.note(f"a new secret in {readers * len(blocks):,} objects, CPU seconds", marking)
+    table.note(f"a new secret in {readers * len(blocks):,} objects, CPU ms", marking)
     table.ratio("the same / parsing them, CPU", marking / parsing, 12)
     table.show()

@@ -29,7 +29,7 @@ pytestmark = pytest.mark.bench
 BEFORE, NOW = "baseline", "now"
 FIRST, ONE_CHANGE = "first upload", "one change"
 UPGRADE, DEFAULT_TAG = "provider's upgrade", "new default tag"
-# The most that a request may cost, as a multiple of its cost in 0.10.2, by the objects in the state.
+# The most that a request may cost, as a multiple of its cost in 0.10.2, by the number of objects.
 _GAINS = {
     (FIRST, 100): 0.5,
     (UPGRADE, 100): 0.5,
@@ -44,7 +44,7 @@ _EDITS = (
     (UPGRADE, real_aws.upgrade_provider),
     (DEFAULT_TAG, real_aws.add_default_tag),
 )
-_ROUNDS = {100: 15, 1000: 7}  # other sizes get three
+_ROUNDS = {100: 15, 1000: 7}  # other sizes get five
 _OTHER_STATES = 80
 _SESSIONS = """
     select pid from pg_stat_activity
@@ -156,7 +156,7 @@ def run_round(installations, size, name):
 def test_real_uploads(installations, size):
     for installation in installations.values():
         installation.costs.clear()
-    for number in range(_ROUNDS.get(size, 3)):
+    for number in range(_ROUNDS.get(size, 5)):
         in_turn = dict(sorted(installations.items(), reverse=number % 2 == 1))
         run_round(in_turn, size, f"r{size}x{number}")
 

@@ -73,6 +73,14 @@ def milliseconds(work: Callable[[], object]) -> float:
     return (time.perf_counter() - start) * 1000
 
 
+def cpu_milliseconds(conn, query):
+    """Return the CPU time that a query takes in its session."""
+    counters = Path(f"/proc/{conn.info.backend_pid}/schedstat")  # finer than psutil's 10 ms
+    before = int(counters.read_text("ascii").split()[0])
+    conn.execute(query)
+    return (int(counters.read_text("ascii").split()[0]) - before) / 1e6
+
+
 def get_during_pages(client: httpx.Client, path: str, page: str) -> float:
     """Return the median milliseconds of a GET while 16 clients keep loading a page."""
     done = threading.Event()
