@@ -137,6 +137,7 @@ def test_a_database_url_causes_no_download(machine, channel, newest_cluster):
     assert channel.requests == []
 
 
+@pytest.mark.quick
 def test_an_installed_postgresql_comes_first(downloads, channel, monkeypatch, tmp_path):
     assert programs.get_server() == (18, downloads / "18/bin/postgres")
     channel.requests.clear()
@@ -174,6 +175,7 @@ def test_a_package_must_match_its_checksum(downloads, channel):
     assert "hash mismatch" in failure(downloads)
 
 
+@pytest.mark.quick
 def test_a_package_must_have_a_checksum(downloads, channel):
     del channel.records["postgresql-18.1-0.tar.bz2"]["sha256"]
     assert "no SHA-256 checksum" in failure(downloads)

@@ -116,6 +116,7 @@ def test_an_unpacked_mirror_is_linked_as_by_terraform(repository):
     assert installed(repository).readlink().is_relative_to(mirror_of(repository.terraform))
 
 
+@pytest.mark.quick
 @pytest.mark.opentofu
 def test_a_lock_file_gets_no_provider_from_the_cache(repository, downloads):
     """Only for a download does `init` record the registry's checksums."""
