@@ -26,7 +26,7 @@ from tests.support.costs import postmaster
 from tests.support.documents import encoded, instance, resource, state
 from tests.support.findings import ANYWHERE, AWS, Team, aws, port
 from tests.support.live_cloud import PROVIDER
-from tests.support.measuring import settle, sizes
+from tests.support.measuring import cpu_clock, settle, sizes
 from tests.support.service import running_server
 from tests.support.terraform import Terraform, environment, programs
 
@@ -173,11 +173,10 @@ def test_many_findings_of_one_object():
 
 def _listing_seconds(database, function, team):
     with database.connect("postgres") as conn:
-        counters = Path(f"/proc/{conn.info.backend_pid}/schedstat")  # finer than psutil's 10 ms
         spent = []
         for _ in range(2 * _ROUNDS):
             conn.execute(f"select * from kl.{function}(%s)", [team.backend.name]).fetchall()
-            spent.append(int(counters.read_text("ascii").split()[0]) / 1e9)
+            spent.append(cpu_clock(conn.info.backend_pid) / 1000)
     return statistics.median(later - earlier for earlier, later in pairwise(spent))
 
 

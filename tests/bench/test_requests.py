@@ -17,6 +17,7 @@ from tests.bench.table import Table
 from tests.support.clusters import NEWEST, VERSIONS, running_cluster
 from tests.support.measuring import (
     Writer,
+    cpu_clock,
     fill_database,
     insert_jsonb,
     large_body,
@@ -72,7 +73,7 @@ def servers():
 
 
 def cpu_seconds(process):
-    return sum(process.cpu_times()[:2])
+    return cpu_clock(process.pid) / 1000
 
 
 def used_so_far(server):
@@ -136,7 +137,7 @@ def test_users(servers, kind):
 
 
 def test_first_upload_beside_jsonb(servers):
-    table, server, body, rounds = Table(), servers[NOW], large_body(1000), 5
+    table, server, body, rounds = Table(), servers[NOW], large_body(1000), 15
     settle(server.superuser)
     session = psutil.Process(server.superuser.info.backend_pid)
     uploads = inserts = 0

@@ -8,7 +8,6 @@ background task is done after each upload, and counted apart.
 import json
 import re
 import statistics
-import time
 from collections import defaultdict
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -20,7 +19,7 @@ from tests.bench.table import Table
 from tests.support import real_aws
 from tests.support.clusters import running_cluster
 from tests.support.documents import lock_info
-from tests.support.measuring import process_of, sizes
+from tests.support.measuring import cpu_clock, process_of, sizes
 from tests.support.releases import LATEST
 from tests.support.service import running_server
 
@@ -57,11 +56,6 @@ _STOP_THE_BACKGROUND_TASK = """
 """
 
 
-def cpu_milliseconds(pid):
-    """Read the CPU clock of a Linux process. psutil has only ticks of 10 ms."""
-    return time.clock_gettime((~pid << 3) | 2) * 1000
-
-
 class Installation:
     """A server, with the CPU milliseconds of its requests by their kind."""
 
@@ -83,10 +77,10 @@ class Installation:
     def do_deferred_work(self):
         """Return its CPU milliseconds."""
         pid = self.server.superuser.info.backend_pid
-        before = cpu_milliseconds(pid)
+        before = cpu_clock(pid)
         while self.server.rows("select kl.fill_cache_now()") != [(0,)]:
             pass
-        return cpu_milliseconds(pid) - before
+        return cpu_clock(pid) - before
 
     def peak_megabytes(self):
         status = Path(f"/proc/{self._pid}/status").read_text()
@@ -103,7 +97,7 @@ class Installation:
     def _clocks(self):
         sessions = [pid for (pid,) in self.server.rows(_SESSIONS)]
         assert sessions, "the database's share would be missing"
-        return {pid: cpu_milliseconds(pid) for pid in (self._pid, *sessions)}
+        return {pid: cpu_clock(pid) for pid in (self._pid, *sessions)}
 
 
 @contextmanager

@@ -73,12 +73,16 @@ def milliseconds(work: Callable[[], object]) -> float:
     return (time.perf_counter() - start) * 1000
 
 
+def cpu_clock(pid):
+    """Return the CPU milliseconds of a Linux process so far. psutil has only ticks of 10 ms."""
+    return time.clock_gettime((~pid << 3) | 2) * 1000
+
+
 def cpu_milliseconds(conn, query):
     """Return the CPU time that a query takes in its session."""
-    counters = Path(f"/proc/{conn.info.backend_pid}/schedstat")  # finer than psutil's 10 ms
-    before = int(counters.read_text("ascii").split()[0])
+    before = cpu_clock(conn.info.backend_pid)
     conn.execute(query)
-    return (int(counters.read_text("ascii").split()[0]) - before) / 1e6
+    return cpu_clock(conn.info.backend_pid) - before
 
 
 def get_during_pages(client: httpx.Client, path: str, page: str) -> float:
