@@ -118,7 +118,8 @@ def observe_secrets(terraform, kl, server):
 
     kl.write(terraform("providers", "schema", "-json"), "schemas.json")
     kl("provider", "import", "schemas.json")
-    assert server.rows("select * from kl.incomplete_states") == []
+    # The uploaded state had earlier versions elsewhere.
+    assert server.rows("select cause from kl.incomplete_states") == [("unknown history",)]
     attributes = dict(server.rows("select address, attributes from kl.resources"))
     assert "planted" not in json.dumps(attributes)
     assert attributes.pop("safe_door.a")["list"][0]["label"] == "front"

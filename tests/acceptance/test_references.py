@@ -208,13 +208,8 @@ resource "aws_cloudwatch_metric_alarm" "errors" {
 }
 """,
 }
-# The dependencies that leave no identifier behind: they pass a bare name or a CIDR block.
-MISSED = {
-    ("aws_cloudwatch_event_target.nightly", "aws_cloudwatch_event_rule.nightly"),
-    ("aws_iam_role_policy_attachment.api", "aws_iam_role.api"),
-    ("aws_s3_bucket_public_access_block.assets", "aws_s3_bucket.assets"),
-    ("aws_vpc_security_group_ingress_rule.api", "data.aws_subnet.public"),
-}
+# This dependency passes only a CIDR block, which identifies nothing.
+MISSED = {("aws_vpc_security_group_ingress_rule.api", "data.aws_subnet.public")}
 
 
 @pytest.fixture
@@ -270,4 +265,4 @@ def test_references_are_the_dependencies_of_one_state(applied, newest_cluster):
         tuple(re.sub(r"module\.[\w-]+\.", "", end) for end in pair) for pair in direct - found
     }
     assert missed == MISSED
-    assert (len(direct & found), len(direct)) == (58, 66)
+    assert (len(direct & found), len(direct)) == (64, 66)
