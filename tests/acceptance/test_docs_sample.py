@@ -22,7 +22,7 @@ PAGES = {
     f"/ui/state?name={SHOP}": "checkout",
     f"/ui/history?name={SHOP}": "ci@sample",
     "/ui/changes?name=sample/database&to=v3": "db.m7g.large",
-    "/ui/resource?state=sample/database&address=aws_db_instance.orders": "(sensitive value)",
+    "/ui/resource?state=sample/database&address=aws_db_instance.orders": 'class="mask"',
     "/ui/find?q=aws_vpc": "network",
     "/ui/impact?state=sample/network&address=aws_vpc.main": "6 subnets",
     "/ui/downstream?state=sample/network&address=aws_vpc.main": "database",
