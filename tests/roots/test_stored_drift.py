@@ -136,7 +136,9 @@ def test_further_drift_is_compared_with_the_last_applied_values(app):
     app.kl("refresh")
     app.change("a", secret="second-secret")
     app.repository.kl("apply -recursive -auto-approve")
-    assert app.drift() == {"a": ("changed", "policy", "secret")}
+    (row,) = json.loads(app.kl("drift -json").out)
+    fields = [(change["path"], change.get("tolerated", False)) for change in row["changes"]]
+    assert (row["drift_kind"], fields) == ("changed", [("secret", False), ("policy", True)])
 
 
 @pytest.mark.costly
