@@ -46,14 +46,10 @@ _LIMITS = {
     "scope of a module, ms": 50,
     "reserve 1,000 beside 10,000, ms": 250,
 }
-# In a smaller state, the fixed costs of a request decide these ratios. For 1,000 objects,
-# test_requests.py limits the CPU time of the first upload.
-_LIMITED_FROM = {
-    "first upload / jsonb write": 10_000,
-    "one change / first upload": 10_000,
-    "read / jsonb read": 10_000,
-    "server memory / size": 10_000,
-}
+# In a smaller state, the fixed costs of a request decide these ratios.
+_LIMITED_FROM = dict.fromkeys(
+    ("one change / first upload", "read / jsonb read", "server memory / size"), 10_000
+)
 
 Numbers = dict[str, float]
 
