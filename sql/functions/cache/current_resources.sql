@@ -21,9 +21,9 @@ from kl_internal.clear_states as s
 join kl_internal.computed_resources as c on c.state_id = s.id
 where exists (select from kl_internal.cache_backlog as b)
     and s.id = any (array(select distinct b.state_id from kl_internal.cache_backlog as b))
-    -- Always true, but the planner then expects one state instead of ten. Usually there is none.
-    -- Beside the cost of masking ten states, an analyst's join looks as cheap with a nested loop
-    -- as with a hash table.
+    -- Always true. It makes the planner expect one uncached state instead of ten; usually there is
+    -- none. The estimated cost of masking ten would dwarf that of an analyst's join, and the
+    -- planner might then choose a slow nested loop.
     and nullif(s.id, s.id) is null;
 
 -- The expected rows of kl_internal.resource_cache, in its column order.
