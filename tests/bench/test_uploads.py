@@ -20,7 +20,6 @@ from tests.support import real_aws
 from tests.support.clusters import running_cluster
 from tests.support.documents import lock_info
 from tests.support.measuring import cpu_clock, process_of, sizes
-from tests.support.releases import LATEST
 from tests.support.service import running_server
 
 pytestmark = pytest.mark.bench
@@ -28,16 +27,6 @@ pytestmark = pytest.mark.bench
 BEFORE, NOW = "baseline", "now"
 FIRST, ONE_CHANGE = "first upload", "one change"
 UPGRADE, DEFAULT_TAG = "provider's upgrade", "new default tag"
-# The most that a request may cost, as a multiple of its cost in 0.10.2, by the number of objects.
-_GAINS = {
-    (FIRST, 100): 0.5,
-    (UPGRADE, 100): 0.5,
-    (UPGRADE, 1000): 0.8,
-    (UPGRADE, 10_000): 0.8,
-    (DEFAULT_TAG, 100): 0.7,
-    (DEFAULT_TAG, 1000): 0.7,
-}
-_LIMITS = _GAINS if LATEST == "a4c855e" else {}  # a later baseline already has these gains
 _EDITS = (
     *[(ONE_CHANGE, real_aws.change_one)] * 2,
     (UPGRADE, real_aws.upgrade_provider),
@@ -160,7 +149,7 @@ def test_real_uploads(installations, size):
             table.note(f"{kind}: {release}, CPU ms", statistics.median(installation.costs[kind]))
         pairs = zip(now.costs[kind], before.costs[kind], strict=True)
         ratio = statistics.median(cost / earlier for cost, earlier in pairs)
-        table.ratio(f"{kind}: now / {BEFORE}", ratio, _LIMITS.get((kind, size), MOST_SLOWDOWN))
+        table.ratio(f"{kind}: now / {BEFORE}", ratio, MOST_SLOWDOWN)
     table.show()
 
 

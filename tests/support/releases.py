@@ -19,7 +19,7 @@ from tests.support.terraform import environment
 ROOT = Path(__file__).parents[2]
 RECORDS = ROOT / "tests" / "compatibility" / "releases"
 FORMAT_1, FORMAT_2 = "6c6b1b9", "1be1d32"
-LATEST = "a4c855e"  # the quick tests upgrade only this release
+LATEST = "40ca17b"  # the quick tests upgrade only this release
 RELEASES = sorted(path.name.partition(".")[0] for path in RECORDS.glob("*.json.xz"))
 
 _SECRET = {"name": "password", "type": "string", "optional": True, "sensitive": True}
