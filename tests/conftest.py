@@ -19,6 +19,7 @@ from tests.support.clusters import (
     shared_cluster,
 )
 from tests.support.prerequisites import TERRAFORM
+from tests.support.releases import FULLY_TESTED, LATEST
 from tests.support.service import Backend, Server, running_server
 from tests.support.skips import is_allowed, summary
 
@@ -49,16 +50,24 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         markers = {marker.name for marker in item.iter_markers()}
         is_repeat = "repeat" in markers or _uses_older_postgresql(item)
         is_variant = "slow" in markers and "quick" not in markers
-        if is_repeat and is_variant and item.path.parent.name not in _ALWAYS_REPEATED:
+        if is_repeat and is_variant and not _is_always_repeated(item):
             item.add_marker("costly")
         if is_repeat or "costly" in markers:
             item.add_marker("slow")
 
 
 def _uses_older_postgresql(item: pytest.Item) -> bool:
+    return any(_params_of(item).get(name, NEWEST) != NEWEST for name in _VERSION_PARAMS)
+
+
+def _is_always_repeated(item: pytest.Item) -> bool:
+    release = _params_of(item).get("commit", LATEST)
+    return item.path.parent.name in _ALWAYS_REPEATED and release in FULLY_TESTED
+
+
+def _params_of(item: pytest.Item) -> dict[str, object]:
     callspec = getattr(item, "callspec", None)
-    params = callspec.params if callspec else {}
-    return any(params.get(name, NEWEST) != NEWEST for name in _VERSION_PARAMS)
+    return callspec.params if callspec else {}
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -24,7 +24,6 @@ from tests.support.monorepo import Monorepo
 from tests.support.releases import (
     FORMAT_1,
     FORMAT_2,
-    LATEST,
     RELEASES,
     Checkout,
     lost_fields,
@@ -43,13 +42,7 @@ def checkouts(tmp_path_factory):
     return {commit: Checkout(commit, tmp_path_factory.mktemp(commit)) for commit in RELEASES}
 
 
-@pytest.mark.parametrize(
-    "commit",
-    [
-        pytest.param(each, marks=() if each in (FORMAT_1, LATEST) else pytest.mark.costly)
-        for each in RELEASES
-    ],
-)
+@pytest.mark.parametrize("commit", releases.as_params())
 def test_an_old_kl_works_with_this_server(
     newest_cluster, old_database, checkouts, commit, tmp_path
 ):

@@ -15,7 +15,7 @@ from server.commands import kld
 from tests.support import releases
 from tests.support.documents import lock_info, resource, state
 from tests.support.equality import canonical
-from tests.support.releases import FORMAT_1, LATEST, RELEASES, lost_fields, record, rows
+from tests.support.releases import FORMAT_1, FORMATS, lost_fields, record, rows
 from tests.support.service import running_server
 
 # docs/upgrade-format-1.md lists these: the same command returns another structure now.
@@ -24,12 +24,7 @@ RESTRUCTURED = ("kl verify", "kl unlock")
 EACH = re.compile(r',\s*"each":\s*"\w*"')
 
 
-@pytest.fixture(
-    scope="module",
-    params=[
-        pytest.param(each, marks=() if each == LATEST else pytest.mark.slow) for each in RELEASES
-    ],
-)
+@pytest.fixture(scope="module", params=releases.as_params(in_gate=FORMATS))
 def commit(request):
     return request.param
 
@@ -159,7 +154,7 @@ def test_commands_keep_their_fields(copy, commit, kl, monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", [each for each in RELEASES if each != FORMAT_1])
+@pytest.mark.parametrize("release", releases.as_params(without=[FORMAT_1]))
 def test_a_backup_restores(newest_cluster, release, tmp_path):
     file = tmp_path / "backup"
     file.write_bytes(lzma.decompress((releases.RECORDS / f"{release}.backup.xz").read_bytes()))

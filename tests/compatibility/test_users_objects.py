@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from pyengine import install
 from pyengine.errors import KilolockError
 from pyengine.install import tree
-from tests.support.releases import FORMAT_1, FORMAT_2, RELEASES, rows
+from tests.support.releases import FORMAT_1, FORMAT_2, as_params, rows
 
 pytestmark = pytest.mark.slow
 
@@ -34,7 +34,7 @@ def migrate(database, *added):
     asyncio.run(install.migrate(database.conninfo("postgres"), sql=sql))
 
 
-@pytest.mark.parametrize("commit", [each for each in RELEASES if each != FORMAT_1])
+@pytest.mark.parametrize("commit", as_params(without=[FORMAT_1]))
 def test_a_view_on_any_function_or_view_survives(cluster, old_database, commit):
     with cluster.clone(old_database(cluster, commit)) as old, old.connect("postgres") as conn:
         for (statement,) in conn.execute(VIEWS_ON_EVERYTHING).fetchall():

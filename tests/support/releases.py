@@ -10,6 +10,8 @@ from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
 
+import pytest
+
 from pyengine import programs
 from tests.provider_stub.install import install_stub
 from tests.support.documents import encoded, resource, state
@@ -21,6 +23,19 @@ RECORDS = ROOT / "tests" / "compatibility" / "releases"
 FORMAT_1, FORMAT_2 = "6c6b1b9", "1be1d32"
 LATEST = "40ca17b"  # the quick tests upgrade only this release
 RELEASES = sorted(path.name.partition(".")[0] for path in RECORDS.glob("*.json.xz"))
+# Every CI run tests these on each PostgreSQL, with users' views, and from a backup.
+FULLY_TESTED = (FORMAT_1, LATEST)
+# It upgrades these once. Each ended a round of changes to the stored data.
+FORMATS = (
+    *FULLY_TESTED,
+    FORMAT_2,
+    "0a484fb",
+    "64da49f",
+    "dc19124",
+    "68f1387",
+    "1139e41",
+    "a4c855e",
+)
 
 _SECRET = {"name": "password", "type": "string", "optional": True, "sensitive": True}
 _TEXTS = [{"name": name, "type": "string", "optional": True} for name in ("id", "size")]
@@ -30,6 +45,18 @@ _WIDGET = {
     "provider_schema": {"version": 0, "block": {"attributes": _TEXTS[1:]}},
     "reads": [{"new_state_json": {"id": "w", "size": "XL", "password": "s3cret-2", "login": []}}],
 }
+
+
+def as_params(*, in_gate=FULLY_TESTED, without=()):
+    """Return the releases as pytest's parameters. Those outside `in_gate` are costly."""
+    params = []
+    for commit in RELEASES:
+        marks = [] if commit == LATEST else [pytest.mark.slow]
+        if commit not in in_gate:
+            marks.append(pytest.mark.costly)
+        if commit not in without:
+            params.append(pytest.param(commit, marks=marks))
+    return params
 
 
 @cache
