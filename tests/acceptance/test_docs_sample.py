@@ -82,7 +82,7 @@ def test_each_page_of_the_web_ui_has_content_and_no_warning(server):
     for path, content in PAGES.items():
         page = html.unescape(server.client.get(path).raise_for_status().text)
         assert content in page, path
-        assert not re.findall(r'<p class="note.*|drift is unknown|no schema', page), path
+        assert not re.findall(r'(?i)<p class="note.*|drift is unknown|no schema', page), path
 
 
 def test_its_history_ends_today_and_has_no_gap(server):

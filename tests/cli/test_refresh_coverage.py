@@ -96,7 +96,7 @@ def test_the_list_and_the_page_name_a_failed_state(estate):
     assert "1 of 2 states covered" in estate.page()
     assert "name=app" in estate.page().partition("Last refresh failed")[2]
     assert "Drift is unknown" in estate.page(state="app")
-    assert "No new drift" not in estate.page(state="app")
+    assert "No drift" not in estate.page(state="app")
 
 
 @pytest.mark.slow

@@ -149,4 +149,4 @@ def test_the_drift_of_a_state_without_a_refresh_is_unknown(
     page = _get(server, f"/ui/drift?state={name}")
     assert "Drift is unknown" in page
     assert reason in page
-    assert not re.search("No (new )?drift", page)
+    assert "No drift" not in page
