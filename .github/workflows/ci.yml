@@ -1,4 +1,4 @@
-# Run .ci/run for a pull request, and .ci/run --all every night, on request and before a release.
+# Run the three parts of .ci/run --all for a pull request, every night, on request and before a release.
 name: CI
 
 on:
@@ -13,12 +13,17 @@ permissions:
 
 jobs:
   test:
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [1, 2, 3]
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     container:
       image: python:3.11-bookworm
-      # Tests wait until orphaned processes are reaped, and keep their databases in /dev/shm.
-      options: --init --shm-size 4g
+      # Tests wait until orphaned processes are reaped, and keep their databases in /dev/shm if it has
+      # 8 GB free. The size is only a limit, and reserves no memory.
+      options: --init --shm-size 12g
     steps:
       - uses: actions/checkout@v7
         with:
@@ -33,7 +38,7 @@ jobs:
         # kl records a CI job's commit and actor, so the tests must not inherit this job's variables.
         run: >-
           env --ignore-environment PATH="$PATH" HOME=/root LANG=C.UTF-8
-          .ci/run ${{ github.event_name != 'pull_request' && '--all' || '' }}
+          .ci/run --all --part ${{ matrix.part }}/3
 
   macos:
     strategy:
