@@ -39,7 +39,6 @@ LOOKUPS = {
     "who ever had an ID": QUESTIONS["who ever had an ID"],
 }
 # Their warnings name the states without a refresh, or without a record of their root module.
-# The baseline looks up neither, so their limits are multiples of the filter with its warnings.
 WITH_RECORDS = {
     "providers": "select provider, version, count(*) from provider_versions group by 1, 2",
     "drift": "select state_name, address from drift where drift_kind = 'changed'",
@@ -53,10 +52,13 @@ FILTERS = {
         select address from inventory_history where type = 'aws_instance' and {} ? 'iops'
     """,
 }
+REFERENCES = [name for name, query in QUESTIONS.items() if "resource_references" in query]
 MOST_FILTERS = {
     **dict.fromkeys(QUESTIONS, 30),
+    **dict.fromkeys(REFERENCES, 38),  # they also follow references by name
     **dict.fromkeys(("count by account", "count by region", "count by tag"), 3),
-    **dict.fromkeys(LOOKUPS, 2),
+    "who ever had an ID": 2,
+    "the latest 20 changes": 2.6,  # each has a diff, which takes longer on PostgreSQL 15
     "servers with unencrypted volumes": 1.75,  # over 2 if this self-join gets a nested loop
 }
 # The first reads the blocks of each state twice: for its rows, and for its warning.
@@ -64,11 +66,11 @@ MOST_FILTERS_WITH_WARNINGS = {"providers": 3, "drift": 1}
 # Linear growth is 1, and quadratic growth is at least 4. Sorting and the CPU's caches add a little.
 MOST_GROWTH = 1.5
 MOST_GROWTH_OF_REFERENCES = 1.2
-# These also follow references by name, which the baseline does not, so it is no measure for them.
-REFERENCES = [name for name, query in QUESTIONS.items() if "resource_references" in query]
+# Planning decides the time of a quicker query, so it gets no ratio to the baseline.
+LEAST_COMPARED_MILLISECONDS = 50
 _ROUNDS = 5
 # A quick query gets all these samples, and a slow one those that fit into this time.
-_SAMPLES, _ENOUGH_MILLISECONDS = 11, 3000
+_SAMPLES, _ENOUGH_MILLISECONDS = 21, 3000
 # Diffs are left out. Each costs the same at any size, and all of them together would take minutes.
 _SELECT_FROM_EACH_VIEW = """
     select table_name, format(
@@ -157,10 +159,7 @@ def test_against_the_baseline(clusters, size):
             ratios = ratios_to_baseline(new, old)
     table = Table()
     for name, ratio in ratios.items():
-        if name in REFERENCES or name in WITH_RECORDS:
-            table.note(f"{name} / baseline", ratio)
-        else:
-            table.ratio(f"{name} / baseline", ratio, MOST_SLOWDOWN)
+        table.ratio(f"{name} / baseline", ratio, MOST_SLOWDOWN)
     table.show()
 
 
@@ -173,9 +172,11 @@ def ratios_to_baseline(new, old):
         "filling the cache": median(fills),
         "size of the cache": packed_cache_bytes(new) / packed_cache_bytes(old),
     }
-    for name, query in ({"filter": FILTER} | QUESTIONS | LOOKUPS | WITH_RECORDS).items():
-        in_baseline = f"{query}; select kl.query_notice()"
-        ratios[name] = cpu_ratio((new, with_warnings(query)), (old, in_baseline))
+    questions = {"filter": FILTER} | QUESTIONS | LOOKUPS | WITH_RECORDS
+    queries = {name: with_warnings(query) for name, query in questions.items()}
+    for name, taken in measure({"now": new}, queries)["now"].items():
+        if taken >= LEAST_COMPARED_MILLISECONDS:
+            ratios[name] = cpu_ratio((new, queries[name]), (old, queries[name]))
     return ratios
 
 

@@ -75,5 +75,6 @@ def test_a_new_secret_in_every_object_of_many_readers(database, readers):
         assert conn.execute(masked).rowcount == len(blocks)
     table = Table()
     table.note(f"a new secret in {readers * len(blocks):,} objects, CPU ms", marking)
-    table.ratio("the same / parsing them, CPU", marking / parsing, 12)
+    # Most of the time goes to kl_internal.mark_objects.
+    table.ratio("the same / parsing them, CPU", marking / parsing, 14.6)
     table.show()

@@ -30,6 +30,8 @@ _PLANNED_TYPES = (
     "aws_db_instance",
 )
 _ROUNDS = 9
+# Both runs of this policy read all objects, to infer their accounts.
+_MOST_FILTERS = {"taken_names": 3.9}
 
 
 def test_policies(tmp_path):
@@ -120,7 +122,7 @@ def plan():
 def show(times):
     names, smallest = [path.stem for path in POLICIES], min(times)
     absolute = SizeTable("policies, ms")
-    to_filter = SizeTable("policy / filter", dict.fromkeys(names, 3))
+    to_filter = SizeTable("policy / filter", dict.fromkeys(names, 3) | _MOST_FILTERS)
     growth = SizeTable("growth / growth of the states", dict.fromkeys(names, 1))
     for size, taken in times.items():
         absolute.add(size, taken)

@@ -51,6 +51,9 @@ _LIMITED_FROM = dict.fromkeys(
     ("one change / first upload", "read / jsonb read", "server memory / size"), 10_000
 )
 
+# By the number of objects. A short upload varies most, because it waits for the disk.
+_ROUNDS = {1_000: 15, 10_000: 5, 100_000: 3}
+
 Numbers = dict[str, float]
 
 
@@ -76,7 +79,7 @@ def _cost(server: Server, folder: Path, size: int) -> tuple[Numbers, Numbers]:
     clock, first, second = Clock(), large_body(size), large_body(size, 2)
     conn, file = server.superuser, folder / "terraform.tfstate"
     peak = 0  # a later upload reuses the memory of the first
-    for number in range(1 if size > 100_000 else 3):
+    for number in range(_ROUNDS.get(size, 1)):
         name = f"s{size}-{number}"
         with _memory(server) as used:
             clock.time("Kilolock: first upload", partial(request, server, "POST", name, first))

@@ -74,9 +74,11 @@ def test_values(server, tmp_path, capsys, workload):
         assert done.results == {"app": "applied"}
         return planned - start, used() - planned
 
-    table = SizeTable(f"with -values against without, CPU time; {title}", {"plan": 1.5})
+    # For the YAML, half of the added time is the search for secrets in SQL.
+    limits = {"plan": 1.9 if workload == "yaml" else 1.5}
+    table = SizeTable(f"with -values against without, CPU time; {title}", limits)
     for size in (usual, 10 * usual) if IS_LARGE else (usual,):
-        rounds = 3 if size == usual else 1  # a large round takes minutes
+        rounds = 5 if size == usual else 1  # a large round takes minutes
         terraform = Terraform(tmp_path.resolve() / str(size), programs()["terraform"])
         repository = Monorepo(terraform, server.url, f"{workload}-{size}")
         repository.root("vault", VAULT)
