@@ -5,10 +5,10 @@ from dataclasses import replace
 import pytest
 
 from pyengine._workflows.configuration.addresses import parse_target
-from pyengine._workflows.planning import guards
-from pyengine._workflows.planning.guards import Case, Step, judge, select_guards
+from pyengine._workflows.planning.guards import judging
+from pyengine._workflows.planning.guards.judging import Case, Step, judge, select_guards
+from pyengine._workflows.planning.guards.verdict import Entrance, Guard, Objection
 from pyengine._workflows.planning.request import Request
-from pyengine._workflows.planning.verdict import Entrance, Guard, Objection
 
 PLAN = Request("plan", [])
 APPLY = Request("apply", [], will_apply=True, is_approved=True)
@@ -77,7 +77,7 @@ def test_the_guards_at_each_step_of_many_roots(invocation, given, expected):
 
 
 def test_every_guard_has_a_check():
-    assert list(guards.CHECKS) == list(Guard)
+    assert list(judging.CHECKS) == list(Guard)
 
 
 def test_a_missing_fact_is_an_error(invocation):

@@ -6,10 +6,11 @@ from pathlib import Path
 import pytest
 
 from cli.commands.apply import apply
+from pyengine._workflows.applying.apply import apply_plan
 from pyengine._workflows.checking.run import GivenPlans
 from pyengine._workflows.conflicts.links import Link, Relation
-from pyengine._workflows.planning import guards
-from pyengine._workflows.planning.verdict import (
+from pyengine._workflows.planning.guards import judging
+from pyengine._workflows.planning.guards.verdict import (
     RULES,
     Effect,
     Entrance,
@@ -30,7 +31,8 @@ def table() -> str:
     for guard in Guard:
         rule = RULES[guard]
         cells = [guard.value, ", ".join(f"`{flag}`" for flag in rule.only_with)]
-        cells += ["" if effect is Effect.OFF else effect.name.lower() for effect in rule.effects]
+        effects = map(rule.effect_at, Entrance)
+        cells += ["" if effect is Effect.OFF else effect.name.lower() for effect in effects]
         cells.append(f"`{rule.override}`" if rule.override else "")
         rows.append(f"| {' | '.join(cells)} |")
     return "\n".join(rows)
@@ -84,6 +86,12 @@ def test_a_root_can_be_stopped_before_it_has_a_plan():
     assert weigh(Entrance.PROMPT, checks, ["-ignore-other-states"]).refusal is None
 
 
+def test_a_refused_plan_cannot_be_applied():
+    verdict = weigh(Entrance.UNATTENDED, failing(Guard.POLICY))
+    with pytest.raises(ValueError, match=r"Guard\.POLICY has refused"):
+        apply_plan(None, None, None, None, [], verdict)
+
+
 def test_a_check_runs_only_if_it_matters():
     checks = PASSING | {Guard.WRONG_ACCOUNT: must_not_run}
     assert weigh(Entrance.SAVED_PLAN, checks).refusal is None
@@ -93,9 +101,9 @@ def test_a_check_runs_only_if_it_matters():
 
 
 def test_an_entrance_cannot_omit_a_general_guard(invocation, monkeypatch):
-    monkeypatch.setattr(guards, "CHECKS", {Guard.POLICY: lambda _: None})
+    monkeypatch.setattr(judging, "CHECKS", {Guard.POLICY: lambda _: None})
     with pytest.raises(ValueError, match=r"no check for Guard\.CONFLICT"):
-        guards.judge(GivenPlans(invocation, [], Report()))
+        judging.judge(GivenPlans(invocation, [], Report()))
 
 
 @pytest.mark.parametrize("relation", Relation, ids=lambda relation: relation.name)
@@ -103,7 +111,7 @@ def test_where_a_link_stops(invocation, relation):
     applies = {Entrance.UNATTENDED, Entrance.SAVED_PLAN}
     exceptions = {Relation.USES: set(), Relation.UNSEARCHED: set(), Relation.ARRIVED: applies}
     case = GivenPlans(invocation, [Link(relation, "aws_vpc.main", "network")], Report())
-    checks = {guard: partial(guards.CHECKS[guard], case) for guard in guards.select_guards(case)}
+    checks = {guard: partial(judging.CHECKS[guard], case) for guard in judging.select_guards(case)}
 
     stopping = {entrance for entrance in Entrance if weigh(entrance, checks).refusal}
     assert stopping == exceptions.get(relation, applies | {Entrance.CHECK})

@@ -27,6 +27,7 @@ from pyengine._workflows.applying.terraform_output import run_reading
 from pyengine._workflows.applying.withheld_outputs import WithheldOutputs
 from pyengine._workflows.invocation import FAILED, STOPPED, Failure
 from pyengine._workflows.planning import inventory, state_reads
+from pyengine._workflows.planning.guards.verdict import Verdict
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import NATIVE, Round
 from pyengine._workflows.planning.runs import ERRORED, Run
@@ -53,14 +54,20 @@ def apply_plan(
     plan: Path,
     manifest: Manifest,
     flags: Sequence[str],
+    verdict: Verdict,
     *,
     may_plan_again: bool = False,
 ) -> Failure | None:
     """Apply a plan file as a row of kl.apply_runs. Return None if that succeeds.
 
+    The `verdict` shows that the guards have judged the plan, so that no caller can skip them.
+
     If another run has written the state since the plan, Terraform applies nothing. That raises
     StalePlanError if the caller `may_plan_again`, and is a failure otherwise.
     """
+    if verdict.refusal:
+        raise ValueError(f"{verdict.refusal.guard} has refused this plan")
+
     root.runs.lock_directory()
     require_no_errored_state(root)
     # A saved plan can be tried again, so its slice outlives an apply that did not start.

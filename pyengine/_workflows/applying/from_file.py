@@ -1,8 +1,8 @@
 """`kl apply PLANFILE`: check a plan that kl or Terraform has saved, and hand it to apply.py.
 
 The plan must belong to this root module's state. It must also pass the policies, and must not harm
-other states (planning/links.py). Both checks run now, because the policies and the other states
-may have changed since the plan was saved.
+other states (planning/guards/links.py). Both checks run now, because the policies and the other
+states may have changed since the plan was saved.
 
 A plan that kl has saved has a manifest (saved_plan.py). A plan of the native lane belongs to a
 temporary slice, which must still exist.
@@ -20,14 +20,14 @@ from pyengine._workflows.applying.saved_plan import Manifest
 from pyengine._workflows.configuration.addresses import node_of
 from pyengine._workflows.conflicts.links import Link, Relation, warnings
 from pyengine._workflows.invocation import STOPPED, Failure
-from pyengine._workflows.planning import links, policies
-from pyengine._workflows.planning.guards import Case, judge
+from pyengine._workflows.planning.guards import links, policies
+from pyengine._workflows.planning.guards.judging import Case, judge
+from pyengine._workflows.planning.guards.verdict import Entrance
 from pyengine._workflows.planning.planner import Planner
 from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import NATIVE
 from pyengine._workflows.planning.runs import Run
-from pyengine._workflows.planning.verdict import Entrance
 from pyengine._workflows.policies.report import Report
 from pyengine._workflows.terraform.plan import Plan
 from pyengine._workflows.terraform.plan_file import read_plan
@@ -102,7 +102,7 @@ def _judge_and_apply(
     manifest = _complete_manifest(root, path, plan, manifest)
     root.runs.lock_directory()
     run = _start_run(root, name, manifest)
-    failure = apply_plan(root, run, path, manifest, flags)
+    failure = apply_plan(root, run, path, manifest, flags, verdict)
     guard_notices.warn_of_added_violations(root, policy_report, failure)
 
     if failure is None:

@@ -26,13 +26,13 @@ from pyengine._workflows.configuration.cut import find_encryption
 from pyengine._workflows.invocation import FAILED, NOT_RUN, STOPPED, Failure
 from pyengine._workflows.planning.changed.strategy import ChangedScope
 from pyengine._workflows.planning.entry import NewPlan, Planned, plan_request
-from pyengine._workflows.planning.guards import Case, judge
-from pyengine._workflows.planning.links import settle_moves
+from pyengine._workflows.planning.guards.judging import Case, judge
+from pyengine._workflows.planning.guards.links import settle_moves
+from pyengine._workflows.planning.guards.verdict import Objection, Verdict
 from pyengine._workflows.planning.planner import Planner
 from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import FALLBACK, NATIVE, PlanFailedError
-from pyengine._workflows.planning.verdict import Objection, Verdict
 from pyengine.errors import KilolockError
 
 NOTHING_APPLIED: Final = "nothing was applied"
@@ -139,7 +139,13 @@ def _attempt(
     if not must_apply:
         return _end_unapplied(planner, "committed", Attempt(planned), manifest)
     apply_failure = apply_plan(
-        root, last.run, last.run.plan, manifest, request.flags, may_plan_again=may_plan_again
+        root,
+        last.run,
+        last.run.plan,
+        manifest,
+        request.flags,
+        verdict,
+        may_plan_again=may_plan_again,
     )
     warn_of_added_violations(root, planned.policies, apply_failure)
     return Attempt(planned, apply_failure)

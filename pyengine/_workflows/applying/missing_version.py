@@ -14,7 +14,7 @@ reads, such as a password, so the loss of such a change goes unnoticed.
 from collections.abc import Sequence
 from pathlib import Path
 
-from pyengine._workflows.planning.accounts import is_cloud
+from pyengine._workflows.planning.guards.accounts import is_cloud
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import PlanFailedError, plan_directory
 from pyengine._workflows.terraform.plan import Plan, PlannedChange

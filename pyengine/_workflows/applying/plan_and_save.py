@@ -6,7 +6,8 @@ from pyengine._workflows.applying import saved_plan
 from pyengine._workflows.applying.variable_files import with_lasting_files
 from pyengine._workflows.notices import as_warning
 from pyengine._workflows.planning.entry import NewPlan, Planned, plan_request
-from pyengine._workflows.planning.guards import judge
+from pyengine._workflows.planning.guards.judging import judge
+from pyengine._workflows.planning.guards.verdict import RULES, STOPS, Entrance, Objection, Verdict
 from pyengine._workflows.planning.planner import Planner
 from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.root_module import RootModule
@@ -20,7 +21,6 @@ from pyengine._workflows.planning.summary import (
     totals,
 )
 from pyengine._workflows.planning.values.masking import PlanValues, read_values
-from pyengine._workflows.planning.verdict import RULES, STOPS, Entrance, Objection, Verdict
 from pyengine._workflows.terraform.masking import mask_keys
 from pyengine.errors import EXIT_FAILED, KilolockError
 

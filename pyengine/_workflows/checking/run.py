@@ -9,9 +9,9 @@ from pyengine._workflows.checking.given_plans import GivenPlan
 from pyengine._workflows.checking.other_states import find_users
 from pyengine._workflows.conflicts.links import Link
 from pyengine._workflows.invocation import Invocation
-from pyengine._workflows.planning.guards import Case, judge
+from pyengine._workflows.planning.guards.judging import Case, judge
+from pyengine._workflows.planning.guards.verdict import Entrance, Verdict
 from pyengine._workflows.planning.request import Request
-from pyengine._workflows.planning.verdict import Entrance, Verdict
 from pyengine._workflows.policies.checking import by_environment, require_known, run_check
 from pyengine._workflows.policies.plans import reduce_plan
 from pyengine._workflows.policies.report import Report

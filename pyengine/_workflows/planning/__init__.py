@@ -9,11 +9,11 @@ the state, but has no block.
 - Before a plan, `credentials` and `terragrunt` refuse unsafe setups.
 - A round runs Terraform with `relaying` and `foreground`. It examines the result with
   `plan_output`, `scratch_checks` and `outdated`.
-- The strategies use `dependents`, `orphans`, `accounts`, `verification`, `lock_access` and `hints`.
-- After a plan, `policies` checks it, and `links`, `moves` and `affected_states` relate it to other
-  states. `state_reads` (with `planned_reads`) and `inventory` update the server's records.
-  `reverted_drift` warns of undone manual changes, and `summary` renders Markdown.
-- `guards` then judges the plan, by the table in `verdict`. `overlap` is one of its checks.
+- The strategies use `dependents`, `orphans`, `verification`, `lock_access` and `hints`.
+- After a plan, `moves` and `affected_states` relate it to other states. `state_reads` (with
+  `planned_reads`) and `inventory` update the server's records. `reverted_drift` warns of undone
+  manual changes, and `summary` renders Markdown.
+- The package `guards` then judges the plan.
 - `provider_blocks` uses a plan to evaluate provider blocks for refreshes, and `drifted_blocks` one
   to see what an apply would do about drift. Both can run in a `mirrored_module`.
 """

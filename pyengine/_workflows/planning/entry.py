@@ -12,12 +12,14 @@ from dataclasses import dataclass
 from pyengine._workflows.configuration.addresses import addresses
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.conflicts.links import Link, warnings
-from pyengine._workflows.planning import policies, state_reads
+from pyengine._workflows.planning import state_reads
 from pyengine._workflows.planning.affected_states import reader_notices
 from pyengine._workflows.planning.changed.strategy import ChangedScope
-from pyengine._workflows.planning.guards import Case
+from pyengine._workflows.planning.guards import policies
+from pyengine._workflows.planning.guards.judging import Case
+from pyengine._workflows.planning.guards.links import find_links, read_moves
+from pyengine._workflows.planning.guards.verdict import Objection
 from pyengine._workflows.planning.hints import names
-from pyengine._workflows.planning.links import find_links, read_moves
 from pyengine._workflows.planning.moves import settle_followed
 from pyengine._workflows.planning.named.strategy import NamedScope
 from pyengine._workflows.planning.plain import PlainScope
@@ -31,7 +33,6 @@ from pyengine._workflows.planning.unfinished_runs import (
     read_unfinished,
     warn_of_unfinished,
 )
-from pyengine._workflows.planning.verdict import Objection
 from pyengine._workflows.policies.report import Report
 from pyengine._workflows.terraform import flags as terraform_flags
 

@@ -15,6 +15,7 @@ from typing import Final, Protocol
 from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.configuration.cut import Cut, find_encryption
 from pyengine._workflows.configuration.items import FallbackError
+from pyengine._workflows.planning.guards.verdict import Objection
 from pyengine._workflows.planning.request import FULL_BY_CHOICE
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import (
@@ -25,7 +26,6 @@ from pyengine._workflows.planning.rounds import (
     plan_plain,
 )
 from pyengine._workflows.planning.state_client import bookkeeping
-from pyengine._workflows.planning.verdict import Objection
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine.errors import KilolockError
 

@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import Any
 
 from pyengine._workflows.invocation import Invocation
-from pyengine._workflows.planning.guards import judge
+from pyengine._workflows.planning.guards.judging import judge
 from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.unfinished_runs import (
     warn_of_unfinished,

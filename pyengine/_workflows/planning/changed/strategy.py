@@ -21,7 +21,6 @@ from pyengine._workflows.configuration.addresses import Node, addresses, node_of
 from pyengine._workflows.configuration.cut import Cut, Scope, cut
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.configuration.variables import Variables
-from pyengine._workflows.planning import accounts
 from pyengine._workflows.planning.changed import downstream, report
 from pyengine._workflows.planning.changed.drift import (
     Drift,
@@ -34,13 +33,14 @@ from pyengine._workflows.planning.changed.outline import Outline
 from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
 from pyengine._workflows.planning.changed.receipts import Receipts, find_full_plan_reason
 from pyengine._workflows.planning.dependents import find_impacts
+from pyengine._workflows.planning.guards import accounts
+from pyengine._workflows.planning.guards.verdict import Guard, Objection
 from pyengine._workflows.planning.orphans import Orphans
 from pyengine._workflows.planning.request import FULL_BY_CHOICE, Request
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import Round
 from pyengine._workflows.planning.scratch_checks import find_other_provider
 from pyengine._workflows.planning.state_client import bookkeeping
-from pyengine._workflows.planning.verdict import Guard, Objection
 from pyengine._workflows.terraform import flags as terraform_flags
 
 # Planning this many instances costs less than one more round.

@@ -31,6 +31,7 @@ from pyengine._workflows.configuration.cut import Cut, Scope, cut
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.dependents import Impact, find_broken, find_impacts
+from pyengine._workflows.planning.guards.verdict import Objection
 from pyengine._workflows.planning.hints import as_targets, names
 from pyengine._workflows.planning.lock_access import explain_refused_lock
 from pyengine._workflows.planning.named import report
@@ -40,7 +41,6 @@ from pyengine._workflows.planning.orphans import Orphans
 from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import Round
-from pyengine._workflows.planning.verdict import Objection
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.plan import PlannedChange
 from pyengine.errors import KilolockError

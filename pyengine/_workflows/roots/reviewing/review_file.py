@@ -4,7 +4,7 @@ If a root reads the outputs of another, its real plan exists only after that roo
 apply plans each root again, and compares that plan with the addresses, actions and attribute names
 in this file. With -values, the file also has the masked values, and binds them.
 
-`review_of` makes a review, and `read_review` loads one. guards.py stops an apply that goes beyond
+`review_of` makes a review, and `read_review` loads one. bounds.py stops an apply that goes beyond
 it, by the rules in sql/functions/reviews.
 
 The structs are the file's format. A field that older files lack defaults to UNSET, which is not

@@ -1,7 +1,7 @@
 """The cases in which the guards judge a run of many root modules, one for each of its steps.
 
 An apply has `RootAtTurn` and `RootToApply`. A plan has `PlannedRoot`, `EndedRoot` and `EndedRun`.
-planning/guards.py says which guards apply to each.
+planning/guards/judging.py says which guards apply to each.
 """
 
 from collections.abc import Sequence
@@ -10,12 +10,12 @@ from functools import cached_property, partial
 
 from pyengine._workflows.conflicts.links import OVERRIDE, Link, find_refusal, warnings
 from pyengine._workflows.planning.entry import Planned
-from pyengine._workflows.planning.guards import Case, Step
-from pyengine._workflows.planning.policies import check_plan
+from pyengine._workflows.planning.guards.judging import Case, Step
+from pyengine._workflows.planning.guards.policies import check_plan
+from pyengine._workflows.planning.guards.verdict import Objection
 from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import Round, Workplace
-from pyengine._workflows.planning.verdict import Objection
 from pyengine._workflows.policies.checking import stored_policies
 from pyengine._workflows.policies.report import Report
 from pyengine._workflows.roots.discovering.order import Order

@@ -26,7 +26,7 @@ from dataclasses import replace
 
 from pyengine._workflows.configuration.addresses import node_of
 from pyengine._workflows.notices import as_warning
-from pyengine._workflows.planning.guards import judge
+from pyengine._workflows.planning.guards.judging import judge
 from pyengine._workflows.planning.request import Request
 from pyengine._workflows.roots.discovering.order import Order
 from pyengine._workflows.roots.discovering.repository import Repository

@@ -23,12 +23,12 @@ from pyengine._workflows.configuration.remote_states import unaffected_outputs
 from pyengine._workflows.notices import as_warning
 from pyengine._workflows.planning.affected_states import reader_notices
 from pyengine._workflows.planning.entry import plan_request
-from pyengine._workflows.planning.guards import judge
-from pyengine._workflows.planning.links import find_links, read_moves
+from pyengine._workflows.planning.guards.judging import judge
+from pyengine._workflows.planning.guards.links import find_links, read_moves
+from pyengine._workflows.planning.guards.policies import prepare_plan
 from pyengine._workflows.planning.orphans import Orphans
 from pyengine._workflows.planning.planned_reads import planned_urls
 from pyengine._workflows.planning.planner import Planner
-from pyengine._workflows.planning.policies import prepare_plan
 from pyengine._workflows.planning.reverted_drift import warn_of_reverted_drift
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import PlanFailedError, Round, Workplace

@@ -15,12 +15,9 @@ from typing import Final
 
 from pyengine._workflows.conflicts.links import OVERRIDE, Link, Relation, describe
 from pyengine._workflows.invocation import Invocation
-from pyengine._workflows.planning.accounts import find_wrong_account
-from pyengine._workflows.planning.overlap import name_overlap
-from pyengine._workflows.planning.request import Request
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import Round
-from pyengine._workflows.planning.verdict import (
+from pyengine._workflows.planning.guards.accounts import find_wrong_account
+from pyengine._workflows.planning.guards.overlap import name_overlap
+from pyengine._workflows.planning.guards.verdict import (
     OFF,
     RULES,
     Check,
@@ -31,6 +28,9 @@ from pyengine._workflows.planning.verdict import (
     Verdict,
     weigh,
 )
+from pyengine._workflows.planning.request import Request
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.rounds import Round
 from pyengine._workflows.policies.report import Report
 from pyengine._workflows.terraform.plan import Plan
 from pyengine._workflows.text import shorten

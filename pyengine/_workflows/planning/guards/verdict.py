@@ -2,14 +2,14 @@
 
 A *guard* is one reason to refuse a plan, and its *objection* says what is wrong. `RULES` says what
 each guard does at each *entrance*, that is, in each way of making, checking or applying a plan.
-guards.py selects the guards by this table, and has their checks.
+judging.py selects the guards by this table, and has their checks.
 
 The guards run beside Terraform, and not in the database, for two reasons. Most need the checkout,
 the plan file or the user's answer, which the server does not have. And a guard must stop an apply
 before it starts: when Terraform saves, the infrastructure has changed, so rejecting that write
 would only lose the record of it. Plain Terraform therefore bypasses all guards.
 
-To add a guard, add a member of `Guard` and its rule here, its check in guards.py, its row in
+To add a guard, add a member of `Guard` and its rule here, its check in judging.py, its row in
 docs/plan-rules.md, and its place and its test in tests/cli/test_guard_selection.py. A flag that
 overrides it belongs in cli/commands/apply.py.
 """
@@ -24,16 +24,16 @@ from pyengine._workflows.policies.report import OVERRIDE as IGNORE_POLICY
 
 
 class Entrance(Enum):
-    """A way in which a plan comes to be judged. The value is its position in `Rule.effects`."""
+    """A way in which a plan comes to be judged. The value names its column in `Rule`."""
 
-    PROMPT = 0
+    PROMPT = "prompt"
     # With -auto-approve or a review file.
-    UNATTENDED = 1
-    SAVED_PLAN = 2
-    CHECK = 3
+    UNATTENDED = "unattended"
+    SAVED_PLAN = "saved_plan"
+    CHECK = "check"
     # This includes the plan for a review file, whose apply plans again.
-    PLAN = 4
-    PLAN_TO_SAVE = 5
+    PLAN = "plan"
+    PLAN_TO_SAVE = "plan_to_save"
 
 
 class Effect(Enum):
@@ -80,12 +80,19 @@ class Mode(StrEnum):
     DESTROY = "-recursive -destroy"
 
 
-@dataclass(frozen=True)
-class Rule:
-    """One row of the table of guards."""
+STOPS, ASKS, WARNS, OFF = Effect.STOPS, Effect.ASKS, Effect.WARNS, Effect.OFF
 
-    # With a prompt, without one, for a saved plan, in `kl check`, in `kl plan`, and with its -out.
-    effects: tuple[Effect, Effect, Effect, Effect, Effect, Effect]
+
+@dataclass(frozen=True, kw_only=True)
+class Rule:
+    """One row of the table of guards. It starts with the guard's effect at each `Entrance`."""
+
+    prompt: Effect = OFF
+    unattended: Effect = OFF
+    saved_plan: Effect = OFF
+    check: Effect = OFF
+    plan: Effect = OFF
+    plan_to_save: Effect = OFF
     # The flag that overrides the guard. One that takes a name overrides only a part of it, so the
     # check itself must respect that flag.
     override: str | None = None
@@ -94,43 +101,102 @@ class Rule:
 
     def effect_at(self, entrance: Entrance) -> Effect:
         """Return what the guard does at an entrance."""
-        return self.effects[entrance.value]
+        effect: Effect = getattr(self, entrance.value)
+        return effect
 
-
-STOPS, ASKS, WARNS, OFF = Effect.STOPS, Effect.ASKS, Effect.WARNS, Effect.OFF
 
 RULES: Final[Mapping[Guard, Rule]] = {
-    Guard.OTHER_INPUTS: Rule((OFF, STOPS, OFF, OFF, OFF, OFF), None, (Mode.REVIEW,)),
+    Guard.OTHER_INPUTS: Rule(unattended=STOPS, only_with=(Mode.REVIEW,)),
     Guard.STILL_READ: Rule(
-        (STOPS, STOPS, OFF, OFF, WARNS, OFF), IGNORE_OTHER_STATES, (Mode.DESTROY,)
+        prompt=STOPS,
+        unattended=STOPS,
+        plan=WARNS,
+        override=IGNORE_OTHER_STATES,
+        only_with=(Mode.DESTROY,),
     ),
     Guard.OUTSIDE_SCOPE: Rule(
-        (STOPS, STOPS, OFF, OFF, WARNS, STOPS), None, (Mode.FILES, Mode.TARGETS)
+        prompt=STOPS,
+        unattended=STOPS,
+        plan=WARNS,
+        plan_to_save=STOPS,
+        only_with=(Mode.FILES, Mode.TARGETS),
     ),
     Guard.INCOMPLETE: Rule(
-        (STOPS, STOPS, OFF, OFF, WARNS, STOPS), "-allow-incomplete", (Mode.FILES, Mode.TARGETS)
+        prompt=STOPS,
+        unattended=STOPS,
+        plan=WARNS,
+        plan_to_save=STOPS,
+        override="-allow-incomplete",
+        only_with=(Mode.FILES, Mode.TARGETS),
     ),
     Guard.REMOVED_BLOCK: Rule(
-        (ASKS, STOPS, OFF, OFF, WARNS, STOPS), "-allow-removed", (Mode.CHANGED,)
+        prompt=ASKS,
+        unattended=STOPS,
+        plan=WARNS,
+        plan_to_save=STOPS,
+        override="-allow-removed",
+        only_with=(Mode.CHANGED,),
     ),
-    Guard.LOCKED_BLOCK: Rule((ASKS, STOPS, OFF, OFF, WARNS, STOPS), None, (Mode.CHANGED,)),
+    Guard.LOCKED_BLOCK: Rule(
+        prompt=ASKS, unattended=STOPS, plan=WARNS, plan_to_save=STOPS, only_with=(Mode.CHANGED,)
+    ),
     Guard.WRONG_ACCOUNT: Rule(
-        (ASKS, STOPS, OFF, OFF, WARNS, STOPS), "-accept-deletions", (Mode.CHANGED, Mode.RECURSIVE)
+        prompt=ASKS,
+        unattended=STOPS,
+        plan=WARNS,
+        plan_to_save=STOPS,
+        override="-accept-deletions",
+        only_with=(Mode.CHANGED, Mode.RECURSIVE),
     ),
-    Guard.OVERLAP: Rule((ASKS, STOPS, OFF, OFF, OFF, OFF), None, (Mode.CHANGED,)),
-    Guard.UNREVIEWED: Rule((OFF, STOPS, OFF, OFF, OFF, OFF), None, (Mode.REVIEW,)),
+    Guard.OVERLAP: Rule(prompt=ASKS, unattended=STOPS, only_with=(Mode.CHANGED,)),
+    Guard.UNREVIEWED: Rule(unattended=STOPS, only_with=(Mode.REVIEW,)),
     Guard.PENDING_IMPORT: Rule(
-        (STOPS, STOPS, OFF, OFF, OFF, OFF), IGNORE_OTHER_STATES, (Mode.RECURSIVE,)
+        prompt=STOPS, unattended=STOPS, override=IGNORE_OTHER_STATES, only_with=(Mode.RECURSIVE,)
     ),
-    Guard.CONFLICT: Rule((WARNS, STOPS, STOPS, STOPS, WARNS, WARNS), IGNORE_OTHER_STATES),
+    Guard.CONFLICT: Rule(
+        prompt=WARNS,
+        unattended=STOPS,
+        saved_plan=STOPS,
+        check=STOPS,
+        plan=WARNS,
+        plan_to_save=WARNS,
+        override=IGNORE_OTHER_STATES,
+    ),
     # Plain Terraform never records that a move is complete. In `kl check`, an old move would
     # therefore block a rightful removal.
-    Guard.MOVED_HERE: Rule((WARNS, STOPS, STOPS, WARNS, WARNS, WARNS), IGNORE_OTHER_STATES),
-    Guard.IN_USE: Rule((WARNS, WARNS, WARNS, WARNS, WARNS, WARNS)),
-    Guard.LOOKED_UP: Rule(
-        (WARNS, STOPS, OFF, OFF, WARNS, OFF), IGNORE_OTHER_STATES, (Mode.DESTROY,)
+    Guard.MOVED_HERE: Rule(
+        prompt=WARNS,
+        unattended=STOPS,
+        saved_plan=STOPS,
+        check=WARNS,
+        plan=WARNS,
+        plan_to_save=WARNS,
+        override=IGNORE_OTHER_STATES,
     ),
-    Guard.POLICY: Rule((STOPS, STOPS, STOPS, STOPS, STOPS, STOPS), IGNORE_POLICY),
+    Guard.IN_USE: Rule(
+        prompt=WARNS,
+        unattended=WARNS,
+        saved_plan=WARNS,
+        check=WARNS,
+        plan=WARNS,
+        plan_to_save=WARNS,
+    ),
+    Guard.LOOKED_UP: Rule(
+        prompt=WARNS,
+        unattended=STOPS,
+        plan=WARNS,
+        override=IGNORE_OTHER_STATES,
+        only_with=(Mode.DESTROY,),
+    ),
+    Guard.POLICY: Rule(
+        prompt=STOPS,
+        unattended=STOPS,
+        saved_plan=STOPS,
+        check=STOPS,
+        plan=STOPS,
+        plan_to_save=STOPS,
+        override=IGNORE_POLICY,
+    ),
 }
 
 # These guards judge the plan's links to other states. The plan's own notices name every link.
@@ -166,7 +232,7 @@ class Verdict:
 def weigh(
     entrance: Entrance, checks: Mapping[Guard, Check], overrides: Collection[str] = ()
 ) -> Verdict:
-    """Run the checks in their order, until one stops the plan. Only `guards.judge` calls this.
+    """Run the checks in their order, until one stops the plan. Only `judging.judge` calls this.
 
     A check may start Terraform, so it runs only if its result matters. `overrides` has the given
     flags, each with its value if it takes one.

@@ -1,0 +1,12 @@
+"""The guards, which decide whether a plan may be saved or applied.
+
+Start with `verdict`, which has the table of guards and defines their terms. `judging` selects the
+guards for a plan, and runs their checks. These modules collect the evidence for them:
+
+- `accounts`: the credentials are for the wrong account or region.
+- `overlap`: the plan could undo an apply that ended after this command began.
+- `links`: the plan harms other states.
+- `policies`: the plan violates a stored policy.
+
+The strategies `named` and `changed` have their own objections, which concern their scopes.
+"""
