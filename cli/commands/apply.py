@@ -50,6 +50,7 @@ from pyengine._workflows.applying.from_file import apply_file
 from pyengine._workflows.applying.from_request import plan_and_apply
 from pyengine._workflows.configuration.expressions import CONFIGURATION
 from pyengine._workflows.conflicts.links import OVERRIDE
+from pyengine._workflows.planning.guards.verdict import ALLOW_REVERTS
 from pyengine._workflows.planning.request import Request
 from pyengine._workflows.terraform import flags
 from pyengine.errors import KilolockError
@@ -57,6 +58,7 @@ from pyengine.errors import KilolockError
 # These options switch off a guard, so each apply run records them.
 _OVERRIDES: Final = (
     OVERRIDE,
+    ALLOW_REVERTS,
     "-allow-removed",
     "-allow-incomplete",
     "-accept-deletions",
@@ -79,6 +81,12 @@ _OVERRIDES: Final = (
     help="Without a prompt, also destroy objects that another state manages, undo a state mv,"
     " or destroy a root module that another one reads.",
 )
+@click.option(
+    ALLOW_REVERTS,
+    is_flag=True,
+    help="With a scope: continue although the plan undoes a colleague's apply, whose edits this"
+    " checkout lacks.",
+)
 @click.option("-auto-approve", is_flag=True, help="Skip the confirmation prompt.")
 @terraform_flags
 @click.pass_context
@@ -90,6 +98,7 @@ def apply(
     summary: str | None,
     *,
     auto_approve: bool,
+    allow_reverts: bool,  # noqa: ARG001 - `_given_overrides` reads it
     ignore_other_states: bool,  # noqa: ARG001 - `_given_overrides` reads it
     ignore_policy: tuple[str, ...],
     **scope: Any,  # noqa: ANN401 - those of scope_options

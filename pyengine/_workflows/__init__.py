@@ -16,12 +16,13 @@ Each package imports only those below it:
     editing/        kl state edit, as a client of the state engine protocol
     migration/      imports, mirrors and exports, and the switch of a repository
     terraform/      the binary, its flags and plan files, and the provider relay
+    actors.py       names the user or the CI job of an apply
     invocation.py   what all steps of one command share
     client/         calls a server or a database
     configuration/  reads Terraform files into a graph, and cuts it to a scope
     notices.py      marks warnings
     reporter.py     the interface to the user
-    git.py          queries the checkout
+    git/            queries the checkout
     text.py         formats names and values
 
 Besides the terms of docs/glossary.md, the code has these:

@@ -27,6 +27,8 @@ NOT_RUN: Final = "not run"
 
 # GitLab, Jenkins, Buildkite and CircleCI set these.
 _JOB_VARIABLES: Final = ("CI_JOB_URL", "BUILD_URL", "BUILDKITE_BUILD_URL", "CIRCLE_BUILD_URL")
+# Azure Pipelines, AWS CodeBuild and TeamCity set no variable CI.
+_CI_VARIABLES: Final = ("CI", "TF_BUILD", "CODEBUILD_BUILD_ID", "TEAMCITY_VERSION")
 # The two groups are the parts before and after any credentials.
 _WEB_URL: Final = re.compile(r"(?i)(https?://)(?:[^/]*@)?([^\s<>]+)")
 
@@ -93,6 +95,12 @@ class Invocation:
             "overrides": self.overrides,
         }
         return {name: value for name, value in info.items() if value}
+
+
+def is_ci_job(env: Mapping[str, str]) -> bool:
+    """Return whether the command runs in a CI job."""
+    values = {read_trimmed(env, name).lower() for name in _CI_VARIABLES}
+    return bool(values - {"", "0", "false"} or find_job_url(env))
 
 
 def find_job_url(env: Mapping[str, str]) -> str | None:

@@ -196,16 +196,15 @@ def test_unrelated_changes_apply_at_the_same_time(terraform, folder, backend):
 
 
 @pytest.mark.slow
-def test_an_old_checkout_is_warned_and_destroys_nothing_unasked(terraform, folder, backend):
+def test_an_old_checkout_destroys_nothing_unasked(terraform, folder, backend):
     with_receipts(terraform, 'R "a" { input = {{1=>2}} }\n{{=>R "new" {}}}')
-    head = commit(terraform)
+    commit(terraform)
     run(terraform, "apply -changed -auto-approve")
     old = folder(backend)
     write_version(old, 'R "idle" {}\nR "a" { input = 1 }', 1)
     commit(old)
     for line in ("plan -changed -out=saved", "apply -changed -auto-approve"):
         done = run(old, line, 1)
-        assert f"from commit {head[:12]}, which this checkout does not contain" in done.err
         assert "terraform_data.new; add -allow-removed" in done.err
     assert "new" in inputs(backend)
     write_version(terraform, 'R "idle" {}\nR "a" { input = 3 }\nremoved { from = T.new }', 1)

@@ -89,7 +89,7 @@ def test_a_root_can_be_stopped_before_it_has_a_plan():
 def test_a_refused_plan_cannot_be_applied():
     verdict = weigh(Entrance.UNATTENDED, failing(Guard.POLICY))
     with pytest.raises(ValueError, match=r"Guard\.POLICY has refused"):
-        apply_plan(None, None, None, None, [], verdict)
+        apply_plan(None, None, None, None, None, [], verdict)
 
 
 def test_a_check_runs_only_if_it_matters():

@@ -5,7 +5,6 @@ import subprocess
 
 import pytest
 
-from pyengine._workflows import git
 from pyengine._workflows.notices import Callout, RoutineNotice, as_warning
 from pyengine._workflows.planning.summary import ChangeRecord, code
 from pyengine._workflows.roots.outcome import RootOutcome, Status
@@ -53,16 +52,6 @@ def test_a_warning_stays_text(word):
 
 def test_backticks_do_not_lengthen_a_fence_without_limit():
     assert code("`" * 100 + " @team").count("`") == 2
-
-
-def test_a_hotfix_that_restores_an_old_file_counts_only_after_its_merge(tmp_path):
-    shell(tmp_path, f"git init -qb main; echo 1 >a.tf; {COMMIT} one; echo 2 >a.tf; {COMMIT} two")
-    shell(tmp_path, f"git checkout -qb hotfix; echo 1 >a.tf; {COMMIT} hotfix")
-    branch = git.describe_branch(tmp_path, git.current_commit(tmp_path))
-    shell(tmp_path, f"git checkout -q main; echo 1 >b.tf; {COMMIT} other")
-    assert not git.contains_edits(tmp_path, branch)
-    shell(tmp_path, f"echo 1 >a.tf; {COMMIT} squashed; echo 3 >a.tf; {COMMIT} next")
-    assert git.contains_edits(tmp_path, branch)
 
 
 @pytest.fixture

@@ -36,7 +36,7 @@ def programs() -> dict[str, tuple[str, ...]]:
 def environment(**variables: str) -> dict[str, str]:
     """Return the variables of this process without those that configure what we run, and others."""
     inherited = {k: v for k, v in os.environ.items() if not k.startswith(_FOREIGN)}
-    inherited.pop("CI", None)  # it decides whether kl copies or links a provider
+    inherited.pop("CI", None)  # it decides the actor, and whether kl copies or links a provider
     return inherited | variables
 
 

@@ -36,6 +36,7 @@ from pyengine._workflows.planning.unfinished_runs import (
 )
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.backend import RETRIES
+from pyengine._workflows.terraform.plan import Plan
 from pyengine._workflows.text import shorten
 from pyengine.errors import KilolockError
 
@@ -52,6 +53,7 @@ def apply_plan(
     root: RootModule,
     run: Run,
     plan: Path,
+    content: Plan,
     manifest: Manifest,
     flags: Sequence[str],
     verdict: Verdict,
@@ -60,7 +62,8 @@ def apply_plan(
 ) -> Failure | None:
     """Apply a plan file as a row of kl.apply_runs. Return None if that succeeds.
 
-    The `verdict` shows that the guards have judged the plan, so that no caller can skip them.
+    `content` is that file as kl has read it. The `verdict` shows that the guards have judged it, so
+    that no caller can skip them.
 
     If another run has written the state since the plan, Terraform applies nothing. That raises
     StalePlanError if the caller `may_plan_again`, and is a failure otherwise.
@@ -84,6 +87,7 @@ def apply_plan(
         raise
 
     run.apply_id.write_text(apply_id, encoding="ascii")
+    apply_run.record_changes(root, apply_id, manifest, content)
     state_reads.record(root, manifest.reads, is_applied=False)  # the apply may end halfway
     drift = found_drift.announce(root, apply_id, plan, flags)
     root.reporter.notice(f"applying as run {apply_id}")

@@ -6,10 +6,7 @@ nothing of the row, so `begin` gives the server the name that Terraform will put
 Another user can mark the row as aborted. `watching` polls for that while Terraform runs.
 """
 
-import os
-import pwd
 import signal
-import socket
 import subprocess
 import threading
 import uuid
@@ -18,12 +15,19 @@ from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 from typing import Final
 
-from pyengine._workflows import client, git
+import msgspec
+
+from pyengine._workflows import client
+from pyengine._workflows.actors import actor_of, is_unnamed_job, lock_holder
 from pyengine._workflows.applying.saved_plan import Manifest
 from pyengine._workflows.client.connections import Connections
+from pyengine._workflows.configuration.addresses import is_root_output
+from pyengine._workflows.planning.guards.overlap import describe_objects
+from pyengine._workflows.planning.guards.reverts.clean_plans import recording
+from pyengine._workflows.planning.guards.reverts.search import is_encrypted
 from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.terraform.plan import Plan
 from pyengine.errors import KilolockError
-from pyengine.settings import Settings
 
 _POLL_SECONDS: Final = 1
 
@@ -31,10 +35,9 @@ _POLL_SECONDS: Final = 1
 def begin(root: RootModule, manifest: Manifest, *, locks: bool = True) -> str:
     """Record an apply, and return its ID. `locks` says whether Terraform will lock the state."""
     apply_id = str(uuid.uuid4())
-    branch = git.describe_branch(root.directory, manifest.commit) if manifest.blocks else None
     info = root.invocation.describe() | {
         "fallback_reason": manifest.reason or None,
-        "git_branch": branch,
+        "git_branch": _describe_branch(manifest),
         "empty_plan": manifest.is_empty or None,
     }
     root.state.call(
@@ -43,13 +46,35 @@ def begin(root: RootModule, manifest: Manifest, *, locks: bool = True) -> str:
         lane=manifest.lane,
         slice=manifest.slice,
         actor=actor_of(root.settings),
-        who=_lock_holder() if locks else None,
+        who=lock_holder() if locks else None,
         blocks=manifest.blocks,
         resources_planned=manifest.changes,
         git_commit=manifest.commit,
         info={name: value for name, value in info.items() if value is not None},
     )
     return apply_id
+
+
+def _describe_branch(manifest: Manifest) -> dict[str, object] | None:
+    """Return the committed edits of a plan, which earlier releases read with kl.last_applies."""
+    source = manifest.source
+    return {"base": source.base, "edits": source.committed} if source and source.committed else None
+
+
+def record_changes(root: RootModule, apply_id: str, manifest: Manifest, plan: Plan) -> None:
+    """Record the objects that an apply changes, and its edits, so that colleagues spare them."""
+    changes = [
+        change for change in plan.changes if change.is_managed or is_root_output(change.node)
+    ]
+    with recording(root):
+        root.state.call(
+            "record_run_changes",
+            apply_id=apply_id,
+            objects=None if is_encrypted(root) else describe_objects(changes),
+            source=msgspec.to_builtins(manifest.source),
+            is_unnamed_job=is_unnamed_job(root.settings),
+            slice=root.state.slice_name,
+        )
 
 
 def has_saved(root: RootModule, apply_id: str) -> bool:
@@ -72,7 +97,7 @@ def finish(root: RootModule, apply_id: str, status: str, error: str | None = Non
     # still runs, so the user must release it.
     if remaining_lock:
         root.reporter.notice(
-            f"the state is still locked by {_lock_holder()}; if no other Terraform runs under that"
+            f"the state is still locked by {lock_holder()}; if no other Terraform runs under that"
             f" name, run: {root.command('unlock', remaining_lock)}"
         )
 
@@ -117,17 +142,3 @@ def watching(
         yield interrupt
     finally:
         done.set()
-
-
-def actor_of(settings: Settings) -> str:
-    """Return the name under which an apply is recorded."""
-    return settings.actor if "actor" in settings.sources else _lock_holder()
-
-
-def _lock_holder() -> str:
-    """Return the name that Terraform puts into its lock."""
-    try:
-        user = pwd.getpwuid(os.getuid()).pw_name
-    except KeyError:
-        user = os.environ.get("USER", "")
-    return f"{user}@{socket.gethostname()}"

@@ -19,7 +19,7 @@ from typing import Final
 
 from pyengine._variables import read_trimmed
 from pyengine._workflows import git
-from pyengine._workflows.applying.apply_run import actor_of
+from pyengine._workflows.actors import actor_of
 from pyengine._workflows.applying.diagnosis import without_keys
 from pyengine._workflows.client import webhook
 from pyengine._workflows.invocation import (

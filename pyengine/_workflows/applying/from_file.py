@@ -18,10 +18,13 @@ from pyengine._workflows.applying import failures, guard_notices, saved_plan
 from pyengine._workflows.applying.apply import apply_plan, require_no_errored_state
 from pyengine._workflows.applying.saved_plan import Manifest
 from pyengine._workflows.configuration.addresses import node_of
+from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.conflicts.links import Link, Relation, warnings
 from pyengine._workflows.invocation import STOPPED, Failure
 from pyengine._workflows.planning.guards import links, policies
 from pyengine._workflows.planning.guards.judging import Case, judge
+from pyengine._workflows.planning.guards.reverts.messages import warn_of_reverts
+from pyengine._workflows.planning.guards.reverts.search import Revert, find_reverts, recall_reverts
 from pyengine._workflows.planning.guards.verdict import Entrance
 from pyengine._workflows.planning.planner import Planner
 from pyengine._workflows.planning.request import Request
@@ -44,13 +47,15 @@ class SavedPlan(Case):
     def __init__(
         self,
         root: RootModule,
-        flags: Sequence[str],
+        request: Request,
         plan: Plan,
+        reverts: Sequence[Revert],
         plan_links: Sequence[Link],
         policy_report: Report,
     ) -> None:
-        self.invocation, self.request, self.root = root.invocation, Request("apply", flags), root
-        self.plan, self.links, self.policies = plan, plan_links, policy_report
+        self.invocation, self.request, self.root = root.invocation, request, root
+        self.plan, self.reverts = plan, reverts
+        self.links, self.policies = plan_links, policy_report
 
 
 def apply_file(
@@ -90,10 +95,16 @@ def _judge_and_apply(
     policy_report = policies.check_plan(root, plan, lambda: shown_json(show()), ignored_policies)
     moves = links.read_moves(root.state)
     plan_links = links.find_links(root, plan, moves)
+    if manifest and manifest.reverted_runs is not None:
+        reverts = recall_reverts(root, plan, manifest.reverted_runs)
+    else:
+        reverts = find_reverts(root, Variables(root.directory, flags), plan)
 
-    for warning in policy_report.lines() + warnings(plan_links):
+    for warning in policy_report.lines() + warn_of_reverts(reverts) + warnings(plan_links):
         root.reporter.notice(warning)
-    verdict = judge(SavedPlan(root, flags, plan, plan_links, policy_report))
+    # The manifest does not say which flag chose the scope, and here they all have the same guards.
+    request = Request("apply", flags, changed=bool(manifest and not manifest.is_plain))
+    verdict = judge(SavedPlan(root, request, plan, reverts, plan_links, policy_report))
     guard_notices.report_warnings(root, verdict)
     if refusal := verdict.refusal:
         guard_notices.report_refusal(root, refusal)
@@ -102,7 +113,7 @@ def _judge_and_apply(
     manifest = _complete_manifest(root, path, plan, manifest)
     root.runs.lock_directory()
     run = _start_run(root, name, manifest)
-    failure = apply_plan(root, run, path, manifest, flags, verdict)
+    failure = apply_plan(root, run, path, plan, manifest, flags, verdict)
     guard_notices.warn_of_added_violations(root, policy_report, failure)
 
     if failure is None:

@@ -118,7 +118,7 @@ def _attempt(
         return _end_unapplied(planner, "failed", Attempt(None, failure, error=exc))
 
     last = planned.last
-    manifest = saved_plan.describe(root, last, planner.fallback, is_plain=request.is_plain)
+    manifest = saved_plan.describe(root, planned, planner.fallback, is_plain=request.is_plain)
     abort = partial(_end_unapplied, planner, "aborted", manifest=manifest)
     must_apply = request.is_plain or last.needs_apply or _has_hidden_write(root, request, planned)
     if must_apply and root.binary.interrupts:  # Terraform has finished the plan regardless
@@ -142,6 +142,7 @@ def _attempt(
         root,
         last.run,
         last.run.plan,
+        last.plan,
         manifest,
         request.flags,
         verdict,

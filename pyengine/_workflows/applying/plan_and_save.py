@@ -11,7 +11,7 @@ from pyengine._workflows.planning.guards.verdict import RULES, STOPS, Entrance, 
 from pyengine._workflows.planning.planner import Planner
 from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import CHANGES, PlanFailedError, Round, Workplace
+from pyengine._workflows.planning.rounds import CHANGES, PlanFailedError, Workplace
 from pyengine._workflows.planning.summary import (
     addresses_in,
     as_markdown,
@@ -68,7 +68,7 @@ def plan_and_save(
     for warning in verdict.unreported_warnings:
         root.reporter.notice(_predict(warning))
     if out:
-        _save(root, planned.last, planner.fallback, request, out)
+        _save(root, planned, planner.fallback, request, out)
     return CHANGES if planned.last.has_changes else 0
 
 
@@ -105,9 +105,12 @@ def _summary_of(root: RootModule, request: Request, planned: Planned, verdict: V
     )
 
 
-def _save(root: RootModule, last: Round, fallback: str | None, request: Request, out: str) -> None:
+def _save(
+    root: RootModule, planned: Planned, fallback: str | None, request: Request, out: str
+) -> None:
     """Save a plan. `fallback` says why, if kl could not plan a reduced copy of the directory."""
-    manifest = saved_plan.describe(root, last, fallback, is_plain=request.is_plain)
+    last = planned.last
+    manifest = saved_plan.describe(root, planned, fallback, is_plain=request.is_plain)
     saved_plan.save(root, last, manifest, request.flags, Path(out))
     # A plan of such a copy is bound to a temporary slice of the state, which its apply needs.
     root.runs.end(last.run, keep_slice=True)

@@ -22,6 +22,8 @@ from pyengine._workflows.configuration.addresses import Node, addresses, is_root
 from pyengine._workflows.configuration.fingerprints import Fingerprints, Surroundings, with_values
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning import inventory
+from pyengine._workflows.planning.entry import Planned
+from pyengine._workflows.planning.guards.reverts.source import Source
 from pyengine._workflows.planning.inventory import Inventory
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import FALLBACK, NATIVE, Round
@@ -74,18 +76,23 @@ class Manifest(Struct, frozen=True):
     # The plan destroys or replaces an object, in either lane. kl then reads the apply's progress
     # lines, since only those name an object that could not be destroyed.
     deletes_objects: bool = False
+    # The edits that the plan applies.
+    source: Source | None = None
+    # `Revert.is_missing` for the ID of each run that the plan may undo. None: that is not known.
+    reverted_runs: dict[str, bool] | None = None
 
 
 def describe(
-    root: RootModule, last: Round, reason: str | None, *, is_plain: bool = False
+    root: RootModule, planned: Planned, reason: str | None, *, is_plain: bool = False
 ) -> Manifest:
-    """Return the manifest of a final round. `reason` says why the fallback lane was used."""
+    """Return the manifest of a plan. `reason` says why the fallback lane was used."""
+    last = planned.last
     return Manifest(
         lane=last.lane,
         slice=last.run.name if last.cut else root.state.slice_name,
         state=root.state.name,
         reason=reason,
-        commit=git.current_commit(root.directory),
+        commit=root.work_tree.commit if root.work_tree else None,
         changes=len(last.plan.managed),
         blocks=addresses(_changed_blocks(last.plan)),
         outputs=last.cut.skipped_outputs if last.cut else [],
@@ -97,6 +104,8 @@ def describe(
         changes_state=changes_state(last.plan),
         is_empty=not last.needs_apply,
         deletes_objects=deletes_objects(last.plan),
+        source=planned.source,
+        reverted_runs={revert.run.run_id: revert.is_missing for revert in planned.reverts},
     )
 
 
@@ -183,6 +192,9 @@ def save(
         public = msgspec.structs.replace(
             manifest, blocks=[], reason=None, output_inputs={}, reads=None, inventory=None
         )
+        if public.source and public.source.uncommitted:  # a secret could be guessed from a hash
+            source = msgspec.structs.replace(public.source, uncommitted=None)
+            public = msgspec.structs.replace(public, source=source)
         plan.write_bytes(msgspec.json.encode({**envelope, _ENTRY: public}))
 
     plan.chmod(0o600)  # it has secrets

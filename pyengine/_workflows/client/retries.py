@@ -20,7 +20,7 @@ GATEWAY_ERRORS: Final = (502, 504)
 READS: Final = frozenset(
     """
     apply_run_status blast_radius blast_radius_across_states dependency_graph diff_versions
-    external_state_reads last_applies list_deleted_states list_drift list_drift_rules list_resources
+    external_state_reads list_deleted_states list_drift list_drift_rules list_resources
     list_slices list_states list_tags locate_resources match_root_receipts migration_status
     new_dependents open_drift output_consumers provider_configs provider_schema read_outputs
     drift_origins incomplete_notice object_users pending_moves resources_at unsearched_states
@@ -35,6 +35,7 @@ READS: Final = frozenset(
     backend_states count_mirror import_findings imported_revisions imports_at
     incomplete_notices is_failure_announced is_mirror_failure_announced refresh_source
     count_unmanaged list_unmanaged list_unmanaged_rules state_prefix unmanaged_gaps
+    clean_commits last_runs
     """.split()  # noqa: SIM905 - one name per line would hide the rest of the module
 )
 # Steps of a plan, apply, edit or refresh. A second call changes nothing, or the server refuses it.
@@ -48,6 +49,7 @@ REPEATABLE_WRITES: Final = frozenset(
     announce_drift forget_readings lock_state record_comparisons settle_moves unlock_state
     fill_cache record_checkout record_finding record_switch
     import_provider_schemas mark_findings_announced sort_findings
+    record_clean_plans record_run_changes
     mark_failure_announced mark_mirror_failure record_failed_refresh
     needs_listing record_failed_listing record_listing unmanaged_news mark_unmanaged_announced
     """.split()  # noqa: SIM905

@@ -6,7 +6,7 @@
 
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Container, Iterable, Iterator
 from itertools import islice
 from pathlib import Path
 from typing import Final
@@ -27,12 +27,13 @@ from pyengine._workflows.configuration.variables import Variables
 
 _MOST_FILES: Final = 10_000
 _NO_TEMPLATES: Final = (*CONFIGURATION, ".zip", ".jar", ".gz", ".tfstate")
+_LETTER_OR_DIGIT: Final = re.compile(r"[^\W_]")
 _STRING: Final = re.compile(rb'(?:([\w-]+)"?\s*[=:]\s*)?(%s)' % PATH)
 
 
 def users_of_file(configuration: Configuration, variables: Variables, path: Path) -> set[Node]:
     """Return the items that may read a file, or that name it or a directory around it."""
-    around = [path, *(p for p in path.parents if not configuration.directory.is_relative_to(p))]
+    around = _with_directories(configuration, path)
     found = set()
     for node, text, calls in _items(configuration, variables):
         module = node.module
@@ -45,6 +46,35 @@ def users_of_file(configuration: Configuration, variables: Variables, path: Path
         if reads_file or _names_any(configuration, node, text, around):
             found.add(node)
     return found
+
+
+def find_named(
+    configuration: Configuration,
+    variables: Variables,
+    paths: Iterable[Path],
+    nodes: Container[Node] | None,
+) -> set[Path]:
+    """Return the files that some items read or name, alone or with a directory around them.
+
+    Unlike `users_of_file`, this needs evidence: a path that is wholly computed names no file.
+    """
+    patterns = set()
+    for node, text, calls in _items(configuration, variables, nodes):
+        for pattern in (*(each for _, each in calls), *_named_paths(node.key, text)):
+            if _LETTER_OR_DIGIT.search(pattern):
+                patterns.add((node.module, pattern))
+    expressions = {_expression_of(configuration, module, pattern) for module, pattern in patterns}
+    is_named = re.compile("|".join(expressions)).fullmatch
+    return {
+        path
+        for path in paths
+        if any(is_named(str(each)) for each in _with_directories(configuration, path))
+    }
+
+
+def _with_directories(configuration: Configuration, path: Path) -> list[Path]:
+    """Return a file with the directories around it, except those around the root module."""
+    return [path, *(p for p in path.parents if not configuration.directory.is_relative_to(p))]
 
 
 def _names_any(configuration: Configuration, node: Node, text: bytes, paths: list[Path]) -> bool:
@@ -67,6 +97,14 @@ def matches(configuration: Configuration, module: str, pattern: str, path: Path)
     """Return whether a path pattern in a module can mean an absolute path."""
     if ANY not in pattern:
         return os.path.realpath(literal_path(configuration, module, pattern)) == str(path.resolve())
+    expression = _expression_of(configuration, module, pattern)
+    return any(re.fullmatch(expression, str(each)) for each in (path, path.resolve()))
+
+
+def _expression_of(configuration: Configuration, module: str, pattern: str) -> str:
+    """Return a regular expression for the absolute paths that a pattern can mean."""
+    if ANY not in pattern:
+        return re.escape(os.path.realpath(literal_path(configuration, module, pattern)))
     head, _, rest = pattern.partition(ANY)
     if ".." in rest or MODULE in rest:
         head, rest = "", re.split(rf"\.\.|{MODULE}", rest)[-1]
@@ -74,24 +112,32 @@ def matches(configuration: Configuration, module: str, pattern: str, path: Path)
     if head.strip(f"./{MODULE}"):  # otherwise the computed part may lead anywhere
         directory, _, name = head.rpartition("/")
         start = f"{os.path.realpath(literal_path(configuration, module, directory))}/{name}"
-    expression = ".*".join(map(re.escape, [start, *rest.rstrip("/").split(ANY)]))
-    return any(re.fullmatch(expression, str(each)) for each in (path, path.resolve()))
+    return ".*".join(map(re.escape, [start, *rest.rstrip("/").split(ANY)]))
 
 
 def _items(
-    configuration: Configuration, variables: Variables
+    configuration: Configuration, variables: Variables, nodes: Container[Node] | None = None
 ) -> Iterator[tuple[Node, bytes, tuple[tuple[str, str], ...]]]:
-    """Yield each item with its text and file function calls, then each root variable's value."""
+    """Yield each item with its text and file function calls, then each root variable's value.
+
+    With `nodes`, only those are yielded.
+    """
+
+    def is_wanted(node: Node) -> bool:
+        return node in configuration if nodes is None else node in nodes
+
     for module in configuration.modules:
         directory = configuration.module(module)
         for file in directory.files:
+            if not any(is_wanted(Node(module, key)) for key in file.all_keys):
+                continue  # decoding its items would take time
             for item in file.items():
                 text = directory.sources[file.name][item.start : item.end]
                 # The text of a call has its source and its arguments.
-                node = Node(module, item.key)
-                yield node, b"" if node.kind == "module" else text, item.files
+                if is_wanted(node := Node(module, item.key)):
+                    yield node, b"" if node.kind == "module" else text, item.files
     for name, texts in variables.texts.items():
-        if (node := Node("", f"var.{name}")) in configuration:
+        if is_wanted(node := Node("", f"var.{name}")):
             yield node, texts[-1], ()
 
 
@@ -134,8 +180,7 @@ def _named_paths(key: str, text: bytes) -> Iterator[str]:
     for name, expression in _STRING.findall(text):
         pattern = path_pattern(expression)
         is_path = PATH_NAME.search(name.decode()) or PATH_NAME.search(key.partition(".")[2])
-        has_letter_or_digit = re.search(r"[^\W_]", pattern)
-        if has_letter_or_digit:
+        if _LETTER_OR_DIGIT.search(pattern):
             looks_like_path = "/" in pattern or ("." in pattern and ANY not in pattern)
             if is_path or looks_like_path:
                 yield pattern

@@ -128,6 +128,15 @@ class Fingerprints:
             intermediates += self._statements.about(self._statements.connected([block]))
         return _combine(self._common + own.digest, [own, *map(self._chain, intermediates)])
 
+    def reads_files(self, block: Node) -> bool:
+        """Return whether a block may read a file. The digest of a volatile one can omit it."""
+        for node in self._with_intermediates(block):
+            for item in self._configuration.items(node):
+                named = (self._named_files.find(node.module, path) for path in item.paths)
+                if item.files or any(files != [] for files in named):
+                    return True
+        return False
+
     @property
     def files(self) -> set[Path]:
         """Return the files that the fingerprints so far have read, or looked for."""
@@ -156,14 +165,18 @@ class Fingerprints:
 
     def _hash_chain(self, start: Node) -> Fingerprint:
         """Return one fingerprint for an intermediate item and all those that it depends on."""
+        found = self._with_intermediates(start)
+        self._used |= found
+        return _combine(b"", [self._own(node)[0] for node in sorted(found)])
+
+    def _with_intermediates(self, start: Node) -> set[Node]:
         found, todo = {start}, [start]
         while todo:
             _, intermediates = self._own(todo.pop())
             new = set(intermediates) - found
             found |= new
             todo += new
-        self._used |= found
-        return _combine(b"", [self._own(node)[0] for node in sorted(found)])
+        return found
 
     def _hash_own(self, node: Node) -> tuple[Fingerprint, list[Node]]:
         """Return the fingerprint of an item alone, and the intermediate items that it refers to.

@@ -18,6 +18,10 @@ from pyengine._workflows.planning.changed.strategy import ChangedScope
 from pyengine._workflows.planning.guards import policies
 from pyengine._workflows.planning.guards.judging import Case
 from pyengine._workflows.planning.guards.links import find_links, read_moves
+from pyengine._workflows.planning.guards.reverts.clean_plans import record_clean_plan
+from pyengine._workflows.planning.guards.reverts.messages import warn_of_reverts
+from pyengine._workflows.planning.guards.reverts.search import Revert, find_reverts
+from pyengine._workflows.planning.guards.reverts.source import Source, describe_source
 from pyengine._workflows.planning.guards.verdict import Objection
 from pyengine._workflows.planning.hints import names
 from pyengine._workflows.planning.moves import settle_followed
@@ -55,6 +59,10 @@ class Planned:
     version_no: int
     # Empty with -recursive, whose check includes other root modules.
     policies: Report
+    # The runs whose changes the plan may undo.
+    reverts: list[Revert]
+    # The edits that an apply of the plan records.
+    source: Source | None
 
 
 class NewPlan(Case):
@@ -63,7 +71,7 @@ class NewPlan(Case):
     def __init__(self, root: RootModule, request: Request, planned: Planned) -> None:
         self.invocation, self.request, self.root = root.invocation, request, root
         self.last, self.plan, self.objection = planned.last, planned.last.plan, planned.objection
-        self.links, self.policies = planned.links, planned.policies
+        self.links, self.policies, self.reverts = planned.links, planned.policies, planned.reverts
 
 
 def plan_request(planner: Planner, request: Request) -> Planned:
@@ -73,6 +81,7 @@ def plan_request(planner: Planner, request: Request) -> Planned:
     if terraform_flags.allows_input(request.flags) and not variables.unreadable:
         _ask_for_missing(root, variables)
     strategy, version_no = _choose_strategy(root, variables, request)
+    seen_no = _version_before_plan(root, request, version_no)
     try:
         last = planner.plan(strategy)
     except PlanFailedError as exc:
@@ -93,7 +102,13 @@ def plan_request(planner: Planner, request: Request) -> Planned:
     links = find_links(root, last.plan, moves)
     objection, notices = strategy.objection(last), strategy.notices(last)
     policy_report = _check_policies(root, request, last)
-    planned = Planned(strategy, last, objection, notices, links, moves, version_no, policy_report)
+    record_clean_plan(root, variables, last, strategy.coverage(last), seen_no)
+    reverts = find_reverts(root, variables, last.plan, with_doubts=request.names_doubts)
+    source = describe_source(root, variables, last) if request.will_apply else None
+    planned = Planned(
+        strategy, last, objection, notices, links, moves, version_no, policy_report, reverts, source
+    )
+    planned.notices.extend(warn_of_reverts(reverts))
     planned.notices.extend(warn_of_reverted_drift(root, last.plan))
     planned.notices.extend(_name_other_states(root, request, planned))
     if request.command == "plan" and not request.is_recursive:  # that also covers skipped roots
@@ -148,6 +163,16 @@ def _choose_strategy(
         return NamedScope.select(root, variables, request), 0
     settles_moves = request.command == "apply" and request.is_complete and not request.is_destroy
     return PlainScope(root, request), root.state.read_version_no() if settles_moves else 0
+
+
+def _version_before_plan(root: RootModule, request: Request, known_no: int) -> int:
+    """Return the version that a clean plan records, or 0 if the plan can be no evidence.
+
+    This also reads the checkout, before the user can edit it during the plan.
+    """
+    if root.work_tree is None or request.is_destroy:
+        return 0
+    return known_no or root.state.read_version_no()
 
 
 def _ask_for_missing(root: RootModule, variables: Variables) -> None:

@@ -54,6 +54,12 @@ class Orphans:
         # The orphans that no `moved` block leads to a block of the configuration.
         self.deleted = {node for node in self.all if not self.destinations(node)}
 
+    def leave_out(self, nodes: set[Node]) -> set[Node]:
+        """Ignore some orphans from now on, and return those that there were."""
+        found = self.all & nodes
+        self.all, self.deleted = self.all - found, self.deleted - found
+        return found
+
     @cached_property
     def outputs(self) -> set[Node]:
         """Return the root outputs that only the state has."""

@@ -13,7 +13,7 @@ from pyengine._workflows.planning.guards.verdict import Objection
 from pyengine._workflows.planning.lock_access import explain_refused_lock
 from pyengine._workflows.planning.request import FULL_BY_CHOICE, Request
 from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import Round
+from pyengine._workflows.planning.rounds import Coverage, Round
 from pyengine._workflows.terraform import flags as terraform_flags
 
 _GENERATE: Final = "-generate-config-out"
@@ -36,9 +36,17 @@ class PlainScope:
         """Add no -target flags."""
         return []
 
+    def drop_precautions(self) -> bool:
+        """Return False: there is no scope."""
+        return False
+
     def revise(self, last: Round) -> bool:  # noqa: ARG002
         """Return False: the first plan is final."""
         return False
+
+    def coverage(self, last: Round) -> Coverage:  # noqa: ARG002
+        """Return everything, or nothing if a flag narrows the plan."""
+        return Coverage([]) if terraform_flags.narrows_plan(self.flags) else Coverage()
 
     def notices(self, last: Round) -> list[str]:  # noqa: ARG002
         """Name the file of -generate-config-out, since kl turns Terraform's own hints off."""

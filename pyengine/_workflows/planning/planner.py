@@ -19,6 +19,7 @@ from pyengine._workflows.planning.guards.verdict import Objection
 from pyengine._workflows.planning.request import FULL_BY_CHOICE
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import (
+    Coverage,
     OnProgress,
     Round,
     plan_cut,
@@ -47,8 +48,16 @@ class Strategy(Protocol):
         """Return the addresses for Terraform's -target. `native` is true for a plan of a cut."""
         ...
 
+    def drop_precautions(self) -> bool:
+        """Remove the blocks that the scope has only to save a round. Return whether it had any."""
+        ...
+
     def revise(self, last: Round) -> bool:
         """Adjust the scope to the result of a round. Return whether Terraform must plan again."""
+        ...
+
+    def coverage(self, last: Round) -> Coverage:
+        """Return the addresses in which the final plan overlooks no change."""
         ...
 
     def notices(self, last: Round) -> list[str]:
@@ -102,14 +111,15 @@ class Planner:
 
         if self._is_plain:
             return plan_plain(self.root, strategy.flags, progress)
-        if self.fallback is None:
+        while self.fallback is None:
             try:
                 cut = strategy.cut()
                 how = "without the dependencies' changes" if strategy.held else "with a wider scope"
                 self._announce(f"planning again {how}" if is_again else "running a scoped plan")
                 return plan_cut(self.root, cut, strategy.held, flags(native=True), progress)
             except FallbackError as reason:
-                self.fallback = str(reason)
+                if not strategy.drop_precautions():
+                    self.fallback = str(reason)
         strategy.held.clear()  # the real files stay as they are
         args = flags(native=False)
         what = "planning with -target" if args != strategy.flags else "planning all blocks"

@@ -82,6 +82,11 @@ class Request:
         return not self.refreshes and not terraform_flags.values(self.flags, "-refresh")
 
     @property
+    def names_doubts(self) -> bool:
+        """Return whether the plan also warns of runs that a shallow clone cannot look for."""
+        return self.changed and not self.full
+
+    @property
     def is_destroy(self) -> bool:
         """Return whether the plan destroys the objects instead of applying the configuration."""
         return terraform_flags.is_on(self.flags, "-destroy")

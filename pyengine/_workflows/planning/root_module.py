@@ -12,6 +12,7 @@ from typing import Self
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.reverse_graph import Dependents
 from pyengine._workflows.configuration.statements import Statements
+from pyengine._workflows.git.work_tree import WorkTree, read_work_tree
 from pyengine._workflows.invocation import Invocation
 from pyengine._workflows.planning.credentials import check_credentials
 from pyengine._workflows.planning.runs import Runs
@@ -75,6 +76,11 @@ class RootModule:
     def configuration(self) -> Configuration:
         """Return the configuration as the binary reads it."""
         return Configuration(self.directory, self.binary.data, tofu=self.binary.is_tofu)
+
+    @cached_property
+    def work_tree(self) -> WorkTree | None:
+        """Return the git checkout as it was at the first use, or None without one."""
+        return read_work_tree(self.directory)
 
     def path_for_terraform(self, path: Path) -> str:
         """Return a relative path if possible. A Terraform in a container has another root."""

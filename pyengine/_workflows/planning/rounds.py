@@ -95,6 +95,21 @@ class Round:
         return self.has_changes or bool(self.outdated)
 
 
+@dataclass(frozen=True)
+class Coverage:
+    """The addresses whose objects a plan has compared with the configuration."""
+
+    # The empty address covers all.
+    addresses: Sequence[str] = ("",)
+    # The blocks below those addresses that the plan has left out.
+    omitted: Sequence[str] = ()
+
+    @property
+    def is_complete(self) -> bool:
+        """Return whether the plan rests on the whole configuration."""
+        return "" in self.addresses
+
+
 def plan_directory(
     root: RootModule, flags: Sequence[str], progress: OnProgress = None, *, relayed: bool = True
 ) -> Round:

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
+from pyengine._workflows.git.work_tree import read_work_tree
 from pyengine._workflows.invocation import Invocation
 from pyengine._workflows.planning.guards.judging import judge
 from pyengine._workflows.planning.request import Request
@@ -31,7 +32,7 @@ from pyengine._workflows.roots.root import DiscoveredRoot
 from pyengine._workflows.roots.running.cases import EndedRun
 from pyengine._workflows.roots.running.decisions import Decisions
 from pyengine._workflows.roots.running.jobs import Jobs
-from pyengine._workflows.roots.running.recording import record_unfinished
+from pyengine._workflows.roots.running.recording import record_clean_skips, record_unfinished
 from pyengine._workflows.roots.running.scheduler import run_roots
 from pyengine._workflows.roots.running.work import RunOptions
 from pyengine._workflows.roots.skipping.survey import ReceiptComparison
@@ -66,6 +67,7 @@ def run_repository(
     # The files are hashed first, so that an edit during the plan does not count as reviewed.
     digests = _hash_roots(repository, options) if options.out else {}
 
+    work_tree = None if request.full or request.is_destroy else read_work_tree(repository.top)
     decisions = Decisions(repository, request, options)
     jobs = Jobs(repository.invocation, repository.reporter.output)
     run_roots(
@@ -80,6 +82,7 @@ def run_repository(
     )
     outcomes = {root: decisions.outcomes[root] for root in decisions.order.roots}
 
+    record_clean_skips(repository, outcomes, work_tree)
     warnings = add_warnings(repository, outcomes)
     refusal = None
     if request.will_apply:  # each root has had its verdict

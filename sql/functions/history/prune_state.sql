@@ -186,6 +186,8 @@ begin
         delete from kl_internal.named_fields as n where n.state_id = p_state_id;
         delete from kl_internal.sensitive_marks as m where m.state_id = p_state_id;
         delete from kl_internal.removed_marks as m where m.state_id = p_state_id;
+        delete from kl_internal.clean_plans as plan where plan.state_id = p_state_id;
+        delete from kl_internal.run_objects as planned where planned.state_id = p_state_id;
         perform kl_internal.drop_cache(p_state_id);
     end if;
     -- A slice counts changes since its last write. Move that base to the first kept version.

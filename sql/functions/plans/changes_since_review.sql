@@ -162,8 +162,7 @@ as $$
     select
         version.version_no, version.encrypted or coalesce(previous.encrypted, false),
         kl_internal.can_compare(p_state_id, version.version_no - 1, version.version_no, '{}'),
-        -- An encrypted saved plan names no blocks, but counts its changes.
-        case when run.lane is not null and (run.blocks <> '{}' or run.resources_planned = 0) then
+        case when kl_internal.has_blocks(run) then
             array(select kl_internal.config_path(block) from unnest(run.blocks) as block)
         end
     from kl_internal.state_versions as version
@@ -172,8 +171,25 @@ as $$
     left join kl_internal.apply_runs as run
         on run.state_id = p_state_id and run.id = kl_internal.uuid_or_null(version.run_id)
     where version.state_id = p_state_id and version.version_no = any (p_versions)
-        and version.source <> 'refresh'
-        and version.operation is distinct from 'OperationTypeRefresh';  -- terraform refresh
+        and not kl_internal.is_refresh(version);
+$$;
+
+-- Whether kl refresh or terraform refresh has written a version. Inlined.
+create or replace function kl_internal.is_refresh(p_version kl_internal.state_versions)
+returns boolean
+language sql immutable parallel safe
+as $$
+    select p_version.source = 'refresh'
+        or p_version.operation is not distinct from 'OperationTypeRefresh';
+$$;
+
+-- Whether a run names the blocks that its plan changes. An encrypted saved plan names none, but
+-- counts its changes. Inlined.
+create or replace function kl_internal.has_blocks(p_run kl_internal.apply_runs)
+returns boolean
+language sql immutable parallel safe
+as $$
+    select p_run.lane is not null and (p_run.blocks <> '{}' or p_run.resources_planned = 0);
 $$;
 
 -- Whether a version created, changed or removed the object that is at one of these paths.

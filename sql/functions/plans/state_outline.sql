@@ -7,12 +7,19 @@ declare
     v_place record := kl_internal.find_place(p_state, 'state:read', p_slice);
     v_state kl_internal.states%rowtype;
     v_paths kl_internal.paths;
+    v_held  record;
 begin
     select s.* into v_state
     from kl_internal.states as s
     where s.environment_id = v_place.environment_id and s.name = v_place.name
         and s.deleted_at is null;
     v_paths := (kl_internal.find_slice(v_state.id, p_slice)).writes;
+    select
+        coalesce(array_agg(distinct held.address), '{}') as blocks,
+        coalesce(array_agg(distinct held.address) filter (where held.is_new), '{}') as new_blocks
+    into v_held
+    from kl_internal.locked_blocks(v_state.id) as held
+    where coalesce(v_place.slice, '') = '';
     return json_build_object(
         'version_no', coalesce(v_state.version_no, 0),
         'may_write', kl_internal.may('state:write', v_place.environment_id, v_place.name, p_slice),
@@ -53,20 +60,8 @@ begin
             where d.watched_state = v_state.id and d.kind = 'deleted' and v_paths @> d.path
             order by d.path
         ),
-        'applying', array(
-            select distinct unnest(run.blocks)
-            from kl_internal.apply_runs as run
-            where run.state_id = v_state.id and run.slice is not null and run.status = 'running'
-                and run.lane = 'native-slice' and coalesce(v_place.slice, '') = ''
-                and case
-                    -- Terraform takes its lock shortly after kl has begun the run.
-                    when run.lock_id is null then run.started_at > now() - interval '2 min'
-                    else exists (
-                        select from kl_internal.reservations as held
-                        where held.state_id = run.state_id and held.holder = run.lock_id
-                    )
-                end
-        )
+        'applying', v_held.blocks,
+        'creating', v_held.new_blocks
     );
 end;
 $$;
@@ -76,5 +71,38 @@ comment on function kl.state_outline(text, text) is
 
 version_no: 0 if there is no state yet. instances: the count for each block that has several.
 deleted: objects that a refresh did not find, and that are still in the state. applying: the blocks
-that scoped applies are changing now.
+and outputs that running scoped applies may write. creating: those of them that had no object when
+their run began.
 Raises: KL001, KL002, KL101, KL102, KL205, KL206.';
+
+-- The blocks and outputs that running scoped applies may write, for as long as they hold them.
+create or replace function kl_internal.locked_blocks(p_state_id uuid)
+returns table (address text, is_new boolean)
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select
+        block.address,
+        not exists (
+            select
+            from kl_internal.objects_at(
+                p_state_id, run.from_no,
+                kl_internal.instance_paths(p_state_id, array[block.address]), 1
+            )
+        )
+    from kl_internal.apply_runs as run
+    left join kl_internal.slices as slice
+        on slice.state_id = run.state_id and slice.name = run.slice
+    cross join lateral (select distinct unnest(run.blocks || slice.writes)) as block (address)
+    where run.state_id = p_state_id and run.slice is not null and run.status = 'running'
+        and run.lane = 'native-slice'
+        and case
+            -- Terraform takes its lock shortly after kl has begun the run.
+            when run.lock_id is null then run.started_at > now() - interval '2 min'
+            else exists (
+                select
+                from kl_internal.reservations as held
+                where held.state_id = run.state_id and held.holder = run.lock_id
+            )
+        end;
+$$;

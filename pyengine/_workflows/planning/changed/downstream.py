@@ -7,7 +7,7 @@ dependents from the start is cheaper than that second round. This is only an opt
 
 from collections.abc import Collection, Iterable
 
-from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of, show
+from pyengine._workflows.configuration.addresses import Node, is_root_output, show
 from pyengine._workflows.planning.changed.outline import Outline
 from pyengine._workflows.planning.root_module import RootModule
 
@@ -52,10 +52,6 @@ def cheap_to_refresh(
                 if not _count_instances(outline, configuration.closure([output]) - planned)
             ]
             break
-
-    # Saving a round is not worth a conflict with a colleague's apply.
-    if locked := set(map(node_of, outline.applying)) - planned:
-        return [node for node in dependents if locked.isdisjoint(configuration.closure([node]))]
     return dependents
 
 

@@ -20,6 +20,8 @@ class Outline(Struct, frozen=True):
     # The objects that a refresh did not find, and that are still in the state. They do not join the
     # scope for that reason. A plan without a refresh only names them in a notice.
     deleted: list[str]
-    # The blocks that scoped applies are changing now. The plan leaves them out where it can, to
-    # avoid waiting for their locks.
+    # The blocks and outputs that running scoped applies may write. The plan leaves them out where
+    # it can, to avoid waiting for their locks.
     applying: list[str] = []
+    # Those of them that had no object when their run began.
+    creating: list[str] = []

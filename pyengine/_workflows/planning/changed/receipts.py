@@ -74,6 +74,8 @@ class Receipts:
         self.digests: dict[Node, bytes] = {}
         # The blocks that never get a receipt, each with the reason.
         self.volatile: dict[Node, str] = {}
+        # The hashes of the volatile blocks in which kl would see an edit. See `find_unedited`.
+        self._texts: dict[Node, bytes] = {}
         # The blocks in `digests` that read a data source.
         self._data_dependents: dict[Node, Fingerprint] = {}
 
@@ -81,6 +83,9 @@ class Receipts:
         for node, fingerprint in self.fingerprints.blocks():
             if fingerprint.volatile:
                 self.volatile[node] = fingerprint.volatile
+                is_lookup = node.kind in ("data", "ephemeral")
+                if is_lookup or not self.fingerprints.reads_files(node):
+                    self._texts[node] = with_values(fingerprint.digest, [b"volatile"])
                 continue
             self.digests[node] = fingerprint.digest
             if node in created_first:  # an edit of a dependent can add or remove this setting
@@ -95,6 +100,14 @@ class Receipts:
     def missing_for_data(self, state: PriorState) -> dict[Node, PlanCause]:
         """Return the blocks without a receipt for the values that data sources have now."""
         return self._unmatched(self._with_data(state))
+
+    def find_unedited(self, volatile: Iterable[Node]) -> set[Node]:
+        """Return the volatile blocks that a plan has found harmless with the same text.
+
+        Such a receipt allows no skip, except while another run holds a dependency (locked.py).
+        """
+        digests = {node: self._texts[node] for node in volatile if node in self._texts}
+        return digests.keys() - self._unmatched(digests).keys()
 
     def record(self, blocks: Iterable[Node], state: PriorState, version_no: int) -> None:
         """Store the receipts of these blocks, if the state is still at `version_no`."""
@@ -118,6 +131,8 @@ class Receipts:
         with_data = self._with_data(state)
         drift = find_drift(state) if self._refreshes else {}
         for node in blocks:
+            if node in self._texts:
+                yield {"address": show(node), "reads": [], "digest": self._texts[node].hex()}
             if node not in self.digests:
                 continue
             is_stored = node.kind == "resource" or is_root_output(node)

@@ -11,11 +11,11 @@ skipped because of its receipt.
 from collections.abc import Iterator
 from typing import Protocol
 
-from pyengine._workflows import git
 from pyengine._workflows.configuration.addresses import Node, addresses, is_root_output, show
 from pyengine._workflows.notices import RoutineNotice
 from pyengine._workflows.planning.changed.outline import Outline
 from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
+from pyengine._workflows.planning.guards.reverts.messages import advise_update
 from pyengine._workflows.planning.hints import names
 from pyengine._workflows.planning.orphans import Orphans
 from pyengine._workflows.planning.request import NOT_REFRESHED, Request
@@ -41,8 +41,10 @@ class ChangedResult(Protocol):
     refreshes: bool
     # Why each block is in the scope.
     causes: dict[Node, PlanCause]
-    # The unedited blocks that are not planned, because another run is changing them.
-    locked_by_others: set[Node]
+
+    def omitted(self, last: Round) -> set[Node]:
+        """Return the unedited blocks that are not planned, because another run holds them."""
+        ...
 
     def record(self, last: Round) -> None:
         """Store receipts for the blocks that a plan has found unchanged."""
@@ -81,13 +83,11 @@ def notices(changed: ChangedResult, last: Round, request: Request) -> Iterator[s
             f"a refresh did not find {shorten(gone)}, but could not confirm the deletion; this plan"
             f" assumes that they exist. If they are gone, run: {accept}"
         )
-    if not request.is_destroy:
-        yield from _warn_of_reverts(changed, last)
 
 
 def name_left_out(changed: ChangedResult, last: Round) -> str | None:
     """Name the blocks that were not planned, because another run has locked them."""
-    omitted = changed.locked_by_others - last.cut.keep if last.cut else set()
+    omitted = changed.omitted(last)
     if not omitted:
         return None
     return (
@@ -122,10 +122,11 @@ def find_objection(changed: ChangedResult, last: Round) -> str | None:
             removed.add(change.node)
     if not removed:
         return None
+    update = advise_update(changed.root, changed.flags, blocks=removed)
+    advice = update or "add -allow-removed or a removed block"
     return (
         f"this plan destroys {count(len(removed), 'resource')} without a block (deleted here, or"
-        f" added by a change that this checkout lacks): {names(removed)}; add -allow-removed or a"
-        " removed block"
+        f" added by a change that this checkout lacks): {names(removed)}; {advice}"
     )
 
 
@@ -155,22 +156,3 @@ def verify(changed: ChangedResult, last: Round) -> bool:
             "verify: the unscoped plan also shows drift that kl refresh has not stored yet"
         )
     return False
-
-
-def _warn_of_reverts(changed: ChangedResult, last: Round) -> Iterator[str]:
-    """Warn about changing blocks that were last applied from a commit which this checkout lacks."""
-    directory = changed.root.directory
-    blocks = addresses({change.node for change in last.plan.changes})
-    # `last_applies` needs an existing state, and a token that may read all of it.
-    if not blocks or not changed.outline.version_no or changed.root.state.has_slice_token:
-        return
-    for run in changed.root.state.call("last_applies", blocks=blocks):
-        if git.contains(directory, run["git_commit"]):
-            continue
-        # After a squash or a rebase, the checkout has the commit's edits under another hash.
-        if not git.contains_edits(directory, run.get("git_branch")):  # an older server has none
-            yield (
-                f"warning: {run['actor']} last applied {shorten(run['blocks'])} from commit"
-                f" {run['git_commit'][:12]}, which this checkout does not contain; this plan may"
-                " revert that change"
-            )

@@ -1,6 +1,6 @@
 """Choose the scope of `-changed`, and widen it until nothing outside it can change.
 
-A volatile block, such as a data source, never gets a receipt.
+A volatile block, such as a data source, is planned despite any receipt.
 
 1. The first scope has the blocks without a receipt.
 2. In each round, Terraform plans a cut. If no cut is possible or worthwhile, it plans the whole
@@ -13,11 +13,16 @@ planned blocks and their dependents have the same changes as in `terraform plan`
 """
 
 from collections.abc import Collection, Iterable
+from dataclasses import replace
 from typing import Final
 
 import msgspec
 
-from pyengine._workflows.configuration.addresses import Node, addresses, node_of, parse_target
+from pyengine._workflows.configuration.addresses import (
+    Node,
+    addresses,
+    parse_target,
+)
 from pyengine._workflows.configuration.cut import Cut, Scope, cut
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.configuration.variables import Variables
@@ -28,6 +33,7 @@ from pyengine._workflows.planning.changed.drift import (
     find_read_drift,
     find_refreshed,
 )
+from pyengine._workflows.planning.changed.locked import LockedBlocks
 from pyengine._workflows.planning.changed.narrowing import narrow_slice
 from pyengine._workflows.planning.changed.outline import Outline
 from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
@@ -38,7 +44,7 @@ from pyengine._workflows.planning.guards.verdict import Guard, Objection
 from pyengine._workflows.planning.orphans import Orphans
 from pyengine._workflows.planning.request import FULL_BY_CHOICE, Request
 from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import Round
+from pyengine._workflows.planning.rounds import Coverage, Round
 from pyengine._workflows.planning.scratch_checks import find_other_provider
 from pyengine._workflows.planning.state_client import bookkeeping
 from pyengine._workflows.terraform import flags as terraform_flags
@@ -67,11 +73,11 @@ class ChangedScope:
         self.held: set[Node] = set()  # stays empty, since any block may change
         # The scope, with the reason why each block is in it.
         self.causes: dict[Node, PlanCause] = {}
-        # The unedited blocks that are not planned, because another run is changing them.
-        self.locked_by_others: set[Node] = set()
         self.outline = self._read_outline()
         self.orphans = Orphans(root)
+        self._locked = LockedBlocks(root, may_leave_out=not request.is_recursive)
         self._rounds = 0
+        self._takes_precautions = True
         if not self.outline.may_write:
             self.flags.insert(0, "-lock=false")  # a lock needs state:write
 
@@ -90,14 +96,16 @@ class ChangedScope:
 
     def _choose(self, receipts: Receipts) -> None:
         """Fill `causes` for the first round, or set the reason for a full plan."""
-        missing = self._without_applying(receipts.missing()) if self.outline.version_no else None
+        missing = receipts.missing() if self.outline.version_no else None
         if missing is None or (missing and not self.outline.has_receipts):
             self._full_plan_reason = "no results of earlier plans are cached"
             return
 
-        self.causes = dict(missing)
-        for node, reason in receipts.volatile.items():
-            self.causes[node] = PlanCause(Reason.VOLATILE, reason)
+        volatile = {
+            node: PlanCause(Reason.VOLATILE, why) for node, why in receipts.volatile.items()
+        }
+        self._locked.update(self.outline, self.orphans)
+        self.causes = self._locked.filter(receipts, missing | volatile)
         for address in terraform_flags.values(self.flags, "-replace"):
             self._add([parse_target(address, "-replace").node], PlanCause(Reason.REPLACE))
 
@@ -107,21 +115,8 @@ class ChangedScope:
             for node in self.causes
             if node in missing or node.kind != "data" or node.key.startswith(_READ_CODE)
         ]
-        self._add(self._cheap_dependents(likely_to_change), _DOWNSTREAM)
+        self._add_precautions(self._cheap_dependents(likely_to_change))
         self._add(self._request.reviewed, PlanCause(Reason.REVIEWED))
-
-    def _without_applying(self, missing: dict[Node, PlanCause]) -> dict[Node, PlanCause]:
-        """Leave out the blocks that only need a refresh, while a colleague's apply changes them.
-
-        That apply has marked them as not refreshed. Planning them would wait for its lock, and then
-        revert its change. With -recursive, a plan must cover the whole root, so it omits nothing.
-        """
-        if self._request.is_recursive:
-            return missing
-        unread = {node for node, cause in missing.items() if cause.reason is Reason.UNREAD}
-        locked = unread.intersection(map(node_of, self.outline.applying))
-        self.locked_by_others |= locked
-        return {node: cause for node, cause in missing.items() if node not in locked}
 
     def _cheap_dependents(self, start: Collection[Node]) -> list[Node]:
         """Return the dependents that cost less to plan now than a further round would."""
@@ -144,7 +139,7 @@ class ChangedScope:
         if self._rounds >= _MOST_ROUNDS:
             raise FallbackError("the scope keeps changing")
 
-        outputs = {Node("", address) for address in self.outline.outputs}
+        outputs = {Node("", address) for address in self.outline.outputs} - self._locked.created
         removed = orphans.all | outputs.difference(configuration.root("output"))
         # The former dependents of a deleted resource decide the order of its destruction.
         users = {node for node in orphans.dependents(orphans.deleted) if node in configuration}
@@ -155,7 +150,17 @@ class ChangedScope:
             frozenset(also),
             sources=orphans.sources(removed),
         )
-        return cut(configuration, self.root.statements, scope)
+        chosen = cut(configuration, self.root.statements, scope)
+        deferred = self._locked.outputs_to_defer(self.causes, chosen.keep)
+        return replace(chosen, skipped_outputs=deferred)
+
+    def drop_precautions(self) -> bool:
+        """Plan only the dependents that a round shows to be affected, from now on."""
+        self._takes_precautions = False
+        needed = {node: cause for node, cause in self.causes.items() if cause != _DOWNSTREAM}
+        had_precautions = len(needed) < len(self.causes)
+        self.causes = needed
+        return had_precautions
 
     def targets(self, *, native: bool) -> list[str]:  # noqa: ARG002
         """Return none: the fallback is the full plan."""
@@ -192,14 +197,17 @@ class ChangedScope:
 
         Drift, a data source with new values, or a colleague's write can widen the scope, too.
         """
-        required = self._affected(receipts, last, self._refreshed(last))
-        if self.outline.version_no:
-            with_new_data = self._without_applying(receipts.missing_for_data(last.plan.state))
-            required |= dict.fromkeys(with_new_data, PlanCause(Reason.DATA))
         known_orphans = self.orphans.all
         if state_changed:
-            required |= self._without_applying(receipts.missing())
             self.orphans = Orphans(self.root)
+        required = self._locked.update(self.outline, self.orphans)
+        if state_changed:
+            required |= receipts.missing()
+        if self.outline.version_no:
+            with_new_data = receipts.missing_for_data(last.plan.state)
+            required = dict.fromkeys(with_new_data, PlanCause(Reason.DATA)) | required
+        required |= self._affected(receipts, last, self._refreshed(last))
+        required = self._locked.filter(receipts, required)
 
         # A dependent that was planned as a precaution now has a precise reason.
         for node, cause in required.items():
@@ -210,10 +218,22 @@ class ChangedScope:
 
         # If the changes keep spreading, taking all dependents is cheaper than further rounds.
         if self.refreshes and self._rounds < _FRUGAL_ROUNDS:
-            self._add(self._cheap_dependents(added), _DOWNSTREAM)
+            self._add_precautions(self._cheap_dependents(added))
         else:
-            self._add(self.root.dependents.reach(added, through_resources=True), _DOWNSTREAM)
+            self._add_precautions(self.root.dependents.reach(added, through_resources=True))
         return bool(added or self.orphans.all - known_orphans)
+
+    def omitted(self, last: Round) -> set[Node]:
+        """Return the unedited blocks that are not planned, because another run holds them."""
+        if last.cut is None:
+            return set()
+        return {*self._locked.left_out, *self._locked.new_orphans} - last.cut.keep
+
+    def coverage(self, last: Round) -> Coverage:
+        """Return everything, since each block outside the scope has the receipt of a plan."""
+        if terraform_flags.narrows_plan(self.flags):
+            return Coverage([])
+        return Coverage(omitted=addresses(self.omitted(last) | self._locked.created))
 
     def notices(self, last: Round) -> list[str]:
         """Return the summary and the warnings, and with -explain why each block was planned."""
@@ -280,7 +300,11 @@ class ChangedScope:
 
         may_change = self.root.statements.connected(change.node for change in last.plan.changes)
         may_change.update(self._affected(receipts, last), last.outdated, pending_drift)
-        planned = last.cut.keep if last.cut else receipts.digests.keys()
+        # An edit of a data source shows only in the changes of its dependents.
+        if receipts.volatile:
+            needed = configuration.closure(node for node in may_change if node in configuration)
+            may_change |= needed.intersection(receipts.volatile)
+        planned = last.cut.keep if last.cut else {*receipts.digests, *receipts.volatile}
         with bookkeeping(self.root.reporter, "cache the results of this plan"):
             receipts.record(planned - may_change, last.plan.state, self.outline.version_no)
 
@@ -340,6 +364,10 @@ class ChangedScope:
             drifted |= _drift_read_by(changing, receipts, refreshed)
         to_store = changing | last.outdated | drifted
         return narrow_slice(self.root, self.orphans, last, chosen, to_store)
+
+    def _add_precautions(self, dependents: Iterable[Node]) -> None:
+        if self._takes_precautions:
+            self._add(self._locked.without_waiting(dependents), _DOWNSTREAM)
 
     def _add(self, nodes: Iterable[Node], cause: PlanCause) -> None:
         """Add the nodes that can have a receipt to the scope. An earlier cause stays."""

@@ -17,6 +17,8 @@ from pyengine._workflows.conflicts.links import OVERRIDE, Link, Relation, descri
 from pyengine._workflows.invocation import Invocation
 from pyengine._workflows.planning.guards.accounts import find_wrong_account
 from pyengine._workflows.planning.guards.overlap import name_overlap
+from pyengine._workflows.planning.guards.reverts.messages import name_stopping_reverts
+from pyengine._workflows.planning.guards.reverts.search import Revert
 from pyengine._workflows.planning.guards.verdict import (
     OFF,
     RULES,
@@ -62,6 +64,7 @@ class Case:
 
     root: RootModule
     plan: Plan
+    reverts: Sequence[Revert]
     # The final round of a new plan, and what its strategy has against it.
     last: Round
     objection: Objection | None
@@ -189,6 +192,13 @@ def _check_account(case: Case) -> str | None:
     return _check_scope(Guard.WRONG_ACCOUNT, case)
 
 
+def _check_reverts(case: Case) -> str | None:
+    # A plain -recursive has no scope, and the summary of a review has shown the warning.
+    if case.request.full or case.request.has_review:
+        return None
+    return name_stopping_reverts(case.root, case.reverts)
+
+
 def _check_overlap(case: Case) -> str | None:
     # The apply of a review file looks further back, to the reviewed version.
     if case.request.full or case.request.has_review:
@@ -214,6 +224,7 @@ CHECKS: Final[Mapping[Guard, Callable[[Case], str | None]]] = {
     Guard.OTHER_INPUTS: lambda case: case.name_other_inputs(),
     Guard.STILL_READ: lambda case: case.name_readers(),
     Guard.OUTSIDE_SCOPE: partial(_check_scope, Guard.OUTSIDE_SCOPE),
+    Guard.REVERT: _check_reverts,
     Guard.INCOMPLETE: partial(_check_scope, Guard.INCOMPLETE),
     Guard.REMOVED_BLOCK: partial(_check_scope, Guard.REMOVED_BLOCK),
     Guard.LOCKED_BLOCK: partial(_check_scope, Guard.LOCKED_BLOCK),

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from pyengine._workflows.configuration.addresses import is_root_output
 from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.terraform.plan import Plan
+from pyengine._workflows.terraform.plan import Plan, PlannedChange
 from pyengine._workflows.text import cell, shorten
 from pyengine.errors import KilolockError
 
@@ -24,7 +24,7 @@ _LONGEST_DELAY: Final = 2  # seconds
 
 def name_overlap(root: RootModule, plan: Plan) -> str | None:
     """Name the overlapping runs that have changed objects which a plan changes again."""
-    objects = _changed_objects(root, plan)
+    objects = describe_objects(find_undoing_changes(root, plan))
     if not objects:
         return None
     try:
@@ -77,8 +77,8 @@ def _read_overlap(root: RootModule, objects: list[dict[str, Any]]) -> list[dict[
     return list(rows)
 
 
-def _changed_objects(root: RootModule, plan: Plan) -> list[dict[str, Any]]:
-    """Return the objects in which a plan could undo something.
+def find_undoing_changes(root: RootModule, plan: Plan) -> list[PlannedChange]:
+    """Return the changes with which a plan could undo something.
 
     A mere move or import undoes nothing. Nor does an output that follows the plan's resources,
     although unrelated applies often share one.
@@ -91,6 +91,11 @@ def _changed_objects(root: RootModule, plan: Plan) -> list[dict[str, Any]]:
             inputs = configuration.closure([change.node]) if change.node in configuration else ()
             if resources.isdisjoint(inputs):
                 changes.append(change)
+    return changes
+
+
+def describe_objects(changes: Iterable[PlannedChange]) -> list[dict[str, Any]]:
+    """Return the objects of some changes in the form that the SQL functions take."""
     return [
         {
             "address": change.address,

@@ -22,6 +22,8 @@ from typing import Final
 from pyengine._workflows.conflicts.links import OVERRIDE as IGNORE_OTHER_STATES
 from pyengine._workflows.policies.report import OVERRIDE as IGNORE_POLICY
 
+ALLOW_REVERTS: Final = "-allow-reverts"
+
 
 class Entrance(Enum):
     """A way in which a plan comes to be judged. The value names its column in `Rule`."""
@@ -54,6 +56,7 @@ class Guard(Enum):
     OTHER_INPUTS = "would have another state, or other files or variables, than the review"
     STILL_READ = "would destroy a root that another one reads"
     OUTSIDE_SCOPE = "needs a change outside its scope"
+    REVERT = "reverts another actor's apply, whose edits this checkout lacks"
     INCOMPLETE = "may break dependents outside its scope"
     REMOVED_BLOCK = "destroys a resource whose block is gone"
     LOCKED_BLOCK = "is empty, but leaves out a block that another run is changing"
@@ -120,6 +123,16 @@ RULES: Final[Mapping[Guard, Rule]] = {
         plan=WARNS,
         plan_to_save=STOPS,
         only_with=(Mode.FILES, Mode.TARGETS),
+    ),
+    # It comes before the guards whose overrides would only lead to it.
+    Guard.REVERT: Rule(
+        prompt=ASKS,
+        unattended=STOPS,
+        saved_plan=STOPS,
+        plan=WARNS,
+        plan_to_save=WARNS,
+        override=ALLOW_REVERTS,
+        only_with=(Mode.FILES, Mode.TARGETS, Mode.CHANGED),
     ),
     Guard.INCOMPLETE: Rule(
         prompt=STOPS,
@@ -199,8 +212,8 @@ RULES: Final[Mapping[Guard, Rule]] = {
     ),
 }
 
-# These guards judge the plan's links to other states. The plan's own notices name every link.
-_OF_LINKS: Final = (Guard.CONFLICT, Guard.MOVED_HERE, Guard.IN_USE, Guard.LOOKED_UP)
+# The plan's own notices name every revert, and every link to another state.
+_IN_NOTICES: Final = (Guard.REVERT, Guard.CONFLICT, Guard.MOVED_HERE, Guard.IN_USE, Guard.LOOKED_UP)
 
 # Returns what is wrong with the plan, or None.
 Check = Callable[[], str | None]
@@ -226,7 +239,7 @@ class Verdict:
     @property
     def unreported_warnings(self) -> list[Objection]:
         """Return the warnings that the plan's own notices do not have."""
-        return [warning for warning in self.warnings if warning.guard not in _OF_LINKS]
+        return [warning for warning in self.warnings if warning.guard not in _IN_NOTICES]
 
 
 def weigh(

@@ -23,6 +23,7 @@ from pyengine._workflows.configuration.addresses import (
 from pyengine._workflows.configuration.cut import Scope
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.planning.dependents import Impact
+from pyengine._workflows.planning.guards.reverts.messages import advise_update
 from pyengine._workflows.planning.guards.verdict import Guard, Objection
 from pyengine._workflows.planning.hints import as_targets, names
 from pyengine._workflows.planning.orphans import Orphans
@@ -99,10 +100,12 @@ def _name_broken_dependents(named: NamedResult, last: Round) -> str | None:
         )
     destroyed = {change.node for change in last.plan.managed if change.destroys}
     if stranded := named.orphans.users_of(destroyed) - named.scope.removed:
+        advice = advise_update(named.root, named.flags, blocks=stranded) or (
+            "update the checkout, destroy them with -target, or add -allow-incomplete"
+        )
         return (
             f"this plan destroys a dependency of {names(stranded)} (in the state, but not in this"
-            " configuration); update the checkout, destroy them with -target, or add"
-            " -allow-incomplete"
+            f" configuration); {advice}"
         )
     unreadable = named.root.configuration.unreadable
     if unreadable and any(change.actions != ("create",) for change in last.plan.managed):
@@ -208,9 +211,11 @@ def _list_orphans(named: NamedResult, last: Round, *, of_files: bool) -> Iterato
     if of_files and announced:
         yield f"not planned: removed blocks in other files; add {as_targets(announced)}"
     if of_files and (rest := unplanned - announced - renamed):
+        update = advise_update(named.root, named.flags, blocks=rest)
+        advice = update or "to destroy one, name it with -target"
         yield (
             f"left alone: {count(len(rest), 'resource')} in the state without a block (deleted"
-            f" here, or added by a colleague): {names(rest)}; to destroy one, name it with -target"
+            f" here, or added by a colleague): {names(rest)}; {advice}"
         )
     if of_files and named.orphans.outputs:
         yield f"left alone until a full or -changed apply: {names(named.orphans.outputs)}"

@@ -35,6 +35,7 @@ from pyengine._workflows.configuration.directory import File, read_file
 from pyengine._workflows.configuration.expressions import CONFIGURATION
 from pyengine._workflows.configuration.items import OBJECTS, STATEMENTS, kind_of
 from pyengine._workflows.configuration.variables import Variables
+from pyengine._workflows.planning.guards.reverts.messages import advise_update
 from pyengine._workflows.planning.hints import as_targets, names
 from pyengine._workflows.planning.orphans import Orphans
 from pyengine._workflows.planning.root_module import RootModule
@@ -47,9 +48,11 @@ _INPUTS: Final = ("local", "var", "output", "argument", "passed", "provider", "r
 class Selection:
     """Collects the blocks that the user's files and addresses select."""
 
-    def __init__(self, root: RootModule, variables: Variables, orphans: Orphans) -> None:
+    def __init__(
+        self, root: RootModule, variables: Variables, orphans: Orphans, flags: Sequence[str]
+    ) -> None:
         self._root, self._configuration = root, root.configuration
-        self._variables, self._orphans = variables, orphans
+        self._variables, self._orphans, self._flags = variables, orphans, flags
         self._nodes: set[Node] = set()
         self._instances: set[Node] = set()  # blocks of which a target names some instances
         # The addresses that nodes cannot express: instances, and those that kl cannot check.
@@ -73,11 +76,12 @@ class Selection:
         if not chosen and not self._targets:
             message = self._orphans.unknown or "nothing in the configuration reads it"
             if self._orphans.deleted:
-                message += f"; {removal_hint(self._orphans.deleted)}"
+                message += f"; {self._removal_hint(self._orphans.deleted)}"
             raise _invalid(f"{', '.join(files)} has no resources, and {message}")
         destroyed = [node for node in removed if not self._orphans.is_announced(node)]
         if first := self._orphans.dependents(destroyed) & self._orphans.deleted - removed:
-            raise _invalid(f"{names(first)} must be destroyed first; add {as_targets(first)}")
+            advice = self._advise_update(first) or f"add {as_targets(first)}"
+            raise _invalid(f"{names(first)} must be destroyed first; {advice}")
         return Scope(
             frozenset(chosen - removed),
             frozenset(removed),
@@ -231,11 +235,12 @@ class Selection:
             self._add_nodes(node for node in had if node.is_object and node in self._configuration)
             self.inputs.update(node for node in had if node.key and node in self._configuration)
             if unnamed := gone - self._nodes:
-                raise _invalid(
-                    f"{name} was deleted; to destroy its resources, add {as_targets(unnamed)}"
-                )
+                hint = f"to destroy its resources, add {as_targets(unnamed)}"
+                raise _invalid(f"{name} was deleted; {self._advise_update(unnamed) or hint}")
         elif gone.isdisjoint(self._nodes):
-            raise _invalid(f"{name} does not exist" + (f"; {removal_hint(gone)}" if gone else ""))
+            raise _invalid(
+                f"{name} does not exist" + (f"; {self._removal_hint(gone)}" if gone else "")
+            )
 
     def _addresses_in(self, path: Path, content: bytes) -> list[Node]:
         """Return the addresses that a deleted file declared, in each module with its directory."""
@@ -263,13 +268,16 @@ class Selection:
             *(Node(call.module, key) for key in arguments if key.startswith(f"{call.key}(")),
         }
 
+    def _removal_hint(self, orphans: set[Node]) -> str:
+        """Name resources that no file has, with the flags for them."""
+        hint = f"to destroy those that you deleted, use: {as_targets(orphans)}"
+        return (
+            "some resources in the state have no block (deleted here, or added by a change that"
+            f" this checkout lacks); {self._advise_update(orphans) or hint}"
+        )
 
-def removal_hint(orphans: set[Node]) -> str:
-    """Name resources that no file has, with the flags for them."""
-    return (
-        "some resources in the state have no block (deleted here, or added by a change that this"
-        f" checkout lacks); to destroy those that you deleted, use: {as_targets(orphans)}"
-    )
+    def _advise_update(self, orphans: set[Node]) -> str | None:
+        return advise_update(self._root, self._flags, blocks=orphans)
 
 
 def _invalid(message: str) -> KilolockError:

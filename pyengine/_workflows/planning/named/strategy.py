@@ -21,6 +21,7 @@ from typing import Self
 
 from pyengine._workflows.configuration.addresses import (
     Node,
+    addresses,
     enclosing,
     is_root_output,
     parent,
@@ -31,6 +32,7 @@ from pyengine._workflows.configuration.cut import Cut, Scope, cut
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.dependents import Impact, find_broken, find_impacts
+from pyengine._workflows.planning.guards.reverts.messages import advise_update
 from pyengine._workflows.planning.guards.verdict import Objection
 from pyengine._workflows.planning.hints import as_targets, names
 from pyengine._workflows.planning.lock_access import explain_refused_lock
@@ -40,7 +42,7 @@ from pyengine._workflows.planning.named.written_files import WrittenFiles
 from pyengine._workflows.planning.orphans import Orphans
 from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import Round
+from pyengine._workflows.planning.rounds import Coverage, Round
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.plan import PlannedChange
 from pyengine.errors import KilolockError
@@ -65,6 +67,8 @@ class NamedScope:
         self._request, self.flags = request, list(request.flags)
         # The dependencies whose pending changes the plan leaves out.
         self.held: set[Node] = set()
+        # Those changes, and any others that a round has had outside the scope.
+        self._pending: list[PlannedChange] = []
         # The dependencies that could not be held. `_hold` sets this before it raises.
         self.stuck: set[Node] = set()
         # The blocks outside the scope that the latest round affects.
@@ -91,7 +95,7 @@ class NamedScope:
     def select(cls, root: RootModule, variables: Variables, request: Request) -> Self:
         """Start with the scope that the files and targets of a request select."""
         orphans = Orphans(root)
-        selection = Selection(root, variables, orphans)
+        selection = Selection(root, variables, orphans, request.flags)
         scope = selection.select(request.files, request.targets)
         return cls(root, orphans, scope, request, selection.inputs)
 
@@ -139,6 +143,10 @@ class NamedScope:
                 return show(call)
         return show(node)
 
+    def drop_precautions(self) -> bool:
+        """Return False: the user has named the scope."""
+        return False
+
     def revise(self, last: Round) -> bool:
         """Check that a plan changes only the scope. Return whether Terraform must plan again.
 
@@ -146,6 +154,7 @@ class NamedScope:
         the blocks that read a changed value join the scope.
         """
         self.outside = [change for change in last.plan.managed if not self._may_change(change)]
+        self._pending += self.outside
         self.dependents = self._find_dependents(last)
         pending = {change.node for change in self.outside}
         joining = set(self.dependents) if self._request.with_dependents else set()
@@ -168,6 +177,14 @@ class NamedScope:
         reordered = (last.plan.state.with_other_create_order() & last.cut.reads) - self.held
         self._reordered |= reordered
         return bool(reordered)
+
+    def coverage(self, last: Round) -> Coverage:
+        """Return the objects and the evaluated outputs of the scope."""
+        if terraform_flags.narrows_plan(self.flags):
+            return Coverage([])
+        nodes = self.scope.nodes - self.scope.partial
+        covered = {node for node in nodes if node.is_object} | (nodes & last.plan.evaluated)
+        return Coverage([*addresses(covered), *(target.text for target in self.scope.targets)])
 
     def notices(self, last: Round) -> list[str]:
         """Return the summary, and the blocks that the plan leaves out."""
@@ -216,11 +233,14 @@ class NamedScope:
     def needs_change(self, nodes: set[Node]) -> str:
         """Return a message with the targets to add. A module is added whole, never in part."""
         configuration = self.root.configuration
-        wanted = [
+        wanted = {
             Node(node.module.partition(".")[0]) if node.module and node in configuration else node
             for node in nodes
-        ]
-        return f"the scope needs a change of {names(nodes)}, too; add {as_targets(wanted)}"
+        }
+        changes = [change for change in self._pending if change.node in nodes]
+        update = advise_update(self.root, self.flags, changes, wanted - nodes)
+        advice = update or f"add {as_targets(wanted)}"
+        return f"the scope needs a change of {names(nodes)}, too; {advice}"
 
     def _updated_first(self) -> set[Node]:
         """Return the blocks that must stop using a removed object before it is destroyed."""

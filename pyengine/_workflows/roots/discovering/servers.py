@@ -175,6 +175,15 @@ class Servers:
         rows = self._call_batched("unfinished_runs", wanted, {"slices": slices})
         return [[] if isinstance(row, KilolockError) else row["runs"] for row in rows]
 
+    def record_clean_plans(self, heads: Mapping[DiscoveredRoot, StateHead], commit: str) -> None:
+        """Record that a commit agrees with the states of some roots. A failure loses only that."""
+        wanted = own_states(heads)
+        arrays = {
+            "slices": [address.slice for _, address in wanted],
+            "version_nos": [str(heads[root].version_no) for root, _ in wanted],
+        }
+        self._call_batched("record_clean_plans", wanted, arrays, git_commit=commit)
+
     def review_keys(
         self, roots: Iterable[DiscoveredRoot], review_id: str
     ) -> dict[DiscoveredRoot, bytes]:

@@ -12,6 +12,7 @@ from pyengine._workflows.conflicts.links import OVERRIDE, Link, find_refusal, wa
 from pyengine._workflows.planning.entry import Planned
 from pyengine._workflows.planning.guards.judging import Case, Step
 from pyengine._workflows.planning.guards.policies import check_plan
+from pyengine._workflows.planning.guards.reverts.search import Revert
 from pyengine._workflows.planning.guards.verdict import Objection
 from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.root_module import RootModule
@@ -70,17 +71,23 @@ class PlannedRoot(Case):
     step = Step.AFTER_PLAN
 
     def __init__(
-        self, task: RootTask, module: RootModule, last: Round, objection: Objection | None
+        self,
+        task: RootTask,
+        module: RootModule,
+        last: Round,
+        objection: Objection | None,
+        reverts: Sequence[Revert],
     ) -> None:
         self.invocation, self.request, self.root = module.invocation, task.request, module
         self.last, self.plan, self.objection = last, last.plan, objection
+        self.reverts = reverts
 
 
 class RootToApply(PlannedRoot):
     """The plan of a root that is about to be applied, beside the review and the other roots."""
 
     def __init__(self, task: RootTask, module: RootModule, planned: Planned) -> None:
-        super().__init__(task, module, planned.last, planned.objection)
+        super().__init__(task, module, planned.last, planned.objection, planned.reverts)
         self._task, self._own_links = task, planned.links
 
         # The checks that run also yield these parts of the root's outcome.

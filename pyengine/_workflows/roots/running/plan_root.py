@@ -20,12 +20,15 @@ from pyengine._workflows.configuration.evaluation import UNKNOWN
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.configuration.remote_state_urls import reading_blocks
 from pyengine._workflows.configuration.remote_states import unaffected_outputs
+from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.notices import as_warning
 from pyengine._workflows.planning.affected_states import reader_notices
 from pyengine._workflows.planning.entry import plan_request
 from pyengine._workflows.planning.guards.judging import judge
 from pyengine._workflows.planning.guards.links import find_links, read_moves
 from pyengine._workflows.planning.guards.policies import prepare_plan
+from pyengine._workflows.planning.guards.reverts.messages import warn_of_reverts
+from pyengine._workflows.planning.guards.reverts.search import find_reverts
 from pyengine._workflows.planning.orphans import Orphans
 from pyengine._workflows.planning.planned_reads import planned_urls
 from pyengine._workflows.planning.planner import Planner
@@ -126,7 +129,7 @@ class RootPlan:
         for notice in self._add_values(outcome, planned.last, show, Previewed()):
             outcome.notices.append(notice)
             self.task.reporter.notice(notice)
-        verdict = judge(PlannedRoot(task, module, planned.last, planned.objection))
+        verdict = judge(PlannedRoot(task, module, planned.last, planned.objection, planned.reverts))
         if verdict.refusal:
             return self._stop(verdict.refusal.reason)
         for warning in verdict.unreported_warnings:
@@ -208,11 +211,14 @@ class RootPlan:
         outcome.detail += f" (preview after {names})"
 
         outcome.notices += self._add_values(outcome, last, show, previewed)
-        verdict = judge(PlannedRoot(task, module, last, None))
+        variables = Variables(module.directory, task.request.flags)
+        reverts = find_reverts(module, variables, last.plan, with_doubts=task.request.names_doubts)
+        verdict = judge(PlannedRoot(task, module, last, None, reverts))
         if verdict.refusal:
             return self._stop(verdict.refusal.reason)
         for warning in verdict.unreported_warnings:
             outcome.notices.append(as_warning(warning.reason))
+        outcome.notices += warn_of_reverts(reverts, outcome.masked_addresses)
         outcome.notices += warn_of_reverted_drift(module, last.plan, outcome.masked_addresses)
         outcome.notices += reader_notices(module, last.plan, task.request.states_of_run)
         for notice in outcome.notices:

@@ -3,7 +3,7 @@
 The main process does this at the end of `kl apply -recursive`, so that the history also shows the
 roots that failed, were stopped, are incomplete or were not run. An applied or unchanged root has
 recorded its own run. A *skipped* root, for which kl knew without Terraform that there is nothing to
-do, has no record and costs no request.
+do, has no run. One request records all skipped roots as clean plans.
 """
 
 from dataclasses import replace
@@ -11,9 +11,11 @@ from typing import Final
 
 from pyengine._workflows import git
 from pyengine._workflows.applying import failures
+from pyengine._workflows.configuration.input_files import find_inputs
+from pyengine._workflows.git.work_tree import WorkTree
 from pyengine._workflows.invocation import STOPPED, Failure
 from pyengine._workflows.roots.discovering.repository import Repository
-from pyengine._workflows.roots.outcome import Outcomes
+from pyengine._workflows.roots.outcome import Outcomes, Status
 from pyengine._workflows.text import shorten
 from pyengine.errors import KilolockError
 
@@ -60,3 +62,23 @@ def record_unfinished(repository: Repository, outcomes: Outcomes, missing: list[
 
     for error, names in unrecorded.items():
         repository.reporter.notice(f"cannot record the result of {shorten(names)}: {error}")
+
+
+def record_clean_skips(repository: Repository, outcomes: Outcomes, tree: WorkTree | None) -> None:
+    """Record a skipped root like an empty plan, as evidence against needless stops for reverts.
+
+    `tree` is the checkout as it was before the run.
+    """
+    if tree is None:
+        return
+    heads = {}
+    for root, outcome in outcomes.items():
+        checkout = root.checkout
+        is_skipped = outcome.status is Status.SKIPPED and root.directory.is_relative_to(tree.top)
+        if (
+            is_skipped
+            and checkout
+            and not find_inputs(checkout, checkout.variables, tree.uncommitted)
+        ):
+            heads[root] = repository.heads[root]
+    repository.servers.record_clean_plans(heads, tree.commit)

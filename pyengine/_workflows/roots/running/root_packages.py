@@ -13,6 +13,7 @@ import shutil
 from collections.abc import Mapping
 from pathlib import Path
 
+from pyengine._workflows.invocation import is_ci_job
 from pyengine._workflows.reporter import Reporter
 from pyengine._workflows.roots.running.packages import (
     is_runnable,
@@ -59,7 +60,7 @@ def links_to_copy(binary: TerraformBinary) -> list[Path]:
     """Return the names of the root's packages that are links, and must become copies."""
     providers = providers_of(binary)
     links = [name for name in runnable_packages(binary) if (providers / name).is_symlink()]
-    if not links or _is_ci_job():
+    if not links or is_ci_job(os.environ):
         return []
     sources = _linked_by_terraform(binary)
     return [
@@ -100,10 +101,6 @@ def _is_superseded(name: Path, locked: Mapping[str, LockedProvider]) -> bool:
     """Return whether the lock file pins another version of a package's provider."""
     pin = locked.get(name.parents[1].as_posix())
     return pin is not None and pin.version != name.parent.name
-
-
-def _is_ci_job() -> bool:
-    return os.environ.get("CI", "").strip().lower() not in ("", "0", "false")
 
 
 def _linked_by_terraform(binary: TerraformBinary) -> list[Path]:

@@ -1,0 +1,91 @@
+"""Find out which commits and which edits (work_tree.py) the history of a checkout has.
+
+A plan can concern the objects of hundreds of runs, so each function asks git about all at once.
+"""
+
+import re
+from collections import defaultdict
+from collections.abc import Collection, Generator, Iterable
+from contextlib import closing
+from typing import Final, NamedTuple
+
+from pyengine._workflows.git.command import fields, words
+from pyengine._workflows.git.work_tree import RAW, WorkTree, hash_edit, new_blob
+
+_COMMIT: Final = re.compile(r"[0-9a-f]{40}|[0-9a-f]{64}")
+
+
+class Branch(NamedTuple):
+    """Some edits, and the commit on which they were made."""
+
+    base: str
+    edits: frozenset[str]
+
+
+def find_contained(tree: WorkTree, commits: Iterable[str]) -> set[str]:
+    """Return those commits that the checkout's history has. They come from other users."""
+    wanted = set(filter(_COMMIT.fullmatch, commits))
+    if wanted <= {tree.commit}:
+        return wanted
+    # Without --missing, a partial clone would try to fetch each unknown commit.
+    lookup = ("rev-list", "--no-walk", "--ignore-missing", "--missing=allow-any", "--stdin")
+    known = wanted.intersection(words(tree.top, *lookup, lines=map(str.encode, wanted)))
+    revisions = [*map(str.encode, known), f"^{tree.commit}".encode()]
+    return known.difference(words(tree.top, "rev-list", "--stdin", lines=revisions))
+
+
+def find_merged(tree: WorkTree, branches: Collection[Branch]) -> set[Branch]:
+    """Return the branches whose edits are all in the history. It must contain their bases.
+
+    Only commits after a branch's base count, since a hotfix may restore an earlier content. A merge
+    usually follows soon after the base, so the search starts there, and ends when all are found.
+    """
+    unseen = {branch: set(branch.edits) for branch in branches if branch.edits}
+    if not unseen:
+        return set(branches)
+    by_base = defaultdict(list)
+    for branch in unseen:
+        by_base[branch.base].append(branch)
+    oldest = words(tree.top, "merge-base", "--octopus", *by_base)
+
+    # For each edit, the branches that wait for it. They start to wait when their base has passed.
+    waiting: defaultdict[str, list[Branch]] = defaultdict(list)
+    with closing(_read_commits(tree, oldest)) as commits:
+        for commit, edits in commits:
+            for edit in edits:
+                for branch in waiting.pop(edit, ()):
+                    unseen[branch].remove(edit)
+                    if not unseen[branch]:
+                        del unseen[branch]
+            if not unseen:
+                break
+            for branch in by_base.get(commit, ()):
+                for edit in branch.edits:
+                    waiting[edit].append(branch)
+    return set(branches).difference(unseen)
+
+
+def first_commits(tree: WorkTree) -> list[str]:
+    """Return the commits without a parent. A shallow clone does not know them."""
+    return [] if tree.is_shallow else words(tree.top, "rev-list", "--max-parents=0", tree.commit)
+
+
+def _read_commits(tree: WorkTree, start: list[str]) -> Generator[tuple[str, list[str]], None, None]:
+    """Yield the commits in `start`, and then each later one with its edits, after its parents.
+
+    The edits of a merge are the files that differ from both parents.
+    """
+    for commit in start:
+        yield commit, []
+
+    order = ("--reverse", "--date-order", tree.commit, "--not", *start, "--")
+    log = ("log", "--format=%H", "--no-show-signature", "-c", *RAW, *order)
+    commit, edits = "", list[str]()
+    with closing(fields(tree.top, *log)) as printed:
+        for field in map(bytes.strip, printed):
+            if field.startswith(b":"):
+                edits.append(hash_edit(new_blob(field), next(printed)))
+            elif field:
+                yield commit, edits
+                commit, edits = field.decode(), []
+    yield commit, edits

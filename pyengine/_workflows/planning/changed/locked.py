@@ -1,0 +1,83 @@
+"""Leave out of `-changed` the unedited blocks that a colleague's running apply holds.
+
+That apply marks its blocks as not refreshed, and saves the state every 20 seconds. So they lose
+their receipts, as do their dependents, and its new blocks look like deleted ones. Planning any of
+them would wait for its lock, and then revert its change.
+
+A block that this checkout has edited stays in the scope, and so does one that the edit affects.
+"""
+
+from collections.abc import Container, Iterable, Mapping
+from typing import Final
+
+from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of
+from pyengine._workflows.planning.changed.outline import Outline
+from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
+from pyengine._workflows.planning.changed.receipts import Receipts
+from pyengine._workflows.planning.orphans import Orphans
+from pyengine._workflows.planning.root_module import RootModule
+
+# With these reasons, a plan has found the block unchanged with the same inputs.
+_UNEDITED: Final = (Reason.STATE, Reason.READS, Reason.UNREAD, Reason.DATA)
+
+
+class LockedBlocks:
+    """The blocks that running applies hold, and those that a plan therefore leaves out."""
+
+    def __init__(self, root: RootModule, *, may_leave_out: bool) -> None:
+        """Start without any. With -recursive, a plan must cover its root, and leaves out none."""
+        self._root, self._may_leave_out = root, may_leave_out
+        # The resources and data sources that they may write.
+        self._blocks: set[Node] = set()
+        self._outputs: set[Node] = set()
+        # The blocks and outputs that they are adding to the state.
+        self.created: set[Node] = set()
+        # Those blocks that the state already has, and this configuration lacks.
+        self.new_orphans: set[Node] = set()
+        # The blocks of the configuration that are left out, with the reason for planning each.
+        self.left_out: dict[Node, PlanCause] = {}
+
+    def update(self, outline: Outline, orphans: Orphans) -> dict[Node, PlanCause]:
+        """Take the locks of a new outline, and leave the new blocks out of the orphans.
+
+        Return the blocks that were left out so far, which must be judged again.
+        """
+        if self._may_leave_out:
+            held = set(map(node_of, outline.applying))
+            self._outputs = set(filter(is_root_output, held))
+            self._blocks = held - self._outputs
+            self.created = set(map(node_of, outline.creating))
+            self.new_orphans |= orphans.leave_out(self.created)
+        earlier, self.left_out = self.left_out, {}
+        return earlier
+
+    def filter(self, receipts: Receipts, causes: Mapping[Node, PlanCause]) -> dict[Node, PlanCause]:
+        """Return the blocks that must be planned despite the locks, and remember the others."""
+        waiting = {node: cause for node, cause in causes.items() if self._would_wait(node)}
+        volatile = [node for node, cause in waiting.items() if cause.reason is Reason.VOLATILE]
+        unedited = receipts.find_unedited(volatile)
+        for node, cause in waiting.items():
+            # An affected output can be computed after the apply, without a lock on what it reads.
+            can_follow = is_root_output(node) and cause.reason is Reason.AFFECTED
+            if cause.reason in _UNEDITED or node in unedited or can_follow:
+                self.left_out[node] = cause
+        return {node: cause for node, cause in causes.items() if node not in self.left_out}
+
+    def without_waiting(self, nodes: Iterable[Node]) -> list[Node]:
+        """Return the nodes that need no locked block. Saving a round is not worth a conflict."""
+        return [node for node in nodes if not self._would_wait(node)]
+
+    def outputs_to_defer(self, scope: Iterable[Node], kept: Container[Node]) -> list[str]:
+        """Return the names of the unplanned outputs that read both the scope and a locked block."""
+        if not (self._blocks or self._outputs):
+            return []
+        outputs = filter(is_root_output, self._root.dependents.reach(scope, through_resources=True))
+        return sorted(node.name for node in outputs if node not in kept and self._would_wait(node))
+
+    def _would_wait(self, node: Node) -> bool:
+        """Return whether the plan of a node includes something that another run may write."""
+        if node in self._outputs:
+            return True
+        if not self._blocks:
+            return False
+        return not self._blocks.isdisjoint(self._root.configuration.closure([node], order=True))

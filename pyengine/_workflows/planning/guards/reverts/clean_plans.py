@@ -1,0 +1,61 @@
+"""Record the objects that a plan from a clean commit has found unchanged.
+
+A commit is *clean* if none of the files that the plan reads differs from it. Such a plan shows that
+the commit agrees with the runs that last changed those objects, whatever became of their commits.
+sql/functions/plans/record_clean_plans.sql stores this evidence.
+"""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from pyengine._workflows.configuration.addresses import addresses
+from pyengine._workflows.configuration.input_files import find_inputs
+from pyengine._workflows.configuration.variables import Variables
+from pyengine._workflows.planning.guards.reverts.search import is_encrypted
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.rounds import Coverage, Round
+from pyengine._workflows.planning.state_client import bookkeeping
+from pyengine.errors import KilolockError
+
+
+def record_clean_plan(
+    root: RootModule, variables: Variables, last: Round, coverage: Coverage, version_no: int
+) -> None:
+    """Record a plan if its commit is clean. `version_no` was current before Terraform started."""
+    tree, configuration = root.work_tree, root.configuration
+    if tree is None or not (version_no and coverage.addresses):
+        return
+    nodes = last.cut.keep if last.cut and not coverage.is_complete else None
+    if find_inputs(configuration, variables, tree.uncommitted, nodes):
+        return
+    directories = {configuration.module(module) for module in configuration.modules}
+    if variables.was_edited() or any(directory.was_edited() for directory in directories):
+        return
+
+    changed = set(coverage.omitted)
+    if is_encrypted(root):
+        changed.update(addresses({change.node for change in last.plan.changes}))
+    else:
+        for change in last.plan.changes:
+            changed.update((change.address, change.stored_address))
+    with recording(root):
+        root.state.call_server(
+            "record_clean_plans",
+            states=[root.state.name],
+            slices=[root.state.slice_name],
+            version_nos=[version_no],
+            git_commit=tree.commit,
+            planned=coverage.addresses,
+            changed=sorted(changed),
+        )
+
+
+@contextmanager
+def recording(root: RootModule) -> Iterator[None]:
+    """Like `bookkeeping`, but quiet for a server that is too old to look for reverts."""
+    with bookkeeping(root.reporter, "record this plan for the check of reverts"):
+        try:
+            yield
+        except KilolockError as exc:
+            if exc.code != "server_too_old":
+                raise

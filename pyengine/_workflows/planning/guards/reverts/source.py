@@ -1,0 +1,90 @@
+"""Describe the commit and the edits from which a plan is made, so that others can look for them.
+
+git/work_tree.py defines an edit. The description is made with the plan, because the apply of a
+saved plan may run in another checkout.
+"""
+
+from collections.abc import Container
+from pathlib import Path
+from typing import Final
+
+from msgspec import Struct
+
+from pyengine._workflows import git
+from pyengine._workflows.configuration.addresses import Node
+from pyengine._workflows.configuration.input_files import find_inputs
+from pyengine._workflows.configuration.variables import Variables
+from pyengine._workflows.git.history import first_commits
+from pyengine._workflows.git.work_tree import WorkTree
+from pyengine._workflows.planning.inventory import repository_name
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.rounds import Round
+
+# More edited files than this are not recorded.
+_MOST_EDITS: Final = 200
+
+
+class Source(Struct, frozen=True):
+    """What a run records beside its commit. The field names are stored, also in saved plans."""
+
+    # The name of the branch, for messages.
+    branch: str | None = None
+    # The last commit that the default branch also had, and the committed edits since. An edit is
+    # left out if its file has an uncommitted one. None: they could not be recorded.
+    base: str | None = None
+    committed: list[str] = []
+    # None: they could not be recorded. No view may show these, since a short secret could be
+    # guessed from the hash of its file.
+    uncommitted: list[str] | None = None
+    # These tell an unrelated history apart. A shallow clone has only the name of its repository.
+    first_commits: list[str] = []
+    repository: str | None = None
+
+
+def describe_source(root: RootModule, variables: Variables, last: Round) -> Source | None:
+    """Return the source of a plan, or None if it has no commit or no changes."""
+    tree = root.work_tree
+    if tree is None or not last.has_changes:
+        return None
+
+    nodes = _items_read(root, last)
+    edited = find_inputs(root.configuration, variables, tree.uncommitted, nodes)
+    uncommitted = tree.uncommitted_edits(edited) if len(edited) <= _MOST_EDITS else None
+
+    base = tree.find_base()
+    committed = _find_committed(root, variables, tree, base, nodes) if base else None
+    return Source(
+        branch=tree.branch,
+        base=None if committed is None else base,
+        committed=sorted(edit for path, edit in (committed or {}).items() if path not in edited),
+        uncommitted=None if uncommitted is None else sorted(uncommitted.values()),
+        first_commits=first_commits(tree),
+        repository=name_repository(tree),
+    )
+
+
+def name_repository(tree: WorkTree) -> str | None:
+    """Return the name of the repository that a checkout was cloned from, unless that is local."""
+    name = repository_name(git.origin_url(tree.top) or "")
+    return name if name[:1].isalnum() else None
+
+
+def _items_read(root: RootModule, last: Round) -> Container[Node] | None:
+    """Return the items that decide a plan, or None for all. A removed block was in any file."""
+    if last.cut and all(change.node in root.configuration for change in last.plan.changes):
+        return last.cut.keep
+    return None
+
+
+def _find_committed(
+    root: RootModule, variables: Variables, tree: WorkTree, base: str, nodes: Container[Node] | None
+) -> dict[Path, str] | None:
+    """Return the edits of the branch in the files that the plan reads.
+
+    If it seems to read none of them, all count, because a provider or a program may read any file.
+    """
+    edits = tree.committed_edits(base) if base != tree.commit else {}
+    if not edits:
+        return edits
+    inputs = find_inputs(root.configuration, variables, edits, nodes) or edits
+    return {path: edits[path] for path in inputs} if len(inputs) <= _MOST_EDITS else None

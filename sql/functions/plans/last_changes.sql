@@ -1,0 +1,199 @@
+-- Find the write that last changed an object, for kl.last_runs. changes_since_review.sql defines
+-- when a version has changed an object.
+
+-- The last change of each object. run_id is null if it was no run of kl.
+create or replace function kl_internal.last_object_changes(
+    p_state_id uuid,
+    p_slice    text,
+    p_objects  json,
+    p_blocks   text[]
+)
+returns table (address text, paths text[], version_no bigint, run_id uuid, is_certain boolean)
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set jit = off
+as $$
+declare
+    v_slice     constant kl_internal.slice_paths := kl_internal.find_slice(p_state_id, p_slice);
+    v_visible   constant kl_internal.paths := v_slice.writes + v_slice.reads + v_slice.seen;
+    v_hidden_no constant bigint := kl_internal.last_hidden_write(p_state_id);
+begin
+    return query
+    with given as (
+        select object.address, object.deposed, object.moved_from
+        from json_to_recordset(p_objects) as object (address text, deposed text, moved_from text)
+        union
+        select object.address, object.deposed, null
+        from kl_internal.open_objects(
+            p_state_id, kl_internal.instance_paths(p_state_id, p_blocks)
+        ) as object
+    )
+    select
+        given.address, named.paths, change.version_no, change.run_id,
+        change.version_no > v_hidden_no or exists (
+            select
+            from unnest(named.paths) as spelled (path)
+            cross join lateral kl_internal.open_object(p_state_id, spelled.path) as object
+            where object.opened_no <= change.version_no
+        )
+    from given
+    cross join lateral (
+        select
+            array_agg(kl_internal.object_path(spelled.address, given.deposed)) as paths,
+            array_agg(kl_internal.path_address(kl_internal.config_path(spelled.address))) as blocks
+        from (values (given.address), (given.moved_from)) as spelled (address)
+        where v_visible @> kl_internal.object_path(spelled.address, given.deposed)
+    ) as named
+    cross join lateral kl_internal.last_change(p_state_id, named.paths, named.blocks) as change;
+end;
+$$;
+
+-- The last change of the object that is, or was, at one of these paths. p_blocks: its blocks.
+--
+-- A run that has succeeded has changed exactly the objects of its plan, so it needs no history. Any
+-- other write has changed the object only if the stored versions show that.
+create or replace function kl_internal.last_change(p_state_id uuid, p_paths text[], p_blocks text[])
+returns table (version_no bigint, run_id uuid)
+language plpgsql stable rows 1
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+    v_planned_by constant uuid[] := array(
+        select planned.run_id
+        from unnest(p_paths) as spelled (path)
+        join kl_internal.run_objects as planned
+            on planned.state_id = p_state_id
+            and planned.path_digest = kl_internal.text_digest(spelled.path)
+    );
+    v_write record;
+begin
+    select saved.version_no, run.id into version_no, run_id
+    from unnest(v_planned_by) as planned (run_id)
+    cross join lateral kl_internal.run_of(p_state_id, planned.run_id) as run
+    cross join lateral kl_internal.last_version_of(p_state_id, run.id) as saved
+    where run.status = 'committed'
+    order by saved.version_no desc
+    limit 1;
+
+    -- Comparing values is slow, so the loop ends at the newest change.
+    for v_write in
+        select write.version_no, write.run_id
+        from kl_internal.possible_changes(p_state_id, p_paths, p_blocks, v_planned_by) as write
+        where write.version_no > coalesce(last_change.version_no, 0)
+        order by write.version_no desc
+    loop
+        if kl_internal.changes_object(p_state_id, v_write.version_no, p_paths) then
+            version_no := v_write.version_no;
+            run_id := v_write.run_id;
+            exit;
+        end if;
+    end loop;
+
+    if version_no is not null then
+        return next;
+    end if;
+end;
+$$;
+
+-- The versions that have written an object, except those that surely did not mean to change it.
+-- p_planned_by: the runs whose recorded plans change it. Inlined.
+create or replace function kl_internal.possible_changes(
+    p_state_id   uuid,
+    p_paths      text[],
+    p_blocks     text[],
+    p_planned_by uuid[]
+)
+returns table (version_no bigint, run_id uuid)
+language sql stable
+as $$
+    select version.version_no, run.id
+    from kl_internal.state_versions as version
+    left join lateral kl_internal.run_of(
+        p_state_id, kl_internal.uuid_or_null(version.run_id)
+    ) as run on true
+    where version.state_id = p_state_id
+        and version.version_no = any (array(
+            select unnest(array[object.opened_no, object.closed_no])
+            from kl_internal.objects_ever_at(p_state_id, p_paths) as object
+        ))
+        and case
+            when kl_internal.is_refresh(version) then false
+            when run.has_objects then run.id = any (p_planned_by)
+            -- A run of an earlier release has recorded only the blocks of its plan.
+            when kl_internal.has_blocks(run) and not run.blocks && p_blocks then false
+            -- The version has stored a change that was made outside Terraform.
+            when exists (
+                select
+                from kl_internal.drift as drift
+                where drift.state_id = p_state_id and drift.found_no = version.version_no
+                    and drift.path = any (p_paths) and drift.is_stored
+            ) then false
+            else kl_internal.can_compare(
+                p_state_id, version.version_no - 1, version.version_no, '{}'
+            )
+        end;
+$$;
+
+-- The last version that may have changed any object, because neither its differences nor its plan
+-- are known. A version after a pruned or encrypted one has no known differences either.
+create or replace function kl_internal.last_hidden_write(p_state_id uuid)
+returns bigint
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select coalesce(max(version.version_no), 0)
+    from kl_internal.state_versions as unreadable
+    join kl_internal.state_versions as version
+        on version.state_id = p_state_id
+        and version.version_no in (unreadable.version_no, unreadable.version_no + 1)
+    left join lateral kl_internal.run_of(
+        p_state_id, kl_internal.uuid_or_null(version.run_id)
+    ) as run on true
+    where unreadable.state_id = p_state_id and (unreadable.pruned or unreadable.encrypted)
+        and not kl_internal.is_refresh(version) and run.has_objects is not true;
+$$;
+
+-- For an encrypted state, only the blocks of each plan are known, so nothing is certain.
+create or replace function kl_internal.last_block_changes(p_state_id uuid, p_blocks text[])
+returns table (address text, paths text[], version_no bigint, run_id uuid, is_certain boolean)
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select distinct on (block.address)
+        block.address, array[kl_internal.address_path(block.address)], saved.version_no, run.id,
+        false
+    from kl_internal.apply_runs as run
+    cross join lateral unnest(run.blocks) as block (address)
+    cross join lateral kl_internal.last_version_of(p_state_id, run.id) as saved
+    where run.state_id = p_state_id and block.address in (select unnest(p_blocks))
+    order by block.address, saved.version_no desc;
+$$;
+
+-- Forces an index lookup, whatever the row estimates. Inlined.
+create or replace function kl_internal.run_of(p_state_id uuid, p_run_id uuid)
+returns setof kl_internal.apply_runs
+language sql stable rows 1
+as $$
+    select run.*
+    from kl_internal.apply_runs as run
+    where run.state_id = p_state_id and run.id = p_run_id
+    offset 0;
+$$;
+
+-- The last version that a run has saved, if any. Inlined.
+create or replace function kl_internal.last_version_of(p_state_id uuid, p_run_id uuid)
+returns table (version_no bigint)
+language sql stable rows 1
+as $$
+    select saved.version_no
+    from (
+        select version.version_no
+        from kl_internal.state_versions as version
+        where version.state_id = p_state_id and version.run_id = p_run_id::text
+        offset 0  -- by the index of runs, and not backward through all versions
+    ) as saved
+    order by saved.version_no desc
+    limit 1;
+$$;

@@ -1,0 +1,115 @@
+-- A plan reverts a run if it changes an object which that run changed last, and its checkout lacks
+-- that run's edits. This file finds the runs; only the client's git knows the rest.
+--
+-- For example, Ann applies a new key from her branch, and a refresh then stores the object's drift.
+-- Her run is still the last one. It no longer is once plain Terraform changes an argument, and such
+-- a write has no commit, so it protects nothing.
+
+create or replace function kl.last_runs(
+    p_state          text,
+    p_objects        json,
+    p_actor          text,
+    p_is_unnamed_job boolean default false,
+    p_blocks         text[] default '{}',
+    p_clean_commits  text[] default '{}',
+    p_slice          text default ''
+)
+returns table (
+    run_id      uuid,
+    actor       text,
+    is_own      boolean,
+    is_certain  boolean,
+    applied_at  timestamptz,
+    git_commit  text,
+    git_branch  json,
+    source      json,
+    addresses   text[]
+)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set jit = off
+as $$
+#variable_conflict use_column
+declare
+    v_state_id     uuid := (kl_internal.find_state(p_state, 'state:read', p_slice)).id;
+    v_is_encrypted boolean := (kl_internal.current_version(v_state_id)).encrypted;
+begin
+    if not kl_internal.has_run_with_commit(v_state_id) then
+        return;
+    end if;
+
+    return query
+    with changes as (
+        select change.*
+        from kl_internal.last_object_changes(v_state_id, p_slice, p_objects, p_blocks) as change
+        where not v_is_encrypted
+        union all
+        select change.*
+        from kl_internal.last_block_changes(v_state_id, p_blocks) as change
+        where v_is_encrypted
+    ),
+    clean as materialized (
+        select plan.version_no, plan.unchanged
+        from kl_internal.clean_plans as plan
+        where plan.state_id = v_state_id and plan.git_commit = any (p_clean_commits)
+        order by plan.version_no desc
+    ),
+    by_run as (
+        select
+            change.run_id, change.is_certain, max(change.version_no) as version_no,
+            array_agg(distinct change.address order by change.address) as addresses
+        from changes as change
+        where not exists (
+            select
+            from clean
+            where clean.version_no >= change.version_no and clean.unchanged @> all (change.paths)
+            offset 0  -- stops at the first plan, which is usually the newest
+        )
+        group by change.run_id, change.is_certain
+    )
+    select
+        run.id, run.actor,
+        kl_internal.actor_key(run.actor, run.is_unnamed_job)
+            = kl_internal.actor_key(p_actor, p_is_unnamed_job),
+        by_run.is_certain, run.started_at, run.git_commit, (run.info -> 'git_branch')::json,
+        run.source::json, by_run.addresses
+    from by_run
+    join kl_internal.apply_runs as run on run.state_id = v_state_id and run.id = by_run.run_id
+    where run.git_commit is not null
+    order by by_run.version_no desc, by_run.is_certain desc;
+end;
+$$;
+
+comment on function kl.last_runs(text, json, text, boolean, text[], text[], text) is
+'Find the runs of kl apply that last changed some objects, each with its commit and those objects.
+
+Creating, moving and destroying an object count as changes. Refreshes, bookkeeping, and drift that a
+run only stored do not. p_objects: [{"address", "deposed", "moved_from"}]. p_blocks: also all
+current objects of these blocks or modules. p_clean_commits: leave out an object that a plan of one
+of these commits has found unchanged since (kl.record_clean_plans). is_own: the run has the actor
+p_actor, apart from the host; all CI jobs without KL_ACTOR (p_is_unnamed_job) are one actor.
+is_certain: false if encrypted or pruned versions may hide a later change. source: as given to
+kl.record_run_changes, and otherwise null. An encrypted state is searched only for p_blocks.
+Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
+
+-- Each runner of a pipeline has another host, and so may each laptop of one person.
+create or replace function kl_internal.actor_key(p_actor text, p_is_unnamed_job boolean)
+returns text
+language sql immutable parallel safe
+set search_path = pg_catalog, pg_temp
+as $$
+    select case when p_is_unnamed_job then 'job' else 'name ' || split_part(p_actor, '@', 1) end;
+$$;
+
+create or replace function kl_internal.has_run_with_commit(p_state_id uuid)
+returns boolean
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select exists (
+        select
+        from kl_internal.apply_runs as run
+        where run.state_id = p_state_id and run.git_commit is not null
+    );
+$$;

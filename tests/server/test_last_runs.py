@@ -1,0 +1,163 @@
+"""kl.last_runs finds the run that last changed each object."""
+
+import uuid
+
+import pytest
+
+from tests.support.documents import ENCRYPTED, instance, resource, state
+
+A, B = "terraform_data.a", "terraform_data.b"
+COMMIT, MERGE = "1" * 40, "2" * 40
+
+
+class State:
+    """A state with the objects a and b, each of size 1."""
+
+    def __init__(self, backend):
+        self.backend, self._serial, self._sizes = backend, 0, {"a": 1, "b": 1}
+        self.write()
+
+    def call(self, function, **arguments):
+        return self.backend.server.call(function, state=self.backend.name, **arguments)
+
+    def write(self, *, source="http_backend", members=None, **sizes):
+        """Store a version. The size None removes an object."""
+        self._serial += 1
+        self._sizes |= sizes
+        blocks = [
+            resource(name, instance({"size": size}, **members or {}))
+            for name, size in self._sizes.items()
+            if size
+        ]
+        self.backend.post(state(self._serial, *blocks), source=source).raise_for_status()
+
+    def apply(self, actor, planned, *, status="committed", is_recorded=True, job=False, **sizes):
+        """Write as a run of kl apply whose plan changes the address `planned`."""
+        run = {"apply_id": str(uuid.uuid4())}
+        self.call(
+            "begin_scoped_apply", **run, lane="full-trunk-fallback", slice="", actor=actor,
+            blocks=[planned], git_commit=COMMIT,
+        )  # fmt: skip
+        if is_recorded:
+            objects = [{"address": planned}]
+            self.call("record_run_changes", **run, objects=objects, source={}, is_unnamed_job=job)
+        if sizes:
+            self.write(**sizes)
+        else:
+            self.backend.post(ENCRYPTED).raise_for_status()
+        self.call("finish_scoped_apply", **run, status=status)
+
+    def rows(self, **arguments):
+        objects = [{"address": A}, {"address": B}]
+        return self.call("last_runs", **{"objects": objects, "actor": "me"} | arguments)
+
+    def actors(self, **arguments):
+        """Return the actor of each object's last run, with a question mark if it is uncertain."""
+        return {
+            address: row["actor"] + ("" if row["is_certain"] else "?")
+            for row in self.rows(**arguments)
+            for address in row["addresses"]
+        }
+
+    def prune(self):
+        self.call("prune_state", keep="0 seconds", apply=True)
+
+    def record_clean_plan(self, version_no, **arguments):
+        return self.backend.server.call(
+            "record_clean_plans", states=[self.backend.name], slices=[""],
+            version_nos=[version_no], git_commit=MERGE, **arguments,
+        )  # fmt: skip
+
+
+@pytest.fixture
+def shop(backend):
+    return State(backend)
+
+
+@pytest.mark.parametrize("is_recorded", [True, False], ids=["now", "earlier release"])
+def test_drift_that_a_run_only_stored_is_not_its_change(shop, is_recorded):
+    shop.apply("ann", A, is_recorded=is_recorded, a=2)
+    shop.apply("bob", B, is_recorded=is_recorded, a=3, b=None)
+    assert shop.actors() == {A: "ann", B: "bob"}
+    assert [row["source"] for row in shop.rows()] == [{} if is_recorded else None] * 2
+
+
+def test_refreshes_and_bookkeeping_do_not_hide_a_run(shop):
+    shop.apply("ann", A, a=2)
+    shop.write(source="refresh", a=3)
+    shop.write(members={"dependencies": [B], "schema_version": 1})
+    assert shop.actors() == {A: "ann"}
+
+
+def test_a_later_change_without_a_commit_protects_nothing(shop):
+    shop.apply("ann", A, a=2)
+    shop.write(a=3)
+    assert shop.actors() == {}
+
+
+def test_a_failed_run_counts_only_where_it_has_changed_something(shop):
+    shop.apply("ann", A, a=2)
+    shop.apply("bob", A, status="failed", b=2)
+    assert shop.actors() == {A: "ann"}
+    shop.apply("bob", A, status="failed", a=3)
+    assert shop.actors() == {A: "bob"}
+
+
+def test_an_object_is_found_at_the_address_that_it_moves_from(shop):
+    shop.apply("ann", A, a=2)
+    assert shop.actors(objects=[{"address": "terraform_data.c", "moved_from": A}]) == {
+        "terraform_data.c": "ann"
+    }
+
+
+def test_blocks_stand_for_their_current_objects(shop):
+    shop.apply("ann", A, a=2)
+    shop.apply("bob", B, b=None)
+    assert shop.actors(objects=[], blocks=[A, B]) == {A: "ann"}
+
+
+def test_pruning_keeps_the_runs_unless_it_hides_another_write(shop):
+    shop.apply("ann", A, a=None)
+    shop.apply("bob", B, b=2)
+    shop.write(source="refresh", b=3)
+    shop.prune()
+    assert shop.actors() == {A: "ann", B: "bob"}
+    shop.write(b=4)
+    shop.prune()
+    assert shop.actors() == {A: "ann?", B: "bob?"}
+
+
+def test_an_encrypted_state_has_only_uncertain_blocks(shop):
+    shop.apply("ann", A)
+    assert shop.actors(objects=[], blocks=[A, B]) == {A: "ann?"}
+
+
+@pytest.mark.parametrize(
+    ("run", "caller", "is_own"),
+    [
+        (("ann@laptop", False), ("ann@desktop", False), True),
+        (("root@runner-1", True), ("runner@runner-2", True), True),
+        (("root@runner-1", True), ("root@laptop", False), False),
+        (("ann@laptop", False), ("bob@laptop", False), False),
+    ],
+)
+def test_hosts_do_not_distinguish_actors(shop, run, caller, is_own):
+    shop.apply(run[0], A, job=run[1], a=2)
+    (row,) = shop.rows(actor=caller[0], is_unnamed_job=caller[1])
+    assert row["is_own"] is is_own
+
+
+def test_a_clean_plan_vouches_for_what_it_has_seen_unchanged(shop):
+    assert shop.record_clean_plan(1) == [False]  # no run needs it
+    shop.apply("ann", A, a=2)
+    shop.apply("bob", B, b=2)
+    assert shop.record_clean_plan(2) == [True]
+    assert shop.call("clean_commits") == [MERGE]
+    assert shop.actors() == {A: "ann", B: "bob"}
+    assert shop.actors(clean_commits=[MERGE]) == {B: "bob"}
+
+    shop.record_clean_plan(3, changed=[B])
+    shop.record_clean_plan(3, planned=[A])
+    assert shop.actors(clean_commits=[MERGE]) == {B: "bob"}
+    shop.record_clean_plan(3, planned=[B])
+    assert shop.actors(clean_commits=[MERGE]) == {}

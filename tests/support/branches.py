@@ -1,0 +1,111 @@
+"""Engineers who each have a clone of one root module, and apply from their own branches."""
+
+import subprocess
+from dataclasses import dataclass
+
+from tests.support.scoped_plans import files_of, run, write_version
+from tests.support.terraform import Terraform, environment
+
+APPLY = "apply -changed -auto-approve"
+WARNING = "this plan may revert that change"
+STOP = "update the checkout, and plan again. If that work is merged"
+
+_AUTHOR = {"NAME": "t", "EMAIL": "t@example.com"}
+# The helpers keep these files in each root module.
+_IGNORED = ".terraform*\n.cache\ncli.tfrc\n*.log\n"
+_BACKEND = """terraform {{
+  backend "http" {{
+    address        = "{0}"
+    lock_address   = "{0}"
+    unlock_address = "{0}"
+  }}
+}}
+"""
+
+
+def shell(directory, script):
+    """Run shell commands that must succeed, and return their output."""
+    author = {
+        f"GIT_{role}_{field}": value
+        for role in ("AUTHOR", "COMMITTER")
+        for field, value in _AUTHOR.items()
+    }
+    command = ["/bin/sh", "-ec", f'commit() {{ git add -A; git commit -qm "$@"; }}\n{script}']
+    return subprocess.run(
+        command, cwd=directory, env=environment(**author), check=True, stdout=subprocess.PIPE
+    ).stdout.decode()
+
+
+@dataclass(frozen=True)
+class Engineer:
+    """One clone."""
+
+    terraform: Terraform
+
+    @property
+    def folder(self):
+        return self.terraform.folder
+
+    def kl(self, line, code=0):
+        """Run kl, and return all that it prints."""
+        done = run(self.terraform, line, code)
+        return done.out + done.err
+
+    def shell(self, script):
+        return shell(self.folder, script).strip()
+
+    def edit(self, name, old, new):
+        """Replace a text in a file. With an empty `old`, append to a file that may be new."""
+        path = self.folder / name
+        text = path.read_text() if path.exists() else ""
+        old, new = (files_of(each, 1)["main.tf"] for each in (old, new))
+        assert old in text
+        path.write_text(text.replace(old, new) if old else f"{text}{new}\n")
+
+    def commit(self, name, old, new):
+        """Edit a file, and commit all files."""
+        self.edit(name, old, new)
+        self.shell("commit edit")
+
+
+class Team:
+    """The clones of a repository. `main` has the default branch, which plain Terraform applied."""
+
+    def __init__(self, folder, backend, text):
+        self._folder, self.backend = folder, backend
+        self.main = self._engineer("pipeline")
+        self.main.terraform.write(_IGNORED, ".gitignore")
+        self.main.terraform.write(_BACKEND.format(backend.address), "backend.tf")
+        write_version(self.main.terraform, text, 1)
+        self.main.terraform("init")
+        self.main.terraform.apply()
+        self.main.shell("git init -qb main; commit base")
+        self.main.kl("plan -changed -refresh")
+
+    def clone(self, actor, *, depth=None):
+        """Return a new clone, on a branch with the actor's name."""
+        engineer = self._engineer(actor)
+        shallow = f"--depth {depth}" if depth else ""
+        engineer.shell(
+            f"git init -qb unborn; git remote add origin file://{self.main.folder}\n"
+            f"git fetch -q {shallow} origin; git checkout -qb '{actor or 'job'}' origin/main"
+        )
+        engineer.terraform("init")
+        return engineer
+
+    def merge(self, engineer, *, squash=False):
+        """Merge an engineer's branch into the default branch."""
+        how = "--squash" if squash else "--no-ff --no-commit"
+        self.main.shell(
+            f"git fetch -q {engineer.folder}; git merge -q {how} FETCH_HEAD; commit merge"
+        )
+
+    def has(self, text):
+        """Return whether the state contains a text."""
+        return text in self.backend.get().text
+
+    def _engineer(self, actor):
+        terraform = self._folder()
+        if actor:
+            terraform.variables["KL_ACTOR"] = actor
+        return Engineer(terraform)
