@@ -43,6 +43,13 @@ create table kl_internal.apply_runs (
     blocks             text[],
     -- has_reads: kl has recorded the outputs that this run uses.
     has_reads          boolean not null default false,
+    -- Evidence for the guard against reverts. See functions/plans/last_runs.sql. run_objects has
+    -- all objects that the run's plan changes.
+    has_objects        boolean not null default false,
+    -- The run is a CI job without KL_ACTOR, so its actor is only a user and a host.
+    is_unnamed_job     boolean not null default false,
+    -- The client's description of its edits. No view shows its hashes of uncommitted files.
+    source             jsonb,
     constraint apply_runs_pkey primary key (state_id, id),
     constraint apply_runs_lane_check check (lane = any (array['native-slice',
         'full-trunk-fallback'])),
@@ -174,6 +181,18 @@ create table kl_internal.claims (
 );
 create index claims_argument_idx on kl_internal.claims (argument);
 create index claims_object_idx on kl_internal.claims (state_id, id);
+
+-- The paths that plans from a commit without further edits have found unchanged at one version.
+create table kl_internal.clean_plans (
+    state_id    uuid not null,
+    git_commit  text not null,
+    version_no  bigint not null,
+    unchanged   kl_internal.paths not null,
+    planned_at  timestamptz not null default now(),
+    constraint clean_plans_pkey primary key (state_id, git_commit, version_no),
+    constraint clean_plans_state_id_fkey foreign key (state_id) references kl_internal.states(id)
+        on delete cascade
+);
 
 -- See functions/inventory/computed_attributes.sql. With this migration, the installer also corrects
 -- the stored updates.
@@ -556,6 +575,20 @@ create table kl_internal.pending_moves (
         on delete cascade
 );
 
+-- An instance of a keyed block that a plan has refreshed, and left unchanged. See
+-- functions/plans/unread_objects.sql.
+create table kl_internal.plan_readings (
+    state_id     uuid not null,
+    path_digest  uuid not null,
+    -- The version that wrote the object which the plan has read.
+    version_no   bigint not null,
+    -- The client's hash of the block's own text, keyed like a receipt.
+    block_text   bytea not null,
+    constraint plan_readings_pkey primary key (state_id, path_digest),
+    constraint plan_readings_state_id_fkey foreign key (state_id) references kl_internal.states(id)
+        on delete cascade
+);
+
 -- The SQL policies of each environment. Like tokens, they stay in the main database when their
 -- environment moves to another one.
 create table kl_internal.policies (
@@ -835,6 +868,17 @@ create table kl_internal.rules (
     constraint rules_pkey primary key (name)
 );
 
+-- An object that the plan of a kl apply changes. It outlives the pruning of that object.
+create table kl_internal.run_objects (
+    state_id     uuid not null,
+    -- A digest, so that no instance key remains after pruning.
+    path_digest  uuid not null,
+    run_id       uuid not null,
+    constraint run_objects_pkey primary key (state_id, path_digest, run_id),
+    constraint run_objects_state_id_fkey foreign key (state_id) references kl_internal.states(id)
+        on delete cascade
+);
+
 -- Every sensitive_attributes list that a configuration address ever had. A value that is marked
 -- later is masked in older versions too.
 create table kl_internal.sensitive_marks (
@@ -887,6 +931,8 @@ create table kl_internal.slices (
     -- their bodies in the same order. Only this slice reads them.
     clashing         text[] not null default '{}'::text[],
     clashing_bodies  json[] not null default '{}'::json[],
+    -- The instances that the slice of a plan lacks, although it has their blocks.
+    hidden           text[] not null default '{}'::text[],
     constraint slices_pkey primary key (state_id, name),
     constraint slices_state_id_fkey foreign key (state_id) references kl_internal.states(id) on
         delete cascade

@@ -54,6 +54,10 @@ _SWITCHES: Final = {
     "-allow-incomplete": "With -f or -target: continue although affected blocks are left out.",
     "-changed": "Plan only changed blocks. An apply and a saved plan refresh those blocks.",
     "-explain": "With -changed: say why each block, or root module, is planned.",
+    "-skip-reverts": (
+        "With -changed or -f: leave out the changes that would only undo an apply whose edits this"
+        " checkout lacks."
+    ),
     "-allow-removed": "With -changed: allow destroying resources whose block was deleted.",
     "-accept-deletions": (
         "With -changed or -recursive: continue although a refresh finds no object of a provider."
@@ -119,6 +123,11 @@ def _check_scope_options(ctx: click.Context, scope: dict[str, Any]) -> None:
         raise click.UsageError("-explain and -allow-removed need -changed", ctx)
     if not scope["changed"] and scope["accept_deletions"]:
         raise click.UsageError("-accept-deletions needs -changed or -recursive", ctx)
+    if scope["skip_reverts"]:
+        if scope["targets"] or not (scope["changed"] or scope["files"]):
+            raise click.UsageError("-skip-reverts needs -changed or -f, and no -target", ctx)
+        if ctx.params.get("verify") or ctx.params.get("allow_reverts"):
+            raise click.UsageError("-skip-reverts contradicts -verify and -allow-reverts", ctx)
 
 
 def _check_output_path(

@@ -251,6 +251,10 @@ def _checked_flags(ctx: click.Context, scope: Mapping[str, Any], *, verify: bool
     given = ctx.meta[RECURSIVE_OPTIONS]
     if any(scope[name] for name in ("files", "targets", "with_dependents", "allow_incomplete")):
         raise click.UsageError("-recursive takes whole root modules; select them with -only", ctx)
+    if scope["skip_reverts"]:
+        raise click.UsageError(
+            "-recursive refuses -skip-reverts, because a review must be complete", ctx
+        )
     if "list" in given and (ctx.params.get("out") or "plan_json" in given):
         raise click.UsageError("-list plans nothing; leave out -out and -plan-json", ctx)
     if (verify or scope["allow_removed"]) and not scope["changed"]:

@@ -9,7 +9,7 @@ from dataclasses import replace
 import pytest
 
 from cli.main import kl as group
-from pyengine._workflows.planning.changed import strategy as changed
+from pyengine._workflows.planning.changed import downstream
 from tests.support.configurations import Configuration
 from tests.support.constructs import TERRAFORM
 from tests.support.scoped_plans import (
@@ -257,7 +257,7 @@ def _random_steps(terraform, backend, seed, monkeypatch, capfd):
     for name, value in kl(terraform).environment().items():
         monkeypatch.setenv(name, value)
     # Small configurations would always have all readers in their first round.
-    monkeypatch.setattr(changed, "_CHEAP", 300 if seed % 4 == 3 else 0)
+    monkeypatch.setattr(downstream, "_CHEAP", 300 if seed % 4 == 3 else 0)
     assert group.main(["plan", "-changed"], standalone_mode=False) == 0
     edits = [f"seed {seed}"]
     for _ in range(10):

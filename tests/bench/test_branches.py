@@ -77,13 +77,12 @@ def prepare(terraform, client, server, runs, *, has_objects):
         document["serial"] += 1
         address = f"terraform_data.{block['name']}"
         run = {"state": backend.name, "apply_id": str(uuid.uuid4())}
+        source = {"base": commit, "uncommitted": []}
+        recorded = {"objects": [{"address": address}], "source": source} if has_objects else {}
         server.call(
             "begin_scoped_apply", **run, lane="full-trunk-fallback", slice="", actor="ann",
-            blocks=[address], git_commit=commit,
+            blocks=[address], git_commit=commit, **recorded,
         )  # fmt: skip
-        if has_objects:
-            source = {"base": commit, "uncommitted": []}
-            server.call("record_run_changes", **run, objects=[{"address": address}], source=source)
         backend.post(document).raise_for_status()
         server.call("finish_scoped_apply", **run, status="committed")
     settle(server.superuser)

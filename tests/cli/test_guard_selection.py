@@ -38,6 +38,10 @@ def names(case):
         (replace(PLAN, changed=True, will_apply=True), f"POLICY {CHANGED} {LINKS}"),
         (replace(APPLY, is_plain=True), f"POLICY {LINKS}"),
         (replace(APPLY, targets=[parse_target("a.b")]), f"{NAMED} POLICY {LINKS}"),
+        (
+            replace(APPLY, changed=True, skip_reverts=True),
+            f"NOT_SKIPPED {CHANGED} OVERLAP POLICY {LINKS}",
+        ),
         (replace(APPLY, changed=True), f"{CHANGED} OVERLAP POLICY {LINKS}"),
         (replace(APPLY, changed=True, is_approved=False), f"{CHANGED} OVERLAP POLICY {LINKS}"),
     ],

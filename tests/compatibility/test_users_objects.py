@@ -18,7 +18,7 @@ VIEWS_ON_EVERYTHING = """
     from pg_class as c
     where c.relnamespace = 'kl'::regnamespace and c.relkind = 'v'
     union all
-    select format('create view public.f_%s as select from kl.%1$I(%s)', p.proname, (
+    select format('create view public.f_%s as select from kl.%I(%s)', p.oid, p.proname, (
         select string_agg('null::' || t::regtype, ', ') from unnest(p.proargtypes) as t
     ))
     from pg_proc as p

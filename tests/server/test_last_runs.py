@@ -34,13 +34,11 @@ class State:
     def apply(self, actor, planned, *, status="committed", is_recorded=True, job=False, **sizes):
         """Write as a run of kl apply whose plan changes the address `planned`."""
         run = {"apply_id": str(uuid.uuid4())}
+        recorded = {"objects": [{"address": planned}], "source": {}, "is_unnamed_job": job}
         self.call(
             "begin_scoped_apply", **run, lane="full-trunk-fallback", slice="", actor=actor,
-            blocks=[planned], git_commit=COMMIT,
+            blocks=[planned], git_commit=COMMIT, **recorded if is_recorded else {},
         )  # fmt: skip
-        if is_recorded:
-            objects = [{"address": planned}]
-            self.call("record_run_changes", **run, objects=objects, source={}, is_unnamed_job=job)
         if sizes:
             self.write(**sizes)
         else:

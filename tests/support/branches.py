@@ -1,14 +1,20 @@
 """Engineers who each have a clone of one root module, and apply from their own branches."""
 
 import subprocess
+from contextlib import contextmanager
 from dataclasses import dataclass
 
-from tests.support.scoped_plans import files_of, run, write_version
+from tests.support.scoped_plans import files_of, install_providers, kl, run, write_version
 from tests.support.terraform import Terraform, environment
+from tests.support.waiting import wait_for
 
 APPLY = "apply -changed -auto-approve"
 WARNING = "this plan may revert that change"
-STOP = "update the checkout, and plan again. If that work is merged"
+SKIP = f"{APPLY} -skip-reverts"
+STOP = "this plan may undo the work of"
+PAUSE = """provisioner "local-exec" {
+  command = "while [ -e hold.log ]; do touch begun.log; sleep 0.1; done"
+}"""
 
 _AUTHOR = {"NAME": "t", "EMAIL": "t@example.com"}
 # The helpers keep these files in each root module.
@@ -51,6 +57,16 @@ class Engineer:
         done = run(self.terraform, line, code)
         return done.out + done.err
 
+    @contextmanager
+    def applying(self, line=APPLY, code=0):
+        """Run an apply that waits in the provisioner of PAUSE, and let it end afterwards."""
+        (self.folder / "hold.log").touch()
+        with kl(self.terraform).running(*line.split()) as running:
+            wait_for((self.folder / "begun.log").exists)
+            yield
+            (self.folder / "hold.log").unlink()
+            assert running.finish().exit_code == code
+
     def shell(self, script):
         return shell(self.folder, script).strip()
 
@@ -71,8 +87,8 @@ class Engineer:
 class Team:
     """The clones of a repository. `main` has the default branch, which plain Terraform applied."""
 
-    def __init__(self, folder, backend, text):
-        self._folder, self.backend = folder, backend
+    def __init__(self, folder, backend, text, providers=()):
+        self._folder, self.backend, self._providers = folder, backend, providers
         self.main = self._engineer("pipeline")
         self.main.terraform.write(_IGNORED, ".gitignore")
         self.main.terraform.write(_BACKEND.format(backend.address), "backend.tf")
@@ -106,6 +122,8 @@ class Team:
 
     def _engineer(self, actor):
         terraform = self._folder()
+        if self._providers:
+            install_providers(terraform, *self._providers)
         if actor:
             terraform.variables["KL_ACTOR"] = actor
         return Engineer(terraform)

@@ -8,6 +8,18 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 from tests.support.documents import Json
 
+PROVIDER = """
+terraform {
+  required_providers {
+    restapi = { source = "hashicorp/restapi" }
+  }
+}
+provider "restapi" {
+  uri                  = "%s"
+  write_returns_object = true
+}
+"""
+
 
 class RestCloud(HTTPServer):
     """Stores each object at /KIND/ID, and lists those of a kind at /KIND."""
@@ -19,6 +31,13 @@ class RestCloud(HTTPServer):
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.objects: dict[str, Json] = {}
         self.requests = 0
+        self.reads: list[str] = []  # the path of each GET
+        self.refused: set[str] = set()  # the paths of objects that cannot be written
+
+    def take_reads(self) -> list[str]:
+        """Return the paths that were read since the last call."""
+        reads, self.reads = self.reads, []
+        return sorted(reads)
 
 
 @contextmanager
@@ -36,14 +55,22 @@ class _Handler(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         objects = self.server.objects
+        self.server.reads.append(self.path)
         listed = [each for path, each in objects.items() if path.startswith(f"{self.path}/")]
         self._respond(objects.get(self.path, listed))
 
     def do_POST(self) -> None:
         given = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         kind = self.path.split("/")[1]
-        self.server.objects[f"/{kind}/{given['id']}"] = given
+        path = f"/{kind}/{given['id']}"
+        if path in self.server.refused:
+            self.send_error(403)
+            return
+        self.server.objects[path] = given
         self._respond(given)
+
+    def do_DELETE(self) -> None:
+        self._respond(self.server.objects.pop(self.path, None))
 
     def do_PUT(self) -> None:
         self.do_POST()

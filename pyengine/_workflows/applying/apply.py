@@ -80,14 +80,13 @@ def apply_plan(
         if manifest.destroys:
             _refuse_new_dependents(root, manifest.slice)
         apply_id = apply_run.begin(
-            root, manifest, locks=locks and bool(root.backend.address("lock_address"))
+            root, manifest, content, locks=locks and bool(root.backend.address("lock_address"))
         )
     except KilolockError:
         root.runs.end(run, keep_slice=is_saved_plan)
         raise
 
     run.apply_id.write_text(apply_id, encoding="ascii")
-    apply_run.record_changes(root, apply_id, manifest, content)
     state_reads.record(root, manifest.reads, is_applied=False)  # the apply may end halfway
     drift = found_drift.announce(root, apply_id, plan, flags)
     root.reporter.notice(f"applying as run {apply_id}")
@@ -128,12 +127,19 @@ def _run_and_diagnose(
     error_stream = "stdout" if is_json else "stderr"
     # Only the progress lines name an object that could not be destroyed.
     needs_progress = manifest.deletes_objects and not is_json
-    streams = ["stdout", error_stream] if needs_progress else [error_stream]
+    needs_stdout = needs_progress or (manifest.has_own_targets and not is_json)
+    streams = ["stdout", error_stream] if needs_stdout else [error_stream]
 
     apply = partial(_run_terraform, root, plan, manifest, flags)
     with apply_run.watching(root, apply_id) as watch:
         code, printed = run_reading(
-            root.reporter, apply, watch, run, streams, continues_json=is_json and may_plan_again
+            root.reporter,
+            apply,
+            watch,
+            run,
+            streams,
+            continues_json=is_json and may_plan_again,
+            has_own_targets=manifest.has_own_targets,
         )
     if code == 0:
         return code, Diagnosis([])

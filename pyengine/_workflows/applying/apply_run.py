@@ -13,7 +13,8 @@ import uuid
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
-from typing import Final
+from functools import partial
+from typing import Any, Final
 
 import msgspec
 
@@ -23,7 +24,6 @@ from pyengine._workflows.applying.saved_plan import Manifest
 from pyengine._workflows.client.connections import Connections
 from pyengine._workflows.configuration.addresses import is_root_output
 from pyengine._workflows.planning.guards.overlap import describe_objects
-from pyengine._workflows.planning.guards.reverts.clean_plans import recording
 from pyengine._workflows.planning.guards.reverts.search import is_encrypted
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.terraform.plan import Plan
@@ -32,7 +32,7 @@ from pyengine.errors import KilolockError
 _POLL_SECONDS: Final = 1
 
 
-def begin(root: RootModule, manifest: Manifest, *, locks: bool = True) -> str:
+def begin(root: RootModule, manifest: Manifest, plan: Plan | None, *, locks: bool = True) -> str:
     """Record an apply, and return its ID. `locks` says whether Terraform will lock the state."""
     apply_id = str(uuid.uuid4())
     info = root.invocation.describe() | {
@@ -40,7 +40,8 @@ def begin(root: RootModule, manifest: Manifest, *, locks: bool = True) -> str:
         "git_branch": _describe_branch(manifest),
         "empty_plan": manifest.is_empty or None,
     }
-    root.state.call(
+    record = partial(
+        root.state.call,
         "begin_scoped_apply",
         apply_id=apply_id,
         lane=manifest.lane,
@@ -52,29 +53,28 @@ def begin(root: RootModule, manifest: Manifest, *, locks: bool = True) -> str:
         git_commit=manifest.commit,
         info={name: value for name, value in info.items() if value is not None},
     )
+    try:
+        record(
+            objects=_describe_changes(plan) if plan and not is_encrypted(root) else None,
+            source=msgspec.to_builtins(manifest.source),
+            is_unnamed_job=is_unnamed_job(root.settings),
+        )
+    except KilolockError as exc:
+        if exc.code != "server_too_old":
+            raise
+        record()
     return apply_id
+
+
+def _describe_changes(plan: Plan) -> list[dict[str, Any]]:
+    outputs = [change for change in plan.changes if is_root_output(change.node)]
+    return describe_objects([*plan.managed, *outputs])
 
 
 def _describe_branch(manifest: Manifest) -> dict[str, object] | None:
     """Return the committed edits of a plan, which earlier releases read with kl.last_applies."""
     source = manifest.source
     return {"base": source.base, "edits": source.committed} if source and source.committed else None
-
-
-def record_changes(root: RootModule, apply_id: str, manifest: Manifest, plan: Plan) -> None:
-    """Record the objects that an apply changes, and its edits, so that colleagues spare them."""
-    changes = [
-        change for change in plan.changes if change.is_managed or is_root_output(change.node)
-    ]
-    with recording(root):
-        root.state.call(
-            "record_run_changes",
-            apply_id=apply_id,
-            objects=None if is_encrypted(root) else describe_objects(changes),
-            source=msgspec.to_builtins(manifest.source),
-            is_unnamed_job=is_unnamed_job(root.settings),
-            slice=root.state.slice_name,
-        )
 
 
 def has_saved(root: RootModule, apply_id: str) -> bool:

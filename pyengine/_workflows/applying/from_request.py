@@ -179,7 +179,8 @@ def _end_unapplied(
     commit = git.current_commit(root.directory)
     manifest = manifest or saved_plan.Manifest(lane, slice="unplanned", commit=commit)
     with suppress(KilolockError):  # nothing has changed, and the first error matters more
-        apply_id = apply_run.begin(root, manifest)
+        plan = attempt.planned.last.plan if attempt.planned else None
+        apply_id = apply_run.begin(root, manifest, plan)
         apply_run.finish(root, apply_id, status, error)
     return attempt
 

@@ -80,6 +80,10 @@ class Manifest(Struct, frozen=True):
     source: Source | None = None
     # `Revert.is_missing` for the ID of each run that the plan may undo. None: that is not known.
     reverted_runs: dict[str, bool] | None = None
+    # With -skip-reverts: the IDs of the runs whose changes the outputs must keep.
+    skipped_runs: list[str] | None = None
+    # kl has narrowed the plan with -target, of which Terraform's apply would warn.
+    has_own_targets: bool = False
 
 
 def describe(
@@ -105,6 +109,8 @@ def describe(
         is_empty=not last.needs_apply,
         deletes_objects=deletes_objects(last.plan),
         source=planned.source,
+        skipped_runs=planned.skipped_runs,
+        has_own_targets=bool(last.cut and last.cut.targets),
         reverted_runs={revert.run.run_id: revert.is_missing for revert in planned.reverts},
     )
 

@@ -11,11 +11,13 @@ import re
 import subprocess
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
+from dataclasses import dataclass
 from typing import BinaryIO, Final
 
 from pyengine._workflows.planning.runs import Run
 from pyengine._workflows.reporter import Reporter
 from pyengine._workflows.terraform.errors import STALE_PLAN_EVENT
+from pyengine._workflows.terraform.targeting import before_warnings, without_targeting_warnings
 
 # With -json, the plans and the apply are one stream. It must have only one "version" event, and
 # no error about a stale plan that kl then replaces by a new one.
@@ -30,6 +32,7 @@ def run_reading(
     names: Sequence[str],
     *,
     continues_json: bool,
+    has_own_targets: bool,
 ) -> tuple[int, dict[str, bytes]]:
     """Return the exit code of an apply and, if it failed, what it printed to the named streams.
 
@@ -37,6 +40,7 @@ def run_reading(
 
     `apply` takes the options of `TerraformBinary.run`, of which `watch` is one. `continues_json`
     says that the output follows that of a plan with -json, and that another plan may follow.
+    `has_own_targets` says that kl has given the plan its targets, so the user needs no warning.
     """
     # Not pipes: if kl is killed, Terraform must still be able to save the state.
     paths = {name: run.output.with_suffix(f".{name}") for name in names}
@@ -47,7 +51,11 @@ def run_reading(
         for name, path in paths.items():
             redirections[name] = stack.enter_context(path.open("wb"))
             unread = stack.enter_context(path.open("rb"))
-            streams.append(_Stream(unread, destinations[name], continues_json=continues_json))
+            streams.append(
+                _Stream(
+                    unread, destinations[name], continues_json, has_own_targets and name == "stdout"
+                )
+            )
 
         def watch_and_pass_on(process: subprocess.Popen[bytes]) -> None:
             watch(process)
@@ -63,29 +71,32 @@ def run_reading(
     return code, printed
 
 
+@dataclass(frozen=True)
 class _Stream:
     """Passes on what Terraform writes to a file."""
 
-    def __init__(
-        self, unread: BinaryIO, destination: Callable[[bytes], None], *, continues_json: bool
-    ) -> None:
-        self._unread = unread
-        self._destination = destination
-        self._continues_json = continues_json
+    unread: BinaryIO
+    destination: Callable[[bytes], None]
+    continues_json: bool
+    has_own_targets: bool
 
     def pass_on(self, *, is_last: bool = False) -> None:
-        """Report the new text. Until the last call, a line of JSON is held until it is complete."""
-        start = self._unread.tell()
-        text = self._unread.read()
-        if self._continues_json:
-            if not is_last:
-                text = text[: text.rfind(b"\n") + 1]
-                self._unread.seek(start + len(text))
+        """Report the new text. Until the last call, a part that may be removed is held back."""
+        start = self.unread.tell()
+        text = self.unread.read()
+        if not is_last and (self.continues_json or self.has_own_targets):
+            text = text[: text.rfind(b"\n") + 1]
+            if self.has_own_targets:
+                text = before_warnings(text)
+            self.unread.seek(start + len(text))
+        if self.continues_json:
             text = _REDUNDANT.sub(b"", text)
+        if self.has_own_targets:
+            text = without_targeting_warnings(text)
         with suppress(OSError):  # the apply outlives its terminal
-            self._destination(text)
+            self.destination(text)
 
     def read_all(self) -> bytes:
         """Return the text from its beginning."""
-        self._unread.seek(0)
-        return self._unread.read()
+        self.unread.seek(0)
+        return self.unread.read()

@@ -17,6 +17,7 @@ from typing import Final
 from pyengine._workflows.applying.saved_plan import Manifest, inputs_of_outputs
 from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of
 from pyengine._workflows.configuration.cut import Scope
+from pyengine._workflows.planning.guards.reverts.values import find_losing_outputs
 from pyengine._workflows.planning.hints import names
 from pyengine._workflows.planning.named.strategy import NamedScope
 from pyengine._workflows.planning.orphans import Orphans
@@ -31,6 +32,7 @@ from pyengine.errors import KilolockError
 # That apply computes the output, too, so a limit on the rounds does little harm.
 _ROUNDS: Final = 8
 _SUPERSEDED: Final = "another apply changed it after the plan"
+_WOULD_REVERT: Final = "it keeps its stored value, since this checkout would undo a change of it"
 _DIFF: Final = re.compile(r"^Changes to Outputs:\n((?:(?: .*)?\n)*)", re.MULTILINE)
 
 
@@ -92,7 +94,7 @@ class WithheldOutputs:
             self._give_up(self._edited(), _SUPERSEDED)
             if not self._pending:
                 return
-            if last := self._plan(flags):
+            if last := self._plan(flags, manifest.skipped_runs):
                 if last.has_changes and not apply(last):
                     return
                 self.read(last.run.name)  # only the outputs that were withheld again stay pending
@@ -108,7 +110,7 @@ class WithheldOutputs:
                 "to update an output, update the checkout and apply the output's file"
             )
 
-    def _plan(self, flags: Sequence[str]) -> Round | None:
+    def _plan(self, flags: Sequence[str], skipped_runs: list[str] | None) -> Round | None:
         """Return a plan of all pending outputs, or else give up at least one and return None."""
         root = self._root
         wanted = frozenset(self._pending)
@@ -126,6 +128,9 @@ class WithheldOutputs:
 
         if last and last.cut:  # without a cut, the planner fell back to the whole configuration
             self._give_up(self._exposed(last), "it is sensitive only in the state")
+            if skipped_runs is not None:
+                losing = find_losing_outputs(root, flags, last.plan, skipped_runs)
+                self._give_up(losing & self._pending, _WOULD_REVERT)
         elif self._pending == wanted:  # no single output is to blame
             self._give_up(set(wanted), "it cannot be planned on its own")
         return last if self._pending == wanted else None

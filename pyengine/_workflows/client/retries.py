@@ -35,7 +35,7 @@ READS: Final = frozenset(
     backend_states count_mirror import_findings imported_revisions imports_at
     incomplete_notices is_failure_announced is_mirror_failure_announced refresh_source
     count_unmanaged list_unmanaged list_unmanaged_rules state_prefix unmanaged_gaps
-    clean_commits last_runs
+    clean_commits is_locked last_runs mere_reverts outputs_losing_changes unread_objects
     """.split()  # noqa: SIM905 - one name per line would hide the rest of the module
 )
 # Steps of a plan, apply, edit or refresh. A second call changes nothing, or the server refuses it.
@@ -49,7 +49,7 @@ REPEATABLE_WRITES: Final = frozenset(
     announce_drift forget_readings lock_state record_comparisons settle_moves unlock_state
     fill_cache record_checkout record_finding record_switch
     import_provider_schemas mark_findings_announced sort_findings
-    record_clean_plans record_run_changes
+    record_clean_plans record_readings
     mark_failure_announced mark_mirror_failure record_failed_refresh
     needs_listing record_failed_listing record_listing unmanaged_news mark_unmanaged_announced
     """.split()  # noqa: SIM905

@@ -7,6 +7,7 @@ needs these names to judge drift. When in doubt, an argument counts as set.
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from collections.abc import Set as AbstractSet
+from functools import lru_cache
 
 import msgspec
 
@@ -25,6 +26,11 @@ _Uses = dict[str, list[tuple[str, bool] | None]]
 def find_block_arguments(configuration: Configuration) -> dict[str, list[str]]:
     """Return the names that each block has, by its address. A literal null sets nothing."""
     return {show(node): sorted(uses) for node, uses in _read(configuration)}
+
+
+def configured_names(configuration: Configuration, node: Node) -> set[str]:
+    """Return the names that one resource block has."""
+    return set(_read_directory(configuration.module(node.module)).get(node.key, ()))
 
 
 def find_set_arguments(
@@ -71,6 +77,7 @@ def _read(configuration: Configuration) -> Iterator[tuple[Node, _Uses]]:
             yield Node(module, key), uses
 
 
+@lru_cache(maxsize=16)
 def _read_directory(directory: ModuleDirectory) -> dict[str, _Uses]:
     """Return the uses in each block, together with those in its overrides."""
     blocks: dict[str, _Uses] = {}

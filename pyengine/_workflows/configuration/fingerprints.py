@@ -63,6 +63,7 @@ _ALWAYS_PLANNED: Final = (
 # The argument that names the file which such a type reads. It is needed only for the types that
 # can be in `Surroundings.settled`.
 _FILE_ARGUMENTS: Final = {"okta_app_oauth": "logo"}
+_PROVIDER_KINDS: Final = ("provider", "passed", "required", "meta")
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 
@@ -128,6 +129,25 @@ class Fingerprints:
             intermediates += self._statements.about(self._statements.connected([block]))
         return _combine(self._common + own.digest, [own, *map(self._chain, intermediates)])
 
+    def own_text(self, block: Node) -> bytes:
+        """Hash a block's own text and its provider's settings, without its other inputs."""
+        _, intermediates = self._own(block)
+        providers = [node for node in intermediates if node.kind in _PROVIDER_KINDS]
+        # A module call is left out, since its `for_each` does not change a provider's settings.
+        used = {each for node in providers for each in self._with_intermediates(node, "module")}
+        settings = sorted(self._own(node)[0].digest for node in used)
+        items = [
+            (item.digest, self._pins(block.module, item.providers))
+            for item in self._configuration.items(block)
+        ]
+        return _hash(self._common, block, items, settings)
+
+    def editable_inputs(self, block: Node) -> set[Node | Path]:
+        """Return the local values, variables and files whose edit can change a block."""
+        nodes = self._with_intermediates(block)
+        files = {path for path, (_, users) in self._files.items() if not users.isdisjoint(nodes)}
+        return {*files, *(node for node in nodes if node.kind in ("local", "var"))}
+
     def reads_files(self, block: Node) -> bool:
         """Return whether a block may read a file. The digest of a volatile one can omit it."""
         for node in self._with_intermediates(block):
@@ -169,11 +189,11 @@ class Fingerprints:
         self._used |= found
         return _combine(b"", [self._own(node)[0] for node in sorted(found)])
 
-    def _with_intermediates(self, start: Node) -> set[Node]:
+    def _with_intermediates(self, start: Node, except_kind: str = "") -> set[Node]:
         found, todo = {start}, [start]
         while todo:
             _, intermediates = self._own(todo.pop())
-            new = set(intermediates) - found
+            new = {node for node in set(intermediates) - found if node.kind != except_kind}
             found |= new
             todo += new
         return found

@@ -9,7 +9,8 @@ the state, but has no block.
 - Before a plan, `credentials` and `terragrunt` refuse unsafe setups.
 - A round runs Terraform with `relaying` and `foreground`. It examines the result with
   `plan_output`, `scratch_checks` and `outdated`.
-- The strategies use `dependents`, `orphans`, `verification`, `lock_access` and `hints`.
+- The strategies use `dependents`, `orphans`, `verification`, `lock_access` and `hints`. They
+  shrink their locks with `narrowing`.
 - After a plan, `moves` and `affected_states` relate it to other states. `state_reads` (with
   `planned_reads`) and `inventory` update the server's records. `reverted_drift` warns of undone
   manual changes, and `summary` renders Markdown.

@@ -21,6 +21,7 @@ from pyengine._workflows.planning.guards.links import find_links, read_moves
 from pyengine._workflows.planning.guards.reverts.clean_plans import record_clean_plan
 from pyengine._workflows.planning.guards.reverts.messages import warn_of_reverts
 from pyengine._workflows.planning.guards.reverts.search import Revert, find_reverts
+from pyengine._workflows.planning.guards.reverts.skipping import SkippedReverts
 from pyengine._workflows.planning.guards.reverts.source import Source, describe_source
 from pyengine._workflows.planning.guards.verdict import Objection
 from pyengine._workflows.planning.hints import names
@@ -63,6 +64,8 @@ class Planned:
     reverts: list[Revert]
     # The edits that an apply of the plan records.
     source: Source | None
+    # With -skip-reverts: the IDs of the runs whose changes it has left alone.
+    skipped_runs: list[str] | None
 
 
 class NewPlan(Case):
@@ -82,33 +85,43 @@ def plan_request(planner: Planner, request: Request) -> Planned:
         _ask_for_missing(root, variables)
     strategy, version_no = _choose_strategy(root, variables, request)
     seen_no = _version_before_plan(root, request, version_no)
+    skipped = SkippedReverts(root, variables, request) if request.skip_reverts else None
     try:
-        last = planner.plan(strategy)
+        last = planner.plan(strategy, skipped)
     except PlanFailedError as exc:
         root.reporter.output(exc.output)
         root.report_locks()
         if advice := name_blocking_lock(root.state, exc.output or exc.printed):
             root.reporter.notice(advice)
-        for notice in strategy.failure_notices():
+        for notice in strategy.failure_notices() + (skipped.failure_notices() if skipped else []):
             root.reporter.notice(notice)
         raise
 
     last = state_reads.conclude(root, request, last)
     moves = read_moves(root.state)
+    if last.cut and last.cut.skips_reverts:
+        version_no = seen_no = 0  # the plan does not show that the checkout agrees with the state
     matches_state = request.is_complete and not (request.is_destroy or last.has_changes)
     if request.command == "plan" and matches_state:
         moves = settle_followed(root, variables, last.plan, moves, version_no)
 
     links = find_links(root, last.plan, moves)
-    objection, notices = strategy.objection(last), strategy.notices(last)
-    policy_report = _check_policies(root, request, last)
-    record_clean_plan(root, variables, last, strategy.coverage(last), seen_no)
     reverts = find_reverts(root, variables, last.plan, with_doubts=request.names_doubts)
-    source = describe_source(root, variables, last) if request.will_apply else None
+    objection = (skipped and skipped.objection(last, reverts)) or strategy.objection(last)
     planned = Planned(
-        strategy, last, objection, notices, links, moves, version_no, policy_report, reverts, source
+        strategy,
+        last,
+        objection,
+        strategy.notices(last) + (skipped.notices() if skipped else []) + warn_of_reverts(reverts),
+        links,
+        moves,
+        version_no,
+        _check_policies(root, request, last),
+        reverts,
+        source=describe_source(root, variables, last) if request.will_apply else None,
+        skipped_runs=sorted(skipped.run_ids) if skipped else None,
     )
-    planned.notices.extend(warn_of_reverts(reverts))
+    record_clean_plan(root, variables, last, strategy.coverage(last), seen_no)
     planned.notices.extend(warn_of_reverted_drift(root, last.plan))
     planned.notices.extend(_name_other_states(root, request, planned))
     if request.command == "plan" and not request.is_recursive:  # that also covers skipped roots

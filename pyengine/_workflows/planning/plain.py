@@ -40,6 +40,10 @@ class PlainScope:
         """Return False: there is no scope."""
         return False
 
+    def drop_shortcuts(self) -> bool:
+        """Return False: this is Terraform's own plan."""
+        return False
+
     def revise(self, last: Round) -> bool:  # noqa: ARG002
         """Return False: the first plan is final."""
         return False

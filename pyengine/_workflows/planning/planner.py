@@ -15,12 +15,14 @@ from typing import Final, Protocol
 from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.configuration.cut import Cut, find_encryption
 from pyengine._workflows.configuration.items import FallbackError
+from pyengine._workflows.planning.guards.reverts.skipping import SkippedReverts
 from pyengine._workflows.planning.guards.verdict import Objection
 from pyengine._workflows.planning.request import FULL_BY_CHOICE
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import (
     Coverage,
     OnProgress,
+    PlanFailedError,
     Round,
     plan_cut,
     plan_directory,
@@ -50,6 +52,10 @@ class Strategy(Protocol):
 
     def drop_precautions(self) -> bool:
         """Remove the blocks that the scope has only to save a round. Return whether it had any."""
+        ...
+
+    def drop_shortcuts(self) -> bool:
+        """Return whether a failed round may succeed as an ordinary plan, and prepare for that."""
         ...
 
     def revise(self, last: Round) -> bool:
@@ -87,22 +93,26 @@ class Planner:
         """
         self.root, self._quiet, self._is_plain = root, quiet, is_plain
         self._has_reported = False
+        # The items, the writes and the held blocks of the previous round.
+        self._announced: tuple[set[Node], ...] | None = None
         # The reason for planning the real directory instead of a cut. Once it is set, it applies to
         # all later rounds.
         self.fallback = FULL_BY_CHOICE if is_plain else _find_fallback_reason(root)
 
-    def plan(self, strategy: Strategy) -> Round:
-        """Return the final round. Raises PlanFailedError."""
+    def plan(self, strategy: Strategy, skipped: SkippedReverts | None = None) -> Round:
+        """Return the final round. With `skipped`, it leaves out reverts. Raises PlanFailedError."""
         if not self._quiet and terraform_flags.values(strategy.flags, "-lock-timeout"):
             self.root.report_locks()  # the plan may have to wait for them
-        last = self._round(strategy, is_again=False)
-        while strategy.revise(last):
+        self._announced = None
+        while True:
+            last = self._round(strategy, skipped)
+            # The strategy must not widen its scope for a change that is about to be left out.
+            if not ((skipped and skipped.revise(last)) or strategy.revise(last)):
+                return last
             with bookkeeping(self.root.reporter, "delete the slice of the previous round"):
                 self.root.runs.end(last.run)
-            last = self._round(strategy, is_again=True)
-        return last
 
-    def _round(self, strategy: Strategy, *, is_again: bool) -> Round:
+    def _round(self, strategy: Strategy, skipped: SkippedReverts | None) -> Round:
         """Plan the strategy's cut, or fall back to the real directory."""
         progress: OnProgress = None if self._quiet else self._report_progress
 
@@ -113,19 +123,30 @@ class Planner:
             return plan_plain(self.root, strategy.flags, progress)
         while self.fallback is None:
             try:
-                cut = strategy.cut()
-                how = "without the dependencies' changes" if strategy.held else "with a wider scope"
-                self._announce(f"planning again {how}" if is_again else "running a scoped plan")
+                cut = skipped.leave_out(strategy.cut()) if skipped else strategy.cut()
+                self._announce_cut(cut, strategy.held)
                 return plan_cut(self.root, cut, strategy.held, flags(native=True), progress)
             except FallbackError as reason:
                 if not strategy.drop_precautions():
                     self.fallback = str(reason)
+            except PlanFailedError:
+                if self.root.binary.interrupts or not strategy.drop_shortcuts():
+                    raise
         strategy.held.clear()  # the real files stay as they are
         args = flags(native=False)
         what = "planning with -target" if args != strategy.flags else "planning all blocks"
         if self.fallback != FULL_BY_CHOICE:
             self._announce(f"{what}, because {self.fallback}")
         return plan_directory(self.root, args, progress)
+
+    def _announce_cut(self, cut: Cut, held: set[Node]) -> None:
+        """Announce the first round, and a later one that has more blocks, or holds more."""
+        earlier, self._announced = self._announced, (cut.keep, cut.writes, set(held))
+        if earlier is None:
+            self._announce("running a scoped plan")
+        elif not all(map(set.issubset, self._announced, earlier)):
+            how = "without the dependencies' changes" if held else "with a wider scope"
+            self._announce(f"planning again {how}")
 
     def _announce(self, message: str) -> None:
         if not self._quiet:

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final, Self
 
-from pyengine._workflows.configuration.addresses import Node, Target
+from pyengine._workflows.configuration.addresses import Target
 from pyengine._workflows.terraform import flags as terraform_flags
 
 NOT_REFRESHED: Final = "this plan has not refreshed; to read the planned objects, add -refresh"
@@ -36,6 +36,8 @@ class Request:
     allow_incomplete: bool = False
     # With `changed`: accept the destruction of resources whose blocks are missing.
     allow_removed: bool = False
+    # With `changed` or `files`: leave out the changes that would only undo another run.
+    skip_reverts: bool = False
     # The final plan will be saved or applied.
     will_apply: bool = False
     # The apply is unattended: -auto-approve or a review file has approved it in advance.
@@ -51,8 +53,8 @@ class Request:
     is_plain: bool = False
     # With `changed`: Terraform reads the planned objects from their providers.
     refreshes: bool = False
-    # With `changed`: the blocks that a review file lists. They are planned despite any receipt.
-    reviewed: frozenset[Node] = frozenset()
+    # With `changed`: the addresses that a review file lists. They are planned despite any receipt.
+    reviewed: frozenset[str] = frozenset()
     # With `is_recursive`: the selected states and slices, whose own plans show what they read.
     states_of_run: frozenset[str] = frozenset()
     # Apply although the refresh suggests that the credentials are for another account.
@@ -84,7 +86,7 @@ class Request:
     @property
     def names_doubts(self) -> bool:
         """Return whether the plan also warns of runs that a shallow clone cannot look for."""
-        return self.changed and not self.full
+        return (self.changed and not self.full) or self.skip_reverts
 
     @property
     def is_destroy(self) -> bool:

@@ -47,6 +47,7 @@ from pyengine._workflows.terraform.plan import Plan
 from pyengine._workflows.terraform.plan_file import read_plan
 from pyengine._workflows.terraform.shown_plan import shown_json
 from pyengine._workflows.terraform.state_blocks import Pulled, find_pulled_state
+from pyengine._workflows.terraform.targeting import without_targeting_warnings
 from pyengine.errors import KilolockError
 
 # The lanes, which say how a plan ran: on a cut, or in the real directory.
@@ -136,14 +137,25 @@ def plan_cut(
 
     `held` has the dependencies whose pending changes the plan must leave out.
     """
-    with scratch_workplace(root, cut, held, flags) as (workplace, scratch):
+    flags = [*flags, *(f"-target={address}" for address in cut.targets)]
+    if cut.is_probe:
+        flags.append("-refresh=false")
+    with scratch_workplace(root, cut, held | cut.frozen, flags) as (workplace, scratch):
         scratch_checks.before_plan(root.configuration, cut, scratch)
         scratch.shadow.seal()  # so that kl's own files are never moved to the real directory
         _plan_until_files_agree(workplace, scratch, progress)
         last = workplace.read()
+        if cut.targets:
+            last = _as_untargeted(last)
         scratch_checks.after_plan(root.configuration, cut, scratch, last.plan)
         outdated = find_outdated(root, last.plan, workplace.run.name, flags) & cut.writes
         return replace(last, outdated=outdated, cut=cut)
+
+
+def _as_untargeted(last: Round) -> Round:
+    """Remove the traces of kl's own targets: a warning, and objects that only seem to be found."""
+    plan = replace(last.plan, state=last.plan.state.only_with(last.plan.instances))
+    return replace(last, plan=plan, output=without_targeting_warnings(last.output))
 
 
 def _plan_until_files_agree(workplace: "Workplace", scratch: Scratch, progress: OnProgress) -> None:

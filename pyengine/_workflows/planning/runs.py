@@ -71,16 +71,24 @@ class Runs:
         """Make a directory, and the slice for a cut. Both last until `end` or `close`."""
         name = f"run-{uuid.uuid4()}"
         if cut is not None:
-            self._state.create_slice(
-                name,
-                writes=addresses(cut.writes) or [f"output.{name}"],  # it needs an address
-                reads=addresses(cut.reads),
-                seen=addresses(cut.seen),
-            )
+            self._create_slice(name, cut)
         run = self.start(name)
         if cut is None:
             self._without_slice.add(run)
         return run
+
+    def _create_slice(self, name: str, cut: "Cut") -> None:
+        writes, reads, seen = cut.writes, cut.reads, cut.seen
+        if not cut.takes_lock:
+            writes, reads, seen = set(), set(), writes | reads | seen
+        hidden = {"hidden": cut.hidden} if cut.hidden else {}  # an older server refuses it
+        self._state.create_slice(
+            name,
+            writes=addresses(writes) or [f"output.{name}"],  # it needs an address
+            reads=addresses(reads),
+            seen=addresses(seen),
+            **hidden,
+        )
 
     def start(self, name: str) -> Run:
         """Make the directory of a run, and lock it."""

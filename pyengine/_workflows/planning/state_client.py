@@ -129,3 +129,13 @@ def bookkeeping(reporter: Reporter, task: str) -> Iterator[None]:
     except KilolockError as exc:
         if exc.code not in ("forbidden", "state_not_found"):  # a read-only token, or a first plan
             reporter.notice(f"cannot {task}: {exc.message}")
+
+
+@contextmanager
+def if_supported() -> Iterator[None]:
+    """Skip the rest of the block if the server is too old for one of its calls."""
+    try:
+        yield
+    except KilolockError as exc:
+        if exc.code != "server_too_old":
+            raise

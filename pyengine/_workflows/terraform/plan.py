@@ -71,6 +71,12 @@ class PlannedChange:
         return self.updated | self.untyped if is_plain and self.is_managed else frozenset([ALL])
 
     @property
+    def can_be_ignored(self) -> bool:
+        """Return whether `ignore_changes = all` may suppress the change."""
+        updates_or_replaces = self.actions == ("update",) or len(self.actions) > 1
+        return updates_or_replaces and not (self.moved_from or self.is_import or self.is_tainted)
+
+    @property
     def destroys(self) -> bool:
         """Return whether the current object is destroyed or replaced."""
         return not self.deposed and ("delete" in self.actions or len(self.actions) > 1)
@@ -84,6 +90,8 @@ class Plan:
     changes: list[PlannedChange]
     # The blocks that have an entry in the plan, no-ops included.
     evaluated: set[Node]
+    # The addresses of those entries, except outputs. -target leaves out the other instances.
+    instances: frozenset[str]
     # The objects before and after the plan's refresh.
     state: PriorState
     # The provider configuration that Terraform chose for each block, where the plan shows it.

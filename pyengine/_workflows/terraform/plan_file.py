@@ -91,6 +91,7 @@ def _read_protobuf(plan: proto.Plan, state: PriorState, binary: str) -> Plan:
     return Plan(
         changes=changes,
         evaluated=set(nodes),
+        instances=frozenset(entry.address for entry in plan.resource_changes),
         state=state,
         providers=providers,
         invocations=invocations,

@@ -7,7 +7,7 @@ If kl cannot read the states in the file, as with an encrypted plan, it uses the
 `show -json`, which has less detail (see `from_shown`).
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from hashlib import blake2b
 from typing import Any, Final, NamedTuple, Self
@@ -106,9 +106,23 @@ class PriorState:
 
         Terraform adds them to both states of a plan file, as if they had been stored before.
         """
+        imported = self._identify(addresses)
+        return self._with_results(lambda result: id(result.instance) not in imported)
+
+    def only_with(self, addresses: Iterable[str]) -> Self:
+        """Return the state in which only some objects count as found, for a plan with -target.
+
+        Terraform has not looked for the others, although both states of a plan file have them.
+        """
+        read = self._identify(addresses)
+        return self._with_results(lambda result: id(result.instance) in read or not result.is_found)
+
+    def _identify(self, addresses: Iterable[str]) -> set[int]:
         objects = (node_and_key(address, "") for address in addresses)
-        imported = {id(self._stored.get(node, {}).get(key)) for node, key in objects}
-        results = [result for result in self._results if id(result.instance) not in imported]
+        return {id(self._stored.get(node, {}).get(key)) for node, key in objects}
+
+    def _with_results(self, is_kept: Callable[[_RefreshResult], bool]) -> Self:
+        results = list(filter(is_kept, self._results))
         return type(self)(
             self._fresh,
             self._stored,
@@ -257,6 +271,15 @@ class PriorState:
         if fresh and stored and fresh.attributes == stored.attributes:
             return None
         return self.stored_values(address)
+
+    def has_drifted(self, address: str) -> bool:
+        """Return whether the refresh has changed an object by more than null against empty."""
+        earlier = self.unrefreshed_values(address)
+        node, key = node_and_key(address, "")
+        fresh = self._fresh.get(node, {}).get(key)
+        if earlier is None or fresh is None:
+            return earlier is not None
+        return _plain(earlier) != _plain(_VALUES.decode(fresh.attributes))
 
     def stored_dependencies(self, address: str, deposed: str) -> set[Node]:
         """Return the blocks on which an object depended, even indirectly, at its last apply."""

@@ -54,6 +54,7 @@ def read_shown(
     return Plan(
         changes=changes,
         evaluated=evaluated,
+        instances=frozenset(entry["address"] for entry in shown.get("resource_changes", ())),
         state=state.without_imports(change.address for change in changes if change.is_import),
         providers={node: providers[node] for node in evaluated if node in providers},
         invocations=[action["address"] for action in shown.get("action_invocations", ())],

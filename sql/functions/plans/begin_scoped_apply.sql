@@ -8,16 +8,20 @@ create or replace function kl.begin_scoped_apply(
     p_blocks            text[] default '{}',
     p_resources_planned integer default null,
     p_git_commit        text default null,
-    p_info              json default '{}'
+    p_info              json default '{}',
+    p_objects           json default null,
+    p_source            json default null,
+    p_is_unnamed_job    boolean default false
 )
 returns void
 language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_state kl_internal.states%rowtype := kl_internal.lock_state_row(
+    v_state   kl_internal.states%rowtype := kl_internal.lock_state_row(
         p_state, p_create => true, p_slice => p_slice
     );
+    v_changed text[];
 begin
     perform kl_internal.require_release();
     if (p_lane in ('native-slice', 'full-trunk-fallback')) is not true or exists (
@@ -29,26 +33,33 @@ begin
     end if;
     insert into kl_internal.apply_runs (
         state_id, id, from_no, actor, principal, source_serial, info, resources_planned, lane,
-        slice, who, git_commit, blocks
+        slice, who, git_commit, blocks, has_objects, source, is_unnamed_job
     )
     values (
         v_state.id, p_apply_id, v_state.version_no, p_actor, (kl_internal.caller()).principal,
         (kl_internal.current_version(v_state.id)).serial, coalesce(p_info, '{}'),
-        p_resources_planned, p_lane, p_slice, p_who, p_git_commit, p_blocks
+        p_resources_planned, p_lane, p_slice, p_who, p_git_commit, p_blocks, p_objects is not null,
+        p_source, p_is_unnamed_job
     )
     on conflict (state_id, id) do nothing;  -- the first response was lost
-    perform kl_internal.forget_readings(v_state.id, p_blocks);
+    v_changed := kl_internal.record_run_objects(v_state.id, p_apply_id, p_objects);
+    perform kl_internal.forget_readings(
+        v_state.id, case when p_objects is null then p_blocks else v_changed end
+    );
 end;
 $$;
 
 comment on function kl.begin_scoped_apply(
-    text, uuid, text, text, text, text, text[], integer, text, json
+    text, uuid, text, text, text, text, text[], integer, text, json, json, json, boolean
 ) is
 'Record that kl apply is about to start Terraform for a scope.
 
 p_slice: the slice in Terraform''s backend address. p_who: the Who of Terraform''s lock, or null if
 Terraform does not lock. That lock and its versions then belong to this run. p_blocks: the blocks
-that the plan changes.
+that the plan changes. p_objects: their objects, as [{"address", "deposed", "moved_from"}], or null
+if they are unknown. p_source: the client''s description of its branch and its uncommitted edits,
+which no view shows. p_is_unnamed_job: the run is a CI job without KL_ACTOR. The last three are for
+kl.last_runs.
 Locks: state row. Raises: KL001, KL101, KL102, KL206, KL309.';
 
 create or replace function kl.continue_scoped_apply(p_state text, p_apply_id uuid, p_slice text)
@@ -157,6 +168,31 @@ comment on function kl.last_applies(text, text[]) is
 
 git_branch: the edits of that commit that were not merged then, as kl recorded them.
 Raises: KL001, KL101, KL102, KL201, KL206.';
+
+-- Store the objects of a run's plan, and return their addresses.
+create or replace function kl_internal.record_run_objects(
+    p_state_id uuid,
+    p_run_id   uuid,
+    p_objects  json
+)
+returns text[]
+language sql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+    with spelled as (
+        select spelled.address, kl_internal.object_path(spelled.address, object.deposed) as path
+        from json_to_recordset(p_objects) as object (address text, deposed text, moved_from text)
+        cross join lateral (values (object.address), (object.moved_from)) as spelled (address)
+        where spelled.address is not null
+    ),
+    recorded as (
+        insert into kl_internal.run_objects (state_id, path_digest, run_id)
+        select p_state_id, kl_internal.text_digest(spelled.path), p_run_id
+        from spelled
+        on conflict do nothing  -- a repeated request, or a move to another object's old address
+    )
+    select array(select spelled.address from spelled);
+$$;
 
 -- The LockInfo, annotated if the lock belongs to a scoped apply. The fallback lane uses the
 -- ordinary address, so its lock is the first one with the announced name.

@@ -13,10 +13,11 @@ $$;
 comment on function kl.forget_readings(text, text[]) is
 'Make kl plan -changed refresh some blocks again, because a plan has found drift in them.
 
-Their receipts, and those of whole root modules, then count only for plans without a refresh.
+p_blocks may also have instances; the other instances of their blocks then stay read. The blocks''
+receipts, and those of whole root modules, count only for plans without a refresh.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
--- Forget that providers have read the objects of some blocks, because the real objects may differ
+-- Forget that providers have read some blocks or instances, because the real objects may differ
 -- from the stored ones without any write: a plan has found drift, or an apply is about to change
 -- them and may never save. The receipts stay, and still count for plans without a refresh.
 create or replace function kl_internal.forget_readings(p_state_id uuid, p_blocks text[])
@@ -38,8 +39,15 @@ begin
     update kl_internal.receipts as receipt
     set refreshed_no = null
     where receipt.state_id = p_state_id and receipt.refreshed_no is not null and (
-        receipt.address in (select unnest(p_blocks)) or starts_with(receipt.address, 'root:')
+        starts_with(receipt.address, 'root:') or kl_internal.address_path(receipt.address) in (
+            select kl_internal.config_path(given.address) from unnest(p_blocks) as given (address)
+        )
     );
+    delete from kl_internal.plan_readings as reading
+    where reading.state_id = p_state_id and reading.path_digest = any (array(
+        select kl_internal.text_digest(object.path)
+        from kl_internal.open_objects(p_state_id, v_paths) as object
+    ));
     update kl_internal.refresh_runs as run
     set confirmed = run.confirmed - v_paths
     where run.state_id = p_state_id and run.id in (

@@ -6,7 +6,8 @@ create or replace function kl_internal.last_object_changes(
     p_state_id uuid,
     p_slice    text,
     p_objects  json,
-    p_blocks   text[]
+    p_blocks   text[],
+    p_ignored  uuid[]
 )
 returns table (address text, paths text[], version_no bigint, run_id uuid, is_certain boolean)
 language plpgsql stable
@@ -45,15 +46,23 @@ begin
         from (values (given.address), (given.moved_from)) as spelled (address)
         where v_visible @> kl_internal.object_path(spelled.address, given.deposed)
     ) as named
-    cross join lateral kl_internal.last_change(p_state_id, named.paths, named.blocks) as change;
+    cross join lateral kl_internal.last_change(
+        p_state_id, named.paths, named.blocks, p_ignored
+    ) as change;
 end;
 $$;
 
 -- The last change of the object that is, or was, at one of these paths. p_blocks: its blocks.
+-- p_ignored: the runs that do not count.
 --
 -- A run that has succeeded has changed exactly the objects of its plan, so it needs no history. Any
 -- other write has changed the object only if the stored versions show that.
-create or replace function kl_internal.last_change(p_state_id uuid, p_paths text[], p_blocks text[])
+create or replace function kl_internal.last_change(
+    p_state_id uuid,
+    p_paths    text[],
+    p_blocks   text[],
+    p_ignored  uuid[]
+)
 returns table (version_no bigint, run_id uuid)
 language plpgsql stable rows 1
 set search_path = pg_catalog, pg_temp
@@ -66,6 +75,7 @@ declare
         join kl_internal.run_objects as planned
             on planned.state_id = p_state_id
             and planned.path_digest = kl_internal.text_digest(spelled.path)
+        where planned.run_id <> all (p_ignored)
     );
     v_write record;
 begin

@@ -12,6 +12,7 @@ create or replace function kl.last_runs(
     p_is_unnamed_job boolean default false,
     p_blocks         text[] default '{}',
     p_clean_commits  text[] default '{}',
+    p_ignored_runs   uuid[] default '{}',
     p_slice          text default ''
 )
 returns table (
@@ -42,7 +43,9 @@ begin
     return query
     with changes as (
         select change.*
-        from kl_internal.last_object_changes(v_state_id, p_slice, p_objects, p_blocks) as change
+        from kl_internal.last_object_changes(
+            v_state_id, p_slice, p_objects, p_blocks, p_ignored_runs
+        ) as change
         where not v_is_encrypted
         union all
         select change.*
@@ -81,16 +84,17 @@ begin
 end;
 $$;
 
-comment on function kl.last_runs(text, json, text, boolean, text[], text[], text) is
+comment on function kl.last_runs(text, json, text, boolean, text[], text[], uuid[], text) is
 'Find the runs of kl apply that last changed some objects, each with its commit and those objects.
 
 Creating, moving and destroying an object count as changes. Refreshes, bookkeeping, and drift that a
 run only stored do not. p_objects: [{"address", "deposed", "moved_from"}]. p_blocks: also all
 current objects of these blocks or modules. p_clean_commits: leave out an object that a plan of one
-of these commits has found unchanged since (kl.record_clean_plans). is_own: the run has the actor
-p_actor, apart from the host; all CI jobs without KL_ACTOR (p_is_unnamed_job) are one actor.
-is_certain: false if encrypted or pruned versions may hide a later change. source: as given to
-kl.record_run_changes, and otherwise null. An encrypted state is searched only for p_blocks.
+of these commits has found unchanged since (kl.record_clean_plans). p_ignored_runs: find
+the runs before these.
+is_own: the run has the actor p_actor, apart from the host; all CI jobs without KL_ACTOR
+(p_is_unnamed_job) are one actor. is_certain: false if encrypted or pruned versions may hide a later
+change. source: as given to kl.begin_scoped_apply. An encrypted state is searched only for p_blocks.
 Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
 
 -- Each runner of a pipeline has another host, and so may each laptop of one person.

@@ -21,7 +21,12 @@ begin
     if v_slice.narrower is distinct from (kl_internal.caller()).principal or exists (
         select from kl_internal.reservations as r
         where r.state_id = v_state.id and r.slice = p_slice and not r.waits
-    ) or exists (select unnest(p_writes || p_reads) except select unnest(v_all)) then
+    ) or exists (
+        select kl_internal.config_path(given.address)
+        from unnest(p_writes || p_reads) as given (address)
+        except
+        select kl_internal.config_path(own.address) from unnest(v_all) as own (address)
+    ) then
         raise exception using
             errcode = 'KL001', detail = json_build_object('slice', p_slice),
             message = 'the slice of a plan can be narrowed only once, by its creator, while it is '
@@ -43,6 +48,7 @@ comment on function kl.narrow_slice(text, text, text[], text[]) is
 'Narrow the slice of a finished plan, so that it reserves only the plan''s changes and their
 dependencies.
 
-Its other addresses stay visible to Terraform. Returns false if the slice has changed since it was
-created, or if the request is repeated: the plan must then be discarded.
+p_writes may have instances of its blocks. Its other objects stay visible to Terraform. Returns
+false if the objects that it reserves, or did before, have changed since it was created, or if the
+request is repeated: the plan must then be discarded.
 Locks: state row. Raises: KL001, KL101, KL102, KL205, KL206.';

@@ -15,7 +15,10 @@ begin
         and s.deleted_at is null;
     v_paths := (kl_internal.find_slice(v_state.id, p_slice)).writes;
     select
-        coalesce(array_agg(distinct held.address), '{}') as blocks,
+        coalesce(array_agg(distinct held.address) filter (where not held.is_instance), '{}')
+            as blocks,
+        coalesce(array_agg(distinct held.address) filter (where held.is_instance), '{}')
+            as instances,
         coalesce(array_agg(distinct held.address) filter (where held.is_new), '{}') as new_blocks
     into v_held
     from kl_internal.locked_blocks(v_state.id) as held
@@ -61,6 +64,7 @@ begin
             order by d.path
         ),
         'applying', v_held.blocks,
+        'applying_instances', v_held.instances,
         'creating', v_held.new_blocks
     );
 end;
@@ -71,19 +75,19 @@ comment on function kl.state_outline(text, text) is
 
 version_no: 0 if there is no state yet. instances: the count for each block that has several.
 deleted: objects that a refresh did not find, and that are still in the state. applying: the blocks
-and outputs that running scoped applies may write. creating: those of them that had no object when
-their run began.
+and outputs that running scoped applies may write. applying_instances: their instances, where an
+apply writes only those. creating: the blocks and outputs that had no object when their run began.
 Raises: KL001, KL002, KL101, KL102, KL205, KL206.';
 
--- The blocks and outputs that running scoped applies may write, for as long as they hold them.
+-- The blocks, instances and outputs that running scoped applies may write, while they hold them.
 create or replace function kl_internal.locked_blocks(p_state_id uuid)
-returns table (address text, is_new boolean)
+returns table (address text, is_instance boolean, is_new boolean)
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
     select
-        block.address,
-        not exists (
+        block.address, strpos(block.address, '[') > 0,
+        strpos(block.address, '[') = 0 and not exists (
             select
             from kl_internal.objects_at(
                 p_state_id, run.from_no,

@@ -5,7 +5,8 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
     v_state_id uuid := (kl_internal.find_state(p_state, 'state:read', p_slice)).id;
-    v_paths    kl_internal.paths := (kl_internal.find_slice(v_state_id, p_slice)).writes;
+    v_slice    kl_internal.slice_paths := kl_internal.find_slice(v_state_id, p_slice);
+    v_paths    kl_internal.paths := v_slice.writes + v_slice.seen;
 begin
     perform kl_internal.refuse_encrypted(kl_internal.current_version(v_state_id));
     return query
@@ -24,5 +25,5 @@ $$;
 comment on function kl.stored_providers(text, text) is
 'List the provider configurations that the state names, each with its resource blocks.
 
-p_slice: only the resources that this slice may write.
+p_slice: only the resources that this slice may write, or sees without a lock.
 Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';

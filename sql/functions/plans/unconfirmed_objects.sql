@@ -16,6 +16,25 @@ returns table (config_path text, needed_no bigint)
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
+    select owner.config_path, max(unconfirmed.needed_no)
+    from (
+        select object.block, max(object.needed_no) as needed_no
+        from kl_internal.unconfirmed_instances(p_state_id, p_paths) as object
+        group by object.block
+    ) as unconfirmed
+    cross join lateral kl_internal.block_of(p_state_id, unconfirmed.block) as owner
+    where kl_internal.has_real_objects(owner)
+    group by owner.config_path;
+$$;
+
+-- The same for each object. Inlined.
+create or replace function kl_internal.unconfirmed_instances(
+    p_state_id uuid,
+    p_paths    kl_internal.paths
+)
+returns table (address text, path text, block uuid, needed_no bigint)
+language sql stable
+as $$
     with last_refreshes as materialized (
         select distinct on (run.slice) run.from_no, run.to_no, run.confirmed
         from kl_internal.refresh_runs as run
@@ -26,31 +45,29 @@ as $$
         select drift.path
         from kl_internal.drift as drift
         where drift.watched_state = p_state_id and drift.kind = 'deleted'
-    ),
-    unconfirmed as (
-        select
-            object.block,
-            -- No receipt counts for an object that a refresh has looked for in vain.
-            max(case when lookup.is_missing then 9223372036854775807 else object.opened_no end)
-                as needed_no
-        from kl_internal.open_objects(p_state_id, p_paths) as object
-        cross join lateral (
-            select object.path in (select missing.path from missing)
-        ) as lookup (is_missing)
-        where lookup.is_missing or not exists (
-            select
-            from last_refreshes as run
-            where run.confirmed @> object.path
-                and (object.opened_no <= run.from_no or object.opened_no = run.to_no)
-        )
-        group by object.block
     )
-    select block.config_path, max(unconfirmed.needed_no)
-    from unconfirmed
-    cross join lateral kl_internal.block_of(p_state_id, unconfirmed.block) as block
-    -- The objects of the built-in provider exist only in the state.
-    where block.mode = 'managed' and block.type <> 'terraform_data'
-    group by block.config_path;
+    select
+        object.address, object.path, object.block,
+        -- No receipt counts for an object that a refresh has looked for in vain.
+        case when lookup.is_missing then 9223372036854775807 else object.opened_no end
+    from kl_internal.open_objects(p_state_id, p_paths) as object
+    cross join lateral (
+        select object.path in (select missing.path from missing)
+    ) as lookup (is_missing)
+    where lookup.is_missing or not exists (
+        select
+        from last_refreshes as run
+        where run.confirmed @> object.path
+            and (object.opened_no <= run.from_no or object.opened_no = run.to_no)
+    );
+$$;
+
+-- The objects of the built-in provider exist only in the state. Inlined.
+create or replace function kl_internal.has_real_objects(p_block kl_internal.blocks)
+returns boolean
+language sql immutable parallel safe
+as $$
+    select p_block.mode = 'managed' and p_block.type <> 'terraform_data';
 $$;
 
 -- The paths whose objects a refresh of p_paths has read. p_unread: the IDs of the others.

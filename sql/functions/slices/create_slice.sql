@@ -4,7 +4,8 @@ create or replace function kl.create_slice(
     p_writes    text[],
     p_reads     text[] default '{}',
     p_seen      text[] default '{}',
-    p_permanent boolean default true
+    p_permanent boolean default true,
+    p_hidden    text[] default '{}'
 )
 returns text
 language plpgsql volatile security definer
@@ -30,6 +31,10 @@ begin
     if p_writes = '{}' then
         raise exception using
             errcode = 'KL001', message = 'a slice needs at least one address', detail = '{}';
+    end if;
+    if p_permanent and p_hidden <> '{}' then
+        raise exception using
+            errcode = 'KL001', message = 'only a temporary slice can hide instances', detail = '{}';
     end if;
     foreach v_address in array p_writes || p_reads || p_seen loop
         if v_address !~ '^(module\.[^.\[\s*]+(\.|$))*((data\.)?[^.\[\s*]+\.[^.\[\s*]+)?$'
@@ -62,12 +67,12 @@ begin
     delete from kl_internal.slices as s
     where s.state_id = v_state.id and kl_internal.is_forgotten(s);
     insert into kl_internal.slices (
-        state_id, name, permanent, writes, reads, seen, serial_no, actor, narrower, base_no
+        state_id, name, permanent, writes, reads, seen, serial_no, actor, narrower, base_no, hidden
     )
     values (
         v_state.id, p_slice, p_permanent, p_writes, p_reads, p_seen, v_state.version_no,
         kl_internal.actor(), case when not p_permanent then (kl_internal.caller()).principal end,
-        v_state.version_no
+        v_state.version_no, p_hidden
     );
     return p_slice;
 exception
@@ -78,13 +83,14 @@ exception
 end;
 $$;
 
-comment on function kl.create_slice(text, text, text[], text[], text[], boolean) is
+comment on function kl.create_slice(text, text, text[], text[], text[], boolean, text[]) is
 'Create a slice: a named subset of a state that Terraform can use as a separate state.
 
 p_writes: the modules, resources and outputs that may change. p_reads: their dependencies. p_seen:
 addresses that only outputs depend on. A permanent slice has its own configuration and needs only
 p_writes. Once a permanent slice exists, the slice "rest" contains everything else. The permission
-state:read is enough to create a temporary slice, but not to write to it.
+state:read is enough to create a temporary slice, but not to write to it. p_hidden: the instances
+that a temporary slice lacks, although it has their blocks.
 Locks: state row. Raises: KL001, KL002, KL101, KL102, KL201, KL206, KL308.';
 
 -- Whether a slice belongs to a plan that will no longer be applied.

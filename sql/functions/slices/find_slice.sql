@@ -8,8 +8,9 @@ language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_slice kl_internal.slices%rowtype;
-    v_paths kl_internal.slice_paths := ('{(,)}', '{}', '{}', '{}');
+    v_slice  kl_internal.slices%rowtype;
+    v_paths  kl_internal.slice_paths := ('{(,)}', '{}', '{}', '{}');
+    v_hidden kl_internal.paths;
 begin
     if p_slice = '' then
         return v_paths;
@@ -30,6 +31,12 @@ begin
     v_paths.reads := kl_internal.instance_paths(p_state_id, v_slice.reads) - v_paths.writes;
     v_paths.seen := kl_internal.instance_paths(p_state_id, v_slice.seen)
         - v_paths.writes - v_paths.reads;
+    if v_slice.hidden <> '{}' then
+        v_hidden := kl_internal.paths_below(v_slice.hidden);
+        v_paths.writes := v_paths.writes - v_hidden;
+        v_paths.reads := v_paths.reads - v_hidden;
+        v_paths.seen := v_paths.seen - v_hidden;
+    end if;
     return v_paths;
 end;
 $$;

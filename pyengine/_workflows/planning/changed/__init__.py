@@ -1,7 +1,11 @@
 """The strategy of `-changed`: plan the blocks without a receipt, and those that they affect.
 
 Start with `strategy`, which chooses the scope and gives each block one of the `reasons`. It reads
-the `receipts` and the state's `outline`, adds cheap dependents from `downstream`, and follows the
-`drift` that a refresh finds. `locked` leaves out the blocks of a colleague's running apply.
-`narrowing` shrinks the locks of the apply, and `report` has the messages.
+the `receipts` and the state's `outline`, adds cheap dependents from `downstream` and the `affected`
+ones, and follows the `drift` that a refresh finds. `locked` leaves out the blocks of a colleague's
+running apply.
+
+In large blocks, `instances` chooses what to refresh from a probe and from earlier `readings`, and
+`surprises` checks the result. At the end, `storing` finds the drift that the apply saves,
+`recording` caches the results, and `report` has the messages.
 """

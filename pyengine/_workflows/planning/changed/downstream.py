@@ -6,16 +6,20 @@ dependents from the start is cheaper than that second round. This is only an opt
 """
 
 from collections.abc import Collection, Iterable
+from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node, is_root_output, show
 from pyengine._workflows.planning.changed.outline import Outline
 from pyengine._workflows.planning.root_module import RootModule
 
+# Planning this many instances costs less than one more round.
+_CHEAP: Final = 300
+# The same limit for a plan with a refresh, in which each instance takes requests to a cloud.
+_CHEAP_TO_REFRESH: Final = 10
 
-def cheap_to_plan(
-    root: RootModule, outline: Outline, start: Collection[Node], limit: int
-) -> list[Node]:
-    """Return all direct and indirect dependents of `start`, if they have at most `limit` instances.
+
+def cheap_to_plan(root: RootModule, outline: Outline, start: Collection[Node]) -> list[Node]:
+    """Return all direct and indirect dependents of `start`, if they have few instances.
 
     Otherwise, return only the nearest ones that have no instances, such as outputs.
     """
@@ -24,13 +28,13 @@ def cheap_to_plan(
     for node in root.dependents.reach(start, through_resources=True):
         dependents.append(node)
         instances += _count_instances(outline, [node])
-        if instances > limit:
+        if instances > _CHEAP:
             return [nearest for nearest in root.dependents.reach(start) if not nearest.is_object]
     return dependents
 
 
 def cheap_to_refresh(
-    root: RootModule, outline: Outline, start: Collection[Node], scope: Iterable[Node], limit: int
+    root: RootModule, outline: Outline, start: Collection[Node], scope: Iterable[Node]
 ) -> list[Node]:
     """Like `cheap_to_plan`, but also count the dependents' dependencies, which are refreshed too.
 
@@ -43,7 +47,7 @@ def cheap_to_refresh(
     for node in root.dependents.reach(start, through_resources=True):
         dependents.append(node)
         configuration.add_needs(needed, [node])
-        if _count_instances(outline, needed - planned) > limit:
+        if _count_instances(outline, needed - planned) > _CHEAP_TO_REFRESH:
             # Keep only the outputs that need no further object, since they cost nothing.
             outputs = filter(is_root_output, root.dependents.reach(start))
             dependents = [

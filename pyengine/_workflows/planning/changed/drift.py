@@ -1,8 +1,8 @@
 """Find the drift that a plan's refresh has detected, and which of it other blocks read.
 
 `-changed` skips a block that an earlier plan found unchanged, which drift can make untrue. So
-strategy.py uses these functions to widen the scope, to choose the refreshed blocks that an apply
-stores, and to make the next plan refresh a drifted block again.
+it uses these functions to widen the scope, to choose the refreshed objects that an apply stores,
+and to make the next plan refresh a drifted object again.
 
 A refresh often only turns null into an empty value. That is not drift, but it can change the result
 of an expression. So `find_refreshed` includes it, and `find_drift` does not.

@@ -4,13 +4,16 @@ That apply marks its blocks as not refreshed, and saves the state every 20 secon
 their receipts, as do their dependents, and its new blocks look like deleted ones. Planning any of
 them would wait for its lock, and then revert its change.
 
-A block that this checkout has edited stays in the scope, and so does one that the edit affects.
+A block that this checkout has edited stays in the scope, and so does one that the edit affects,
+unless a probe (instances.py) shows that it does not change.
 """
 
 from collections.abc import Container, Iterable, Mapping
+from functools import partial
 from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of
+from pyengine._workflows.configuration.units import unit_of
 from pyengine._workflows.planning.changed.outline import Outline
 from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
 from pyengine._workflows.planning.changed.receipts import Receipts
@@ -34,6 +37,8 @@ class LockedBlocks:
         self.created: set[Node] = set()
         # Those blocks that the state already has, and this configuration lacks.
         self.new_orphans: set[Node] = set()
+        # The blocks that a plan without a refresh has just found unchanged.
+        self._unchanged: set[Node] = set()
         # The blocks of the configuration that are left out, with the reason for planning each.
         self.left_out: dict[Node, PlanCause] = {}
 
@@ -59,9 +64,29 @@ class LockedBlocks:
         for node, cause in waiting.items():
             # An affected output can be computed after the apply, without a lock on what it reads.
             can_follow = is_root_output(node) and cause.reason is Reason.AFFECTED
-            if cause.reason in _UNEDITED or node in unedited or can_follow:
+            is_unaffected = node in self._unchanged and cause.reason is not Reason.AFFECTED
+            if cause.reason in _UNEDITED or node in unedited or is_unaffected or can_follow:
                 self.left_out[node] = cause
         return {node: cause for node, cause in causes.items() if node not in self.left_out}
+
+    def without_unchanged(
+        self, causes: Mapping[Node, PlanCause], changing: Iterable[Node]
+    ) -> dict[Node, PlanCause]:
+        """Leave out the waiting blocks in whose unit a probe has found no change, even if edited.
+
+        One data file often feeds both the colleague's block and the one that this plan changes.
+        """
+        unit = partial(unit_of, self._root.configuration)
+        units = set(map(unit, changing))
+        for node, cause in causes.items():
+            if unit(node) not in units and self._would_wait(node):
+                self._unchanged.add(node)
+                self.left_out[node] = cause
+        return {node: cause for node, cause in causes.items() if node not in self.left_out}
+
+    def has_waiting(self, nodes: Iterable[Node]) -> bool:
+        """Return whether any of the nodes needs a locked block."""
+        return any(map(self._would_wait, nodes))
 
     def without_waiting(self, nodes: Iterable[Node]) -> list[Node]:
         """Return the nodes that need no locked block. Saving a round is not worth a conflict."""

@@ -23,5 +23,7 @@ class Outline(Struct, frozen=True):
     # The blocks and outputs that running scoped applies may write. The plan leaves them out where
     # it can, to avoid waiting for their locks.
     applying: list[str] = []
-    # Those of them that had no object when their run began.
+    # Their instances, where an apply writes only those.
+    applying_instances: list[str] = []
+    # The blocks and outputs that had no object when their run began.
     creating: list[str] = []

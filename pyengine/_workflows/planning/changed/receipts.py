@@ -12,7 +12,7 @@ is checked after the plan.
 import os
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -27,7 +27,12 @@ from pyengine._workflows.configuration.fingerprints import (
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.provider_graph import without_default_host
 from pyengine._workflows.configuration.variables import Variables
-from pyengine._workflows.planning.changed.drift import find_drift, sources_among
+from pyengine._workflows.planning.changed.drift import (
+    Drift,
+    find_drift,
+    find_read_drift,
+    sources_among,
+)
 from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.terraform.binary import TerraformBinary
@@ -107,32 +112,56 @@ class Receipts:
         Such a receipt allows no skip, except while another run holds a dependency (locked.py).
         """
         digests = {node: self._texts[node] for node in volatile if node in self._texts}
-        return digests.keys() - self._unmatched(digests).keys()
+        return self.find_marked(digests)
 
-    def record(self, blocks: Iterable[Node], state: PriorState, version_no: int) -> None:
-        """Store the receipts of these blocks, if the state is still at `version_no`."""
+    def find_read_drift(self, changing: set[Node], drift: Drift) -> set[Node]:
+        """Return the blocks whose drifted attributes the changing blocks read."""
+        configured = changing.intersection([*self.digests, *self.volatile]) if drift else ()
+        return find_read_drift(self.fingerprints, configured, drift)
+
+    def find_marked(self, marks: Mapping[Node, bytes]) -> set[Node]:
+        """Return the blocks for which `mark` has stored these digests."""
+        return marks.keys() - self._unmatched(marks).keys()
+
+    def mark(self, marks: Iterable[tuple[Node, bytes]], version_no: int) -> None:
+        """Store a digest for some blocks, as receipts that hold for any state and allow no skip."""
+        receipts = (_describe_mark(node, digest) for node, digest in marks)
+        self._store(receipts, version_no, refreshed=False)
+
+    def record(
+        self, blocks: Iterable[Node], state: PriorState, version_no: int, *, refreshed: bool = False
+    ) -> None:
+        """Store the receipts of these blocks, if the state is still at `version_no`.
+
+        `refreshed` says that the plan has read all their objects.
+        """
+        receipts = self._describe(blocks, state, find_drift(state) if refreshed else {})
+        self._store(receipts, version_no, refreshed=refreshed)
+
+    def _store(
+        self, receipts: Iterable[dict[str, Any]], version_no: int, *, refreshed: bool
+    ) -> None:
+        send = partial(
+            self._root.state.call, "record_receipts", version_no=version_no, refreshed=refreshed
+        )
         batch, size = [], 0
-        for receipt in self._describe(blocks, state):
+        for receipt in receipts:
             batch.append(receipt)
             size += 1 + len(receipt["reads"])
             if size >= _BATCH:
-                self._store(batch, version_no)
+                send(receipts=batch)
                 batch, size = [], 0
         if batch:
-            self._store(batch, version_no)
+            send(receipts=batch)
 
-    def _store(self, batch: list[dict[str, Any]], version_no: int) -> None:
-        self._root.state.call(
-            "record_receipts", version_no=version_no, receipts=batch, refreshed=self._refreshes
-        )
-
-    def _describe(self, blocks: Iterable[Node], state: PriorState) -> Iterator[dict[str, Any]]:
+    def _describe(
+        self, blocks: Iterable[Node], state: PriorState, drift: Drift
+    ) -> Iterator[dict[str, Any]]:
         """Yield the receipts of some blocks, in the form that kl.record_receipts takes."""
         with_data = self._with_data(state)
-        drift = find_drift(state) if self._refreshes else {}
         for node in blocks:
             if node in self._texts:
-                yield {"address": show(node), "reads": [], "digest": self._texts[node].hex()}
+                yield _describe_mark(node, self._texts[node])
             if node not in self.digests:
                 continue
             is_stored = node.kind == "resource" or is_root_output(node)
@@ -176,6 +205,10 @@ class Receipts:
                 node = nodes[start + row["no"] - 1]  # "no" is the position in the batch, from 1
                 found[node] = _CAUSES[row["reason"]]
         return found
+
+
+def _describe_mark(node: Node, digest: bytes) -> dict[str, Any]:
+    return {"address": show(node), "reads": [], "digest": digest.hex()}
 
 
 def find_full_plan_reason(

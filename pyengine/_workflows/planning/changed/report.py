@@ -13,6 +13,7 @@ from typing import Protocol
 
 from pyengine._workflows.configuration.addresses import Node, addresses, is_root_output, show
 from pyengine._workflows.notices import RoutineNotice
+from pyengine._workflows.planning.changed.instances import InstanceChoice
 from pyengine._workflows.planning.changed.outline import Outline
 from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
 from pyengine._workflows.planning.guards.reverts.messages import advise_update
@@ -41,6 +42,8 @@ class ChangedResult(Protocol):
     refreshes: bool
     # Why each block is in the scope.
     causes: dict[Node, PlanCause]
+    # The instances that were refreshed in large blocks, if a probe has chosen them.
+    choice: InstanceChoice | None
 
     def omitted(self, last: Round) -> set[Node]:
         """Return the unedited blocks that are not planned, because another run holds them."""
@@ -62,6 +65,7 @@ def notices(changed: ChangedResult, last: Round, request: Request) -> Iterator[s
     planned = sum(node.is_object for node in last.cut.keep) if last.cut else len(objects)
     if explain and last.cut:
         yield from map(RoutineNotice, _explain(changed, last.cut.keep))
+        yield from map(RoutineNotice, changed.choice.explain() if changed.choice else ())
     share = f"{planned + len(deleted)} of {len(objects) + len(deleted)} blocks"
     kind = "scoped plan" if last.cut else "unscoped plan"
     yield RoutineNotice(f"{root.binary.name} planned {share} ({last.lane if explain else kind})")

@@ -6,10 +6,12 @@ A volatile block, such as a data source, is planned despite any receipt.
 2. In each round, Terraform plans a cut. If no cut is possible or worthwhile, it plans the whole
    root module.
 3. If the plan affects blocks outside the cut, `revise` adds them for another round.
-4. After the last round, `record` stores receipts for the unchanged blocks.
+4. If a plan with a refresh has a large block, those rounds are only probes. A further round then
+   refreshes the instances that change (instances.py).
+5. After the last round, `record` stores receipts for the unchanged blocks.
 
 Without a refresh, the result has the same changes as `terraform plan -refresh=false`. With one, the
-planned blocks and their dependents have the same changes as in `terraform plan`.
+planned objects and their dependents have the same changes as in `terraform plan`.
 """
 
 from collections.abc import Collection, Iterable
@@ -18,41 +20,34 @@ from typing import Final
 
 import msgspec
 
-from pyengine._workflows.configuration.addresses import (
-    Node,
-    addresses,
-    parse_target,
-)
+from pyengine._workflows.configuration.addresses import Node, addresses, node_of, parse_target
 from pyengine._workflows.configuration.cut import Cut, Scope, cut
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.changed import downstream, report
-from pyengine._workflows.planning.changed.drift import (
-    Drift,
-    find_drift,
-    find_read_drift,
-    find_refreshed,
-)
+from pyengine._workflows.planning.changed.affected import find_affected
+from pyengine._workflows.planning.changed.drift import find_refreshed
+from pyengine._workflows.planning.changed.instances import InstanceChoice, is_large
 from pyengine._workflows.planning.changed.locked import LockedBlocks
-from pyengine._workflows.planning.changed.narrowing import narrow_slice
 from pyengine._workflows.planning.changed.outline import Outline
+from pyengine._workflows.planning.changed.readings import Readings
 from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
 from pyengine._workflows.planning.changed.receipts import Receipts, find_full_plan_reason
-from pyengine._workflows.planning.dependents import find_impacts
+from pyengine._workflows.planning.changed.recording import Recorder
+from pyengine._workflows.planning.changed.storing import (
+    find_drift_to_store,
+    find_refreshed_to_store,
+)
+from pyengine._workflows.planning.changed.surprises import find_surprise
 from pyengine._workflows.planning.guards import accounts
 from pyengine._workflows.planning.guards.verdict import Guard, Objection
+from pyengine._workflows.planning.narrowing import Locking, Reservation, find_reservation
 from pyengine._workflows.planning.orphans import Orphans
 from pyengine._workflows.planning.request import FULL_BY_CHOICE, Request
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import Coverage, Round
-from pyengine._workflows.planning.scratch_checks import find_other_provider
-from pyengine._workflows.planning.state_client import bookkeeping
 from pyengine._workflows.terraform import flags as terraform_flags
 
-# Planning this many instances costs less than one more round.
-_CHEAP: Final = 300
-# The same limit for a plan with a refresh, in which each instance takes requests to a cloud.
-_CHEAP_TO_REFRESH: Final = 10
 # For a scope with more blocks than this, a cut pays only if it removes at least half of all blocks.
 _LARGE_SCOPE: Final = 1000
 # These data sources often package source code, so their values change with every edit of it.
@@ -80,6 +75,18 @@ class ChangedScope:
         self._takes_precautions = True
         if not self.outline.may_write:
             self.flags.insert(0, "-lock=false")  # a lock needs state:write
+        self._locking = Locking(root, self.flags)
+
+        # Whether the rounds may still become probes, whether they are, and the result of those.
+        self._may_probe = self.refreshes and not (
+            request.is_destroy or terraform_flags.narrows_plan(self.flags)
+        )
+        self._is_probing = False
+        self.choice: InstanceChoice | None = None
+        # Whether the latest round was a probe or had targets, without waiting for a lock.
+        self._took_shortcut = False
+        # The version before the earliest round on which the final plan rests.
+        self._seen_no = self.outline.version_no
 
         self._full_plan_reason = self.orphans.unknown or find_full_plan_reason(
             root.configuration, variables, root.binary
@@ -96,7 +103,7 @@ class ChangedScope:
 
     def _choose(self, receipts: Receipts) -> None:
         """Fill `causes` for the first round, or set the reason for a full plan."""
-        missing = receipts.missing() if self.outline.version_no else None
+        missing = self._find_missing(receipts) if self.outline.version_no else None
         if missing is None or (missing and not self.outline.has_receipts):
             self._full_plan_reason = "no results of earlier plans are cached"
             return
@@ -108,25 +115,42 @@ class ChangedScope:
         self.causes = self._locked.filter(receipts, missing | volatile)
         for address in terraform_flags.values(self.flags, "-replace"):
             self._add([parse_target(address, "-replace").node], PlanCause(Reason.REPLACE))
+        self._add(map(node_of, self._request.reviewed), PlanCause(Reason.REVIEWED))
+        self._probe_if_worthwhile(receipts)
 
         # Most data sources return the same values again, for which their dependents have receipts.
         likely_to_change = [
             node
             for node in self.causes
             if node in missing or node.kind != "data" or node.key.startswith(_READ_CODE)
+            if self.causes[node].reason is not Reason.REVIEWED
         ]
         self._add_precautions(self._cheap_dependents(likely_to_change))
-        self._add(self._request.reviewed, PlanCause(Reason.REVIEWED))
+
+    def _find_missing(self, receipts: Receipts) -> dict[Node, PlanCause]:
+        """Return the blocks without a receipt, except those that were read instance by instance."""
+        missing = receipts.missing()
+        unread = [node for node, cause in missing.items() if cause.reason is Reason.UNREAD]
+        read = Readings(self.root, receipts).find_read(unread)
+        return {node: cause for node, cause in missing.items() if node not in read}
+
+    def _probe_if_worthwhile(self, receipts: Receipts) -> None:
+        """Find the changes first, if a refresh of the scope would be costly or meet a lock."""
+        if self._may_probe:
+            has_large = any(
+                is_large(self.outline, node)
+                for node in self.causes.keys() & receipts.digests.keys()
+            )
+            if has_large or self._locked.has_waiting(self.causes):
+                self._may_probe, self._is_probing = False, True
 
     def _cheap_dependents(self, start: Collection[Node]) -> list[Node]:
         """Return the dependents that cost less to plan now than a further round would."""
-        if not self.refreshes:
-            return downstream.cheap_to_plan(self.root, self.outline, start, _CHEAP)
+        if self._is_probing or not self.refreshes:
+            return downstream.cheap_to_plan(self.root, self.outline, start)
         if self._request.reviewed:
             return []  # refreshing further blocks could bring drift that nobody has reviewed
-        return downstream.cheap_to_refresh(
-            self.root, self.outline, start, self.causes, _CHEAP_TO_REFRESH
-        )
+        return downstream.cheap_to_refresh(self.root, self.outline, start, self.causes)
 
     def cut(self) -> Cut:
         """Cut to the scope, and to the objects that only the state has. Raises FallbackError."""
@@ -144,23 +168,46 @@ class ChangedScope:
         # The former dependents of a deleted resource decide the order of its destruction.
         users = {node for node in orphans.dependents(orphans.deleted) if node in configuration}
         also = orphans.providers(removed) | users
+        choice = self._partial_choice
         scope = Scope(
-            frozenset(self.causes),
+            choice.scope() if choice else frozenset(self.causes),
             frozenset(removed),
             frozenset(also),
             sources=orphans.sources(removed),
         )
         chosen = cut(configuration, self.root.statements, scope)
         deferred = self._locked.outputs_to_defer(self.causes, chosen.keep)
-        return replace(chosen, skipped_outputs=deferred)
+        targets = choice.targets(chosen) if choice else []
+        chosen = self._locking.decide(
+            replace(chosen, skipped_outputs=deferred, is_probe=self._is_probing, targets=targets)
+        )
+        self._took_shortcut = bool(chosen.is_probe or targets) and not chosen.takes_lock
+        return chosen
+
+    @property
+    def _partial_choice(self) -> InstanceChoice | None:
+        """Return the result of the probe, if it lets the final plan leave out instances."""
+        return self.choice if self.choice and self.choice.chosen else None
 
     def drop_precautions(self) -> bool:
         """Plan only the dependents that a round shows to be affected, from now on."""
         self._takes_precautions = False
+        return self._remove_precautions()
+
+    def _remove_precautions(self) -> bool:
         needed = {node: cause for node, cause in self.causes.items() if cause != _DOWNSTREAM}
         had_precautions = len(needed) < len(self.causes)
         self.causes = needed
         return had_precautions
+
+    def drop_shortcuts(self) -> bool:
+        """Plan whole blocks with a refresh, if the failed round has not done that."""
+        if self._took_shortcut:
+            self._remove_precautions()
+            self._is_probing = False
+            if self.choice:
+                self.choice.give_up("the plan of some instances failed")
+        return self._took_shortcut
 
     def targets(self, *, native: bool) -> list[str]:  # noqa: ARG002
         """Return none: the fallback is the full plan."""
@@ -172,25 +219,63 @@ class ChangedScope:
         receipts = self._receipts
         if receipts is None:
             return False
-        before = self.outline
-        self.outline = self._read_outline()
-        state_changed = before.version_no != self.outline.version_no
+        before, self.outline = self.outline, self._read_outline()
+        if last.cut is None:
+            self.choice = None
+        if self._partial_choice is None:
+            self._seen_no = before.version_no
 
-        if last.cut:
-            is_wider = self._widen(receipts, last, last.cut, state_changed=state_changed)
+        if last.cut and self._plans_again(receipts, last, last.cut, before):
+            return True
+        self.record(last)
+        return False
+
+    def _plans_again(self, receipts: Receipts, last: Round, chosen: Cut, before: Outline) -> bool:
+        """Prepare the round that must follow the plan of a cut. Return whether there is one."""
+        if choice := self._partial_choice:
+            if self._revise_choice(receipts, choice, last):
+                return True
+        else:
+            state_changed = before.version_no != self.outline.version_no
+            is_wider = self._widen(receipts, last, chosen, state_changed=state_changed)
             if is_wider or self.outline.outputs != before.outputs:
                 return True
-            if self._request.will_apply and not self._narrow(receipts, last, last.cut):
-                return True
 
-        if state_changed:
-            self._require_refresh_of_drift(receipts, last)
-            self.root.reporter.notice(
-                "no results were cached, because the state changed during the plan"
-            )
-        else:
-            self.record(last)
-        return False
+        reservation = self._find_reservation(receipts, last, chosen)
+        if self._locking.must_wait(chosen, reservation):
+            self._prepare_to_wait()
+            return True
+        if chosen.is_probe:
+            self._choose_instances(receipts, last)
+            return True
+        return self._request.will_apply and not self._narrow(last, chosen, reservation)
+
+    def _prepare_to_wait(self) -> None:
+        """Let a probe wait for the lock, so that a refresh is not repeated under it."""
+        if self._may_probe:  # only the refresh may have shown a colleague's unsaved change
+            self._locking.try_without_lock()
+        if self._may_probe or self.choice:
+            self._may_probe, self._is_probing, self.choice = False, True, None
+
+    def _choose_instances(self, receipts: Receipts, probe: Round) -> None:
+        """End the probes, and choose what the final plan refreshes."""
+        self._is_probing, self._rounds = False, 0
+        self._remove_precautions()
+        changing = {change.node for change in probe.plan.changes}
+        self._add(changing, PlanCause(Reason.NEEDED))
+        self.causes = self._locked.without_unchanged(self.causes, changing)
+        self.choice = InstanceChoice(
+            self.root, receipts, self.outline, probe, self.causes, self._request.reviewed
+        )
+
+    def _revise_choice(self, receipts: Receipts, choice: InstanceChoice, last: Round) -> bool:
+        """Check a plan of some instances. Return whether more of them must be planned."""
+        if surprise := find_surprise(self.root, choice, last):
+            choice.give_up(surprise)
+            affected = find_affected(self.root, receipts, last, find_refreshed(last.plan.state))
+            self.causes = self._locked.filter(receipts, affected) | self.causes
+            return True
+        return choice.revise(last)
 
     def _widen(self, receipts: Receipts, last: Round, chosen: Cut, *, state_changed: bool) -> bool:
         """Add the blocks that read a value which this plan changes. Return whether the scope grew.
@@ -202,19 +287,28 @@ class ChangedScope:
             self.orphans = Orphans(self.root)
         required = self._locked.update(self.outline, self.orphans)
         if state_changed:
-            required |= receipts.missing()
+            required |= self._find_missing(receipts)
         if self.outline.version_no:
             with_new_data = receipts.missing_for_data(last.plan.state)
             required = dict.fromkeys(with_new_data, PlanCause(Reason.DATA)) | required
-        required |= self._affected(receipts, last, self._refreshed(last))
+        refreshed = (
+            find_refreshed(last.plan.state) if self.refreshes and not chosen.is_probe else {}
+        )
+        required |= find_affected(self.root, receipts, last, refreshed)
         required = self._locked.filter(receipts, required)
 
         # A dependent that was planned as a precaution now has a precise reason.
         for node, cause in required.items():
             if self.causes.get(node) == _DOWNSTREAM:
                 self.causes[node] = cause
-        added = {node: cause for node, cause in required.items() if node not in chosen.keep}
+        # -skip-reverts removes the outputs that it computes after the apply.
+        planned = chosen.keep.union(self.causes) if chosen.skips_reverts else chosen.keep
+        added = {node: cause for node, cause in required.items() if node not in planned}
         self.causes |= added
+        if chosen.is_probe:  # the final plan lacks the precautions that have brought some of these
+            self.causes = required | self.causes
+        elif added:
+            self._probe_if_worthwhile(receipts)
 
         # If the changes keep spreading, taking all dependents is cheaper than further rounds.
         if self.refreshes and self._rounds < _FRUGAL_ROUNDS:
@@ -262,20 +356,10 @@ class ChangedScope:
 
     def drift_to_store(self, last: Round) -> set[Node]:
         """Return the blocks that an apply stores although the plan has no change for them."""
-        if not self.refreshes:
-            return set()
-        state = last.plan.state
-        lost = {node for node, _ in state.lost_objects()}
-        drifted = set(find_drift(state))
-        if last.cut is None:
-            return drifted
-        # Storing drift takes a write lock. Avoid that for dependencies and for unedited blocks,
-        # which colleagues may need at the same time.
-        edited = {node for node, cause in self.causes.items() if cause.reason is Reason.INPUT}
-        changing = [
-            change.node for change in last.plan.changes if change.node in self.root.configuration
-        ]
-        return lost | ((drifted & edited) - self.root.configuration.closure(changing))
+        return find_drift_to_store(self.root, last, self._edited()) if self.refreshes else set()
+
+    def _edited(self) -> set[Node]:
+        return {node for node, cause in self.causes.items() if cause.reason is Reason.INPUT}
 
     def verify(self, last: Round) -> bool:
         """Return whether the plan equals the full plan, and drop contradicted receipts."""
@@ -283,87 +367,29 @@ class ChangedScope:
 
     def record(self, last: Round) -> None:
         """Store receipts for the planned blocks that neither change nor read a changing value."""
-        receipts, configuration = self._receipts, self.root.configuration
-        if not (receipts and self.outline.may_write and self.outline.version_no):
-            return
-        pending_drift = self._require_refresh_of_drift(receipts, last)
-        directories = {configuration.module(module) for module in configuration.modules}
-        if self._variables.was_edited() or any(directory.was_edited() for directory in directories):
-            self.root.reporter.notice(
-                "no results were cached, because a file changed during the plan"
-            )
-            return
-        objects = [] if last.cut else configuration.objects  # `plan_cut` has checked a cut
-        if reason := find_other_provider(configuration, last.plan, objects):
-            self.root.reporter.notice(f"no results were cached, because {reason}")
-            return
-
-        may_change = self.root.statements.connected(change.node for change in last.plan.changes)
-        may_change.update(self._affected(receipts, last), last.outdated, pending_drift)
-        # An edit of a data source shows only in the changes of its dependents.
-        if receipts.volatile:
-            needed = configuration.closure(node for node in may_change if node in configuration)
-            may_change |= needed.intersection(receipts.volatile)
-        planned = last.cut.keep if last.cut else {*receipts.digests, *receipts.volatile}
-        with bookkeeping(self.root.reporter, "cache the results of this plan"):
-            receipts.record(planned - may_change, last.plan.state, self.outline.version_no)
-
-    def _require_refresh_of_drift(self, receipts: Receipts, last: Round) -> set[Node]:
-        """Make the next plan refresh the drifted blocks that a change depends on, and return them.
-
-        Otherwise their earlier receipts would hide that change from the next plan.
-        """
-        drift = find_drift(last.plan.state) if self.refreshes and self.outline.may_write else {}
-        if not drift:
-            return set()
-        changing = {change.node for change in last.plan.changes}
-        pending = _drift_read_by(changing, receipts, drift) | (changing & drift.keys())
-        if pending:
-            with bookkeeping(self.root.reporter, "record the drift that this plan has found"):
-                self.root.state.call("forget_readings", blocks=addresses(pending))
-        return pending
+        if self._receipts:
+            choice = self._partial_choice if last.cut else None
+            recorder = Recorder(self.root, self._variables, self._receipts, self.refreshes)
+            recorder.record(last, self.outline, self._seen_no, self._edited(), choice)
 
     def has_state_changed(self) -> bool:
         """Return whether the state was written since the last round."""
         return self._read_outline().version_no != self.outline.version_no
 
-    def _refreshed(self, last: Round) -> Drift:
-        """Return the attributes that the refresh has changed, even if only from null to empty."""
-        return find_refreshed(last.plan.state) if self.refreshes else {}
+    def _find_reservation(self, receipts: Receipts, last: Round, chosen: Cut) -> Reservation:
+        """Return what an apply of the plan would lock."""
+        if self._request.is_recursive and not last.needs_apply:
+            return Reservation.whole(chosen)  # its result counts for all of the root module
+        if chosen.is_probe or not self.refreshes:
+            return find_reservation(self.root, self.orphans, last)
+        drifted, whole = find_refreshed_to_store(receipts, last, self.drift_to_store(last))
+        return find_reservation(self.root, self.orphans, last, drifted, whole)
 
-    def _affected(
-        self, receipts: Receipts, last: Round, refreshed: Drift | None = None
-    ) -> dict[Node, PlanCause]:
-        """Return the blocks that read a value or a file which this plan changes."""
-        dependents = self.root.dependents
-        # The search stops at these data sources, since their dependents have receipts for their
-        # values. It continues through those that only compute (`fingerprints.PURE`).
-        always_read = {node for node in receipts.volatile if node.kind == "data"}
-        impacts = find_impacts(dependents, last.plan.changes, always_read, refreshed)
-        found = {
-            node: PlanCause(Reason.AFFECTED, impact.reason) for node, impact in impacts.items()
-        }
-        for node in [node for node in found if node.kind == "import"]:
-            imported_block = self.root.statements.ends[node]["to"]
-            found[imported_block] = found[node]
-
-        file_users = receipts.fingerprints.users_of_written_files()
-        for node in (*file_users, *dependents.reach(file_users)):
-            found[node] = PlanCause(Reason.WRITTEN_FILE)
-        return {node: cause for node, cause in found.items() if node in receipts.digests}
-
-    def _narrow(self, receipts: Receipts, last: Round, chosen: Cut) -> bool:
-        """Let the apply lock only the blocks that it needs. Return False if the plan is stale."""
-        drifted = self.drift_to_store(last)
-        if not (last.needs_apply or drifted):
-            return True
-        changing = {change.node for change in last.plan.changes}
-        # The server drops the refreshed values of blocks that the apply only reads. So a dependency
-        # is written, too, if a change uses one of those values.
-        if refreshed := self._refreshed(last):
-            drifted |= _drift_read_by(changing, receipts, refreshed)
-        to_store = changing | last.outdated | drifted
-        return narrow_slice(self.root, self.orphans, last, chosen, to_store)
+    def _narrow(self, last: Round, chosen: Cut, reservation: Reservation) -> bool:
+        """Let the apply lock only what it needs. Return False if the plan is stale."""
+        if last.needs_apply or self.drift_to_store(last):
+            return self._locking.narrow(last, reservation)
+        return chosen.takes_lock or self._locking.narrow(last, Reservation.whole(chosen))
 
     def _add_precautions(self, dependents: Iterable[Node]) -> None:
         if self._takes_precautions:
@@ -377,9 +403,3 @@ class ChangedScope:
     def _read_outline(self) -> Outline:
         found = self.root.state.call("state_outline", slice=self.root.state.slice_name)
         return msgspec.convert(found, Outline)
-
-
-def _drift_read_by(changing: set[Node], receipts: Receipts, drift: Drift) -> set[Node]:
-    """Return the blocks whose drifted attributes the changing blocks read."""
-    configured = changing.intersection([*receipts.digests, *receipts.volatile])
-    return find_read_drift(receipts.fingerprints, configured, drift)

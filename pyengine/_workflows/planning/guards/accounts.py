@@ -38,7 +38,11 @@ def find_wrong_account(root: RootModule, last: Round, request: Request) -> str |
     if not request.refreshes or request.accept_deletions:
         return None
     lost = set(filter(_has_account, last.plan.state.lost_providers(_forgotten(last.plan))))
-    samples = _choose_samples(root, last.plan, last.cut.keep, lost) if last.cut else {}
+    samples = {}
+    if last.cut:
+        # With targets, the blocks of the plan also have instances that it has not read.
+        read_whole = set() if last.cut.targets else last.cut.keep
+        samples = _choose_samples(root, last.plan, read_whole, lost)
 
     sample = list(chain.from_iterable(samples.values()))
     if sample:

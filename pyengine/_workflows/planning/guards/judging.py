@@ -142,6 +142,7 @@ def _modes_of(request: Request) -> set[Mode]:
         Mode.FILES: bool(request.files),
         Mode.TARGETS: bool(request.targets),
         Mode.CHANGED: request.changed,
+        Mode.SKIP_REVERTS: request.skip_reverts,
         Mode.RECURSIVE: request.is_recursive,
         Mode.REVIEW: request.has_review,
         Mode.DESTROY: request.is_recursive and request.is_destroy,
@@ -196,7 +197,8 @@ def _check_reverts(case: Case) -> str | None:
     # A plain -recursive has no scope, and the summary of a review has shown the warning.
     if case.request.full or case.request.has_review:
         return None
-    return name_stopping_reverts(case.root, case.reverts)
+    can_skip = not (case.request.is_recursive or case.request.targets)
+    return name_stopping_reverts(case.root, case.reverts, can_skip=can_skip)
 
 
 def _check_overlap(case: Case) -> str | None:
@@ -223,6 +225,7 @@ def _guard_of(link: Link) -> Guard:
 CHECKS: Final[Mapping[Guard, Callable[[Case], str | None]]] = {
     Guard.OTHER_INPUTS: lambda case: case.name_other_inputs(),
     Guard.STILL_READ: lambda case: case.name_readers(),
+    Guard.NOT_SKIPPED: partial(_check_scope, Guard.NOT_SKIPPED),
     Guard.OUTSIDE_SCOPE: partial(_check_scope, Guard.OUTSIDE_SCOPE),
     Guard.REVERT: _check_reverts,
     Guard.INCOMPLETE: partial(_check_scope, Guard.INCOMPLETE),

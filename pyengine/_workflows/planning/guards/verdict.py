@@ -55,6 +55,7 @@ class Guard(Enum):
 
     OTHER_INPUTS = "would have another state, or other files or variables, than the review"
     STILL_READ = "would destroy a root that another one reads"
+    NOT_SKIPPED = "has a revert that cannot be left out, or has nothing else"
     OUTSIDE_SCOPE = "needs a change outside its scope"
     REVERT = "reverts another actor's apply, whose edits this checkout lacks"
     INCOMPLETE = "may break dependents outside its scope"
@@ -78,6 +79,7 @@ class Mode(StrEnum):
     TARGETS = "-target"
     # This includes -recursive, which plans every root module as with -changed.
     CHANGED = "-changed"
+    SKIP_REVERTS = "-skip-reverts"
     RECURSIVE = "-recursive"
     REVIEW = "-recursive FILE"
     DESTROY = "-recursive -destroy"
@@ -116,6 +118,13 @@ RULES: Final[Mapping[Guard, Rule]] = {
         plan=WARNS,
         override=IGNORE_OTHER_STATES,
         only_with=(Mode.DESTROY,),
+    ),
+    Guard.NOT_SKIPPED: Rule(
+        prompt=STOPS,
+        unattended=STOPS,
+        plan=WARNS,
+        plan_to_save=STOPS,
+        only_with=(Mode.SKIP_REVERTS,),
     ),
     Guard.OUTSIDE_SCOPE: Rule(
         prompt=STOPS,

@@ -17,13 +17,14 @@ orphans in the scope, and `scope.partial` the blocks of which only some instance
 
 from collections.abc import Iterable
 from dataclasses import replace
-from typing import Self
+from typing import Final, Self
 
 from pyengine._workflows.configuration.addresses import (
     Node,
     addresses,
     enclosing,
     is_root_output,
+    node_of,
     parent,
     parse_target,
     show,
@@ -39,6 +40,7 @@ from pyengine._workflows.planning.lock_access import explain_refused_lock
 from pyengine._workflows.planning.named import report
 from pyengine._workflows.planning.named.selection import Selection
 from pyengine._workflows.planning.named.written_files import WrittenFiles
+from pyengine._workflows.planning.narrowing import Locking, find_reservation
 from pyengine._workflows.planning.orphans import Orphans
 from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.root_module import RootModule
@@ -46,6 +48,9 @@ from pyengine._workflows.planning.rounds import Coverage, Round
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.plan import PlannedChange
 from pyengine.errors import KilolockError
+
+# After this many, a plan locks whole blocks, so that colleagues cannot make it stale again.
+_MOST_STALE_PLANS: Final = 3
 
 
 class NamedScope:
@@ -78,6 +83,8 @@ class NamedScope:
         # The unchanged dependencies whose `create_before_destroy` the apply must store.
         self._reordered: set[Node] = set()
         self._written_files = WrittenFiles(root.configuration)
+        self._locking = Locking(root, self.flags)
+        self._stale_plans = 0
 
         self._input_dependents: dict[Node, Impact] = {}
         for source in sorted(inputs):
@@ -111,7 +118,11 @@ class NamedScope:
         outputs = configuration.root("output")
         chosen = cut(configuration, self.root.statements, scope, self.held, outputs)
         reordered = (self._reordered & chosen.reads) - self.held
-        return replace(chosen, writes=chosen.writes | reordered, reads=chosen.reads - reordered)
+        chosen = replace(chosen, writes=chosen.writes | reordered, reads=chosen.reads - reordered)
+        return self._locking.decide(chosen) if self._locks_instances() else chosen
+
+    def _locks_instances(self) -> bool:
+        return bool(self.scope.partial) and self._stale_plans < _MOST_STALE_PLANS
 
     def targets(self, *, native: bool) -> list[str]:
         """Return the -target addresses that cover the scope.
@@ -147,6 +158,10 @@ class NamedScope:
         """Return False: the user has named the scope."""
         return False
 
+    def drop_shortcuts(self) -> bool:
+        """Return False: each round is an ordinary plan."""
+        return False
+
     def revise(self, last: Round) -> bool:
         """Check that a plan changes only the scope. Return whether Terraform must plan again.
 
@@ -165,7 +180,26 @@ class NamedScope:
                 return True
         self.scope = self.scope.plus(joining)
         self.held -= joining
-        return bool(joining) or self._add_reordered(last)
+        return bool(joining) or self._add_reordered(last) or not self._reserve(last)
+
+    def _reserve(self, last: Round) -> bool:
+        """Lock only the targeted instances. Return False if the plan must wait, or is stale."""
+        if not (last.cut and self._locks_instances()):
+            return True
+        partial = self.scope.partial
+        # The apply also stores the refreshed values of an unchanged target.
+        targeted = [
+            each
+            for each in last.plan.instances
+            if node_of(each) in partial and self.scope.has(each)
+        ]
+        whole = last.cut.writes - partial
+        reservation = find_reservation(self.root, self.orphans, last, targeted, whole)
+        if self._locking.must_wait(last.cut, reservation):
+            return False
+        is_fresh = not self._request.will_apply or self._locking.narrow(last, reservation)
+        self._stale_plans += not is_fresh
+        return is_fresh
 
     def _add_reordered(self, last: Round) -> bool:
         """Let the slice write the dependencies that inherit a new `create_before_destroy`.
@@ -224,7 +258,7 @@ class NamedScope:
         needed = last.needed | configuration.closure(self.scope.nodes)
         needed = self.root.statements.connected(needed | self.scope.removed)
         stuck = pending & (self.held | self._updated_first() | self.scope.partial)
-        stuck |= {change.node for change in self.outside if not _can_be_held(change)} & needed
+        stuck |= {change.node for change in self.outside if not change.can_be_ignored} & needed
         if stuck:
             self.stuck = stuck
             raise KilolockError("invalid_request", self.needs_change(stuck))
@@ -303,9 +337,3 @@ class NamedScope:
 def _is_block(node: Node) -> bool:
     """Return whether a node has a result of its own in a plan, unlike a local value."""
     return node.is_object or is_root_output(node) or node.kind == "check"
-
-
-def _can_be_held(change: PlannedChange) -> bool:
-    """Return whether `ignore_changes = all` may suppress a change."""
-    updates_or_replaces = change.actions == ("update",) or len(change.actions) > 1
-    return updates_or_replaces and not (change.moved_from or change.is_import or change.is_tainted)

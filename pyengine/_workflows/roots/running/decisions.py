@@ -24,7 +24,6 @@ four reasons to run a root again.
 
 from dataclasses import replace
 
-from pyengine._workflows.configuration.addresses import node_of
 from pyengine._workflows.notices import as_warning
 from pyengine._workflows.planning.guards.judging import judge
 from pyengine._workflows.planning.request import Request
@@ -177,8 +176,8 @@ class Decisions:
             states_of_run=self.repository.selected_states(root),
         )
         if self._options.review and (reviewed := self._options.review.by_name.get(root.name)):
-            blocks = frozenset(node_of(change.address) for change in reviewed.changes)
-            request = replace(request, reviewed=blocks)
+            addresses = frozenset(change.address for change in reviewed.changes)
+            request = replace(request, reviewed=addresses)
 
         return RootTask(
             root=root,

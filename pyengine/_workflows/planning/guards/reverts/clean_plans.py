@@ -5,17 +5,13 @@ the commit agrees with the runs that last changed those objects, whatever became
 sql/functions/plans/record_clean_plans.sql stores this evidence.
 """
 
-from collections.abc import Iterator
-from contextlib import contextmanager
-
 from pyengine._workflows.configuration.addresses import addresses
 from pyengine._workflows.configuration.input_files import find_inputs
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.guards.reverts.search import is_encrypted
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import Coverage, Round
-from pyengine._workflows.planning.state_client import bookkeeping
-from pyengine.errors import KilolockError
+from pyengine._workflows.planning.state_client import bookkeeping, if_supported
 
 
 def record_clean_plan(
@@ -38,7 +34,7 @@ def record_clean_plan(
     else:
         for change in last.plan.changes:
             changed.update((change.address, change.stored_address))
-    with recording(root):
+    with bookkeeping(root.reporter, "record this plan for the check of reverts"), if_supported():
         root.state.call_server(
             "record_clean_plans",
             states=[root.state.name],
@@ -48,14 +44,3 @@ def record_clean_plan(
             planned=coverage.addresses,
             changed=sorted(changed),
         )
-
-
-@contextmanager
-def recording(root: RootModule) -> Iterator[None]:
-    """Like `bookkeeping`, but quiet for a server that is too old to look for reverts."""
-    with bookkeeping(root.reporter, "record this plan for the check of reverts"):
-        try:
-            yield
-        except KilolockError as exc:
-            if exc.code != "server_too_old":
-                raise

@@ -28,21 +28,26 @@ def warn_of_reverts(
         warnings.append(f"{_describe(run, shown)}; this plan may revert that change")
     if others := ordered[_MOST_RUNS:]:
         warnings.append(
-            f"this plan may also revert {count(len(others), 'other run')} of {_name_actors(others)}"
+            f"this plan may also revert {count(len(others), 'other run')} of {name_actors(others)}"
         )
     return list(map(as_warning, warnings))
 
 
-def name_stopping_reverts(root: RootModule, reverts: Sequence[Revert]) -> str | None:
+def name_stopping_reverts(
+    root: RootModule, reverts: Sequence[Revert], *, can_skip: bool
+) -> str | None:
     """Return the guard's objection. The warnings have named the objects."""
     stopping = [revert for revert in reverts if revert.stops_apply]
     if not stopping:
         return None
+    skip = (
+        " To plan only your own edits, use -skip-reverts with -changed or -f." if can_skip else ""
+    )
     return (
-        f"this plan may undo the work of {_name_actors(stopping)}; update the checkout, and plan"
-        " again. If that work is merged, but was amended or combined with other edits, first run"
-        f" {root.command('plan', '-changed')} in a clean checkout of the merge, with a token that"
-        f" may write. To undo it deliberately, add {ALLOW_REVERTS}"
+        f"this plan may undo the work of {name_actors(stopping)}; update the checkout, and plan"
+        f" again.{skip} If that work is merged, but was amended or combined with other edits, first"
+        f" run {root.command('plan', '-changed')} in a clean checkout of the merge, with a token"
+        f" that may write. To undo it deliberately, add {ALLOW_REVERTS}"
     )
 
 
@@ -77,5 +82,6 @@ def _describe(run: LastRun, addresses: Sequence[str]) -> str:
     )
 
 
-def _name_actors(reverts: Iterable[Revert]) -> str:
+def name_actors(reverts: Iterable[Revert]) -> str:
+    """Return the actors of some runs, for a sentence."""
     return shorten(sorted({revert.run.actor for revert in reverts}))

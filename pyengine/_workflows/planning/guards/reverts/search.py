@@ -86,9 +86,13 @@ def find_missing_runs(
     blocks: Iterable[Node] = (),
     *,
     with_doubts: bool = False,
+    ignored_runs: Iterable[str] = (),
 ) -> list[Revert]:
-    """Like `find_reverts`, for some changes and for all stored objects of some blocks."""
-    wanted = _describe_wanted(root, changes, blocks)
+    """Like `find_reverts`, for some changes and for all stored objects of some blocks.
+
+    With `ignored_runs`, this finds the runs that came before those.
+    """
+    wanted = _describe_wanted(root, changes, blocks) | {"ignored_runs": sorted(ignored_runs)}
     tree = root.work_tree
     if tree is None:
         is_unreadable_checkout = with_doubts and repository_of(root.directory)
@@ -142,7 +146,7 @@ def _describe_wanted(
 def _read_last_runs(
     root: RootModule, wanted: Mapping[str, list[Any]], clean_commits: Iterable[str] = ()
 ) -> list[LastRun]:
-    if not any(wanted.values()):
+    if not (wanted["objects"] or wanted["blocks"]):
         return []
     try:
         rows = root.state.call(

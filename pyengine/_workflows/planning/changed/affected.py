@@ -1,0 +1,29 @@
+"""Find the blocks whose receipts a plan with `-changed` makes untrue."""
+
+from pyengine._workflows.configuration.addresses import Node
+from pyengine._workflows.planning.changed.drift import Drift
+from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
+from pyengine._workflows.planning.changed.receipts import Receipts
+from pyengine._workflows.planning.dependents import find_impacts
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.rounds import Round
+
+
+def find_affected(
+    root: RootModule, receipts: Receipts, last: Round, refreshed: Drift | None = None
+) -> dict[Node, PlanCause]:
+    """Return the blocks that read a value or a file which this plan changes."""
+    dependents = root.dependents
+    # The search stops at these data sources, since their dependents have receipts for their
+    # values. It continues through those that only compute (`fingerprints.PURE`).
+    always_read = {node for node in receipts.volatile if node.kind == "data"}
+    impacts = find_impacts(dependents, last.plan.changes, always_read, refreshed)
+    found = {node: PlanCause(Reason.AFFECTED, impact.reason) for node, impact in impacts.items()}
+    for node in [node for node in found if node.kind == "import"]:
+        imported_block = root.statements.ends[node]["to"]
+        found[imported_block] = found[node]
+
+    file_users = receipts.fingerprints.users_of_written_files()
+    for node in (*file_users, *dependents.reach(file_users)):
+        found[node] = PlanCause(Reason.WRITTEN_FILE)
+    return {node: cause for node, cause in found.items() if node in receipts.digests}

@@ -1,0 +1,211 @@
+"""Choose the instances that a refreshing `-changed` targets in its large blocks.
+
+One edited key of a `for_each` should not cost a read of all its siblings. kl evaluates no keys, so
+it lets Terraform find them: a *probe* plans the scope without a refresh. The final plan then
+targets the instances that the probe changes, and those that no provider has read since their last
+write. It still refreshes every object that it changes.
+
+The choice is made for each unit (configuration/units.py). In doubt, a unit is planned whole.
+"""
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping
+from functools import partial
+from typing import Final
+
+from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of, show
+from pyengine._workflows.configuration.cut import Cut
+from pyengine._workflows.configuration.remote_states import remote_states
+from pyengine._workflows.configuration.units import is_keyed, unit_instance, unit_of
+from pyengine._workflows.planning.changed.outline import Outline
+from pyengine._workflows.planning.changed.readings import Readings
+from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
+from pyengine._workflows.planning.changed.receipts import Receipts
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.rounds import Round
+from pyengine._workflows.terraform.plan import PlannedChange
+
+# Refreshing a block with fewer objects costs less than a probe.
+LARGE_BLOCK: Final = 20
+_MOST_TARGETS: Final = 1000  # for one unit
+
+
+def is_large(outline: Outline, node: Node) -> bool:
+    """Return whether a resource block has enough objects to be planned in part."""
+    return node.kind == "resource" and outline.instances.get(show(node), 0) >= LARGE_BLOCK
+
+
+class InstanceChoice:
+    """The instances to refresh after one probe."""
+
+    def __init__(
+        self,
+        root: RootModule,
+        receipts: Receipts,
+        outline: Outline,
+        probe: Round,
+        causes: Mapping[Node, PlanCause],
+        reviewed: Collection[str],
+    ) -> None:
+        """Choose. `causes` has the scope, and `reviewed` the addresses that a review names."""
+        assert probe.cut is not None
+        self._root, self._receipts, self._outline, self._causes = root, receipts, outline, causes
+        self._unit_of = partial(unit_of, root.configuration)
+        self.probe, self._probed = probe, probe.cut
+        # The units that are planned in part, each with its targets. One without any is left out.
+        self.chosen: dict[Node, set[str]] = {}
+        # The other large units, each with the reason.
+        self.whole: dict[Node, str] = {}
+
+        # A colleague's apply of one instance must not stop that of another, in any block.
+        self._shared = {self._unit_of(node_of(each)) for each in outline.applying_instances}
+        self._sizes: dict[Node, int] = {}
+        planned = {*causes, *(change.node for change in probe.plan.managed)}
+        for node in planned:
+            unit = self._unit_of(node)
+            is_candidate = is_large(outline, node) or unit in self._shared
+            if is_candidate and node in root.configuration and is_keyed(root.configuration, node):
+                size = outline.instances.get(show(node), 1)
+                self._sizes[unit] = max(size, self._sizes.get(unit, 0))
+                self.chosen[unit] = set()
+        self._blocks = [node for node in planned if self._unit_of(node) in self.chosen]
+
+        self._exclude_edited()
+        self._exclude_special()
+        self._add_targets(reviewed)
+        self._exclude_dependencies(probe.plan.managed)
+        self._exclude_for_outputs()
+
+    def scope(self) -> frozenset[Node]:
+        """Return the blocks of the final plan. The probe has shown that no other one changes."""
+        changing = {change.node for change in self.probe.plan.changes}
+        nodes = {node for node in self._causes if node.is_object} | changing
+        return frozenset(
+            node
+            for node in nodes
+            if node in self._root.configuration and self.chosen.get(self._unit_of(node)) != set()
+        )
+
+    def targets(self, cut: Cut) -> list[str]:
+        """Return the addresses for -target in the cut of that scope, or none if it needs none."""
+        instances = [address for targets in self.chosen.values() for address in targets]
+        if not instances:
+            return []
+        # Terraform updates an output only if all that it reads is targeted.
+        outputs = filter(is_root_output, cut.keep)
+        blocks = cut.writes | self._root.configuration.closure(outputs)
+        units = {self._unit_of(node) for node in blocks if node.is_object} | self.whole.keys()
+        kept = {self._unit_of(node) for node in cut.keep | cut.writes}
+        return sorted([*instances, *map(show, (units & kept) - self.chosen.keys())])
+
+    def is_partial(self, node: Node) -> bool:
+        """Return whether the final plan may leave out instances of a block."""
+        return self._unit_of(node) in self.chosen
+
+    def revise(self, last: Round) -> bool:
+        """Plan the dependencies of changes that only the refresh has shown whole. Return if any."""
+        count = len(self.chosen)
+        self._exclude_dependencies([*self.probe.plan.managed, *last.plan.managed])
+        return len(self.chosen) < count
+
+    def give_up(self, reason: str) -> None:
+        """Plan all units whole."""
+        self._exclude(list(self.chosen), reason)
+
+    def explain(self) -> list[str]:
+        """Return a line for each large unit."""
+        lines = {unit: f"all instances, because {why}" for unit, why in self.whole.items()}
+        for unit, targets in self.chosen.items():
+            lines[unit] = f"{len(targets)} of its instances, which change or must be read"
+        return [f"  {show(unit)}: refreshed {line}" for unit, line in sorted(lines.items())]
+
+    def _exclude(self, units: Iterable[Node], reason: str) -> None:
+        for unit in units:
+            if self.chosen.pop(unit, None) is not None:
+                self.whole[unit] = reason
+
+    def _add_targets(self, reviewed: Collection[str]) -> None:
+        """Add the instances that change, that a review names, or that must be read."""
+        unread = Readings(self._root, self._receipts).unread(self._blocks)
+        if unread is None:
+            self.give_up("the server is too old to know which were read")
+            return
+        # A stored instance that the probe lacks is a revert that -skip-reverts has left out.
+        locked = set(map(unit_instance, self._outline.applying_instances))
+        readable = self.probe.plan.instances.intersection(unread)
+        wanted = {address for address in readable if unit_instance(address) not in locked}
+        wanted.update(reviewed, (change.address for change in self.probe.plan.managed))
+
+        for address in wanted:
+            unit, target = self._unit_of(node_of(address)), unit_instance(address)
+            if "[" not in target or node_of(target) != unit:
+                self._exclude([unit], "its keys were added or removed")
+            elif unit in self.chosen:
+                self.chosen[unit].add(target)
+
+        for unit, targets in list(self.chosen.items()):
+            is_most = len(targets) > self._sizes[unit] / 2 and unit not in self._shared
+            if is_most or len(targets) > _MOST_TARGETS:
+                self._exclude([unit], "so many of them change or must be read")
+
+    def _exclude_edited(self) -> None:
+        """Plan a unit whole if an edit may be meant to undo drift, which a probe cannot see."""
+        readings, causes = Readings(self._root, self._receipts), self._causes
+        without_receipt = {node for node in causes if causes[node].reason is Reason.INPUT}
+        candidates = without_receipt.intersection(self._blocks)
+        rewritten = map(self._unit_of, readings.with_new_text(candidates))
+        self._exclude(rewritten, "its own text or its provider's settings may have been edited")
+
+        # A data file often feeds several blocks, of which an edit changes only one.
+        changing = {change.node for change in self.probe.plan.changes}
+        changing_units = set(map(self._unit_of, changing))
+        idle = [node for node in candidates if self._unit_of(node) not in changing_units]
+        inputs_of = self._receipts.fingerprints.editable_inputs
+        edited = (without_receipt | self._receipts.volatile.keys()) & changing
+        effective = set().union(*map(inputs_of, edited)) if idle else set()
+        explained = {self._unit_of(node) for node in idle if inputs_of(node) & effective}
+        unexplained = set(map(self._unit_of, readings.with_new_inputs(idle))) - explained
+        self._exclude(unexplained, "an edit of its inputs changes nothing without a refresh")
+
+    def _exclude_special(self) -> None:
+        """Plan whole the units whose plan or apply concerns all their instances."""
+        if any(change.moved_from or change.is_import for change in self.probe.plan.managed):
+            self.give_up("the plan moves or imports an object")
+        # The probe has read all data sources. But the final plan must show which states are read.
+        always_planned = [node for node in self._receipts.volatile if node.kind == "resource"]
+        always_planned += remote_states(self._root.configuration)
+        self._exclude(map(self._unit_of, always_planned), "it is always planned")
+        self._exclude(map(self._unit_of, self.probe.outdated), "its stored settings change")
+
+    def _exclude_dependencies(self, changes: Iterable[PlannedChange]) -> None:
+        """Plan whole the units that another unit's change depends on.
+
+        A keyed target also narrows a dependency, so the change could read an unrefreshed object.
+        New entries of one data file are the exception: they usually read only one another.
+        """
+        blocks, actions = defaultdict(set), defaultdict(set)
+        for change in changes:
+            unit = self._unit_of(change.node)
+            actions[unit].add(change.actions)
+            if change.node in self._root.configuration:
+                blocks[unit].add(change.node)
+        creating = {unit for unit in actions if actions[unit] == {("create",)}}
+
+        for unit, nodes in blocks.items():
+            needed = set(map(self._unit_of, self._root.configuration.closure(nodes))) - {unit}
+            if unit in creating:
+                needed -= creating
+            self._exclude(needed, f"a change of {show(unit)} depends on it")
+
+    def _exclude_for_outputs(self) -> None:
+        """Keep the targets from dropping a change of an output."""
+        configuration = self._root.configuration
+        for node in {change.node for change in self.probe.plan.changes}:
+            if not is_root_output(node):
+                continue
+            needs = configuration.closure([node]) if node in configuration else ()
+            units = {self._unit_of(need) for need in needs if need.is_object}
+            if not units:
+                self.give_up(f"targets would drop the change of {show(node)}")
+            unplanned = [unit for unit in units if self.chosen.get(unit) == set()]
+            self._exclude(unplanned, f"{show(node)} changes, and reads it")

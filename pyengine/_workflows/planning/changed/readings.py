@@ -1,0 +1,93 @@
+"""Remember which instances of keyed blocks providers have read, and what earlier plans have seen.
+
+A block's receipt ends with any edit of the data file behind its `for_each`. To refresh only some of
+its instances, a plan needs three records that outlast such an edit:
+
+- A *reading* says that a plan has refreshed one instance since its last write.
+  sql/functions/plans/unread_objects.sql has that rule.
+- A mark of the block's own text says that this text is no new edit.
+- A mark of all its inputs says that a plan has refreshed the block with them, even if that plan had
+  changes, and so left no receipt.
+"""
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable
+from itertools import islice
+from typing import Final
+
+from pyengine._workflows.configuration.addresses import Node, node_of, show
+from pyengine._workflows.configuration.fingerprints import with_values
+from pyengine._workflows.configuration.units import is_keyed
+from pyengine._workflows.planning.changed.receipts import Receipts
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.state_client import if_supported
+
+_BATCH: Final = 20_000  # addresses in one request
+
+
+class Readings:
+    """The records of one root module's keyed blocks."""
+
+    def __init__(self, root: RootModule, receipts: Receipts) -> None:
+        self._root, self._receipts = root, receipts
+
+    def keyed(self, nodes: Iterable[Node]) -> list[Node]:
+        """Return the blocks that have such records. A volatile one is always refreshed whole."""
+        configuration, digests = self._root.configuration, self._receipts.digests
+        return sorted(node for node in nodes if node in digests and is_keyed(configuration, node))
+
+    def unread(self, blocks: Iterable[Node]) -> list[str] | None:
+        """Return the unread instances of some keyed blocks, or None if the server cannot tell."""
+        keyed = self.keyed(blocks)
+        if not keyed:
+            return []
+        with if_supported():
+            texts = [self._text(node).hex() for node in keyed]
+            return list(
+                self._root.state.call("unread_objects", blocks=list(map(show, keyed)), texts=texts)
+            )
+        return None
+
+    def find_read(self, blocks: Collection[Node]) -> set[Node]:
+        """Return the keyed blocks whose instances have all been read."""
+        unread = self.unread(blocks)
+        return set() if unread is None else set(self.keyed(blocks)) - set(map(node_of, unread))
+
+    def with_new_text(self, blocks: Iterable[Node]) -> set[Node]:
+        """Return the keyed blocks whose own text or provider settings may have been edited."""
+        marks = {node: self._text(node) for node in self.keyed(blocks)}
+        return marks.keys() - self._receipts.find_marked(marks)
+
+    def with_new_inputs(self, blocks: Iterable[Node]) -> set[Node]:
+        """Return the keyed blocks that no plan has refreshed with their current inputs."""
+        marks = {node: self._inputs(node) for node in self.keyed(blocks)}
+        return marks.keys() - self._receipts.find_marked(marks)
+
+    def mark(self, texts: Iterable[Node], inputs: Iterable[Node], version_no: int) -> None:
+        """Store the marks of the texts of some blocks, and those of the inputs of others."""
+        marks = [(node, self._text(node)) for node in self.keyed(texts)]
+        marks += [(node, self._inputs(node)) for node in self.keyed(inputs)]
+        self._receipts.mark(marks, version_no)
+
+    def record(self, instances: Iterable[str], version_no: int) -> None:
+        """Store the readings of a plan that has seen `version_no`, or a later version."""
+        # The server never asks for a reading of an object that exists only in the state.
+        real = (
+            each for each in instances if "[" in each and node_of(each).type != "terraform_data"
+        )
+        while batch := list(islice(real, _BATCH)):
+            by_block = defaultdict(list)
+            for address in batch:
+                by_block[node_of(address)].append(address)
+            readings = [
+                {"text": self._text(node).hex(), "addresses": by_block[node]}
+                for node in self.keyed(by_block)
+            ]
+            with if_supported():
+                self._root.state.call("record_readings", version_no=version_no, readings=readings)
+
+    def _text(self, node: Node) -> bytes:
+        return self._receipts.fingerprints.own_text(node)
+
+    def _inputs(self, node: Node) -> bytes:
+        return with_values(self._receipts.digests[node], [b"refreshed"])

@@ -1,0 +1,145 @@
+"""Store what the final plan of `-changed` has shown, so that later plans can do less.
+
+That is a receipt for each unchanged block, and a reading (readings.py) for each unchanged instance.
+If the plan has targeted only some instances of a block, that block's receipt comes from the probe,
+and claims no refresh.
+"""
+
+from collections.abc import Collection
+from dataclasses import dataclass
+
+from pyengine._workflows.configuration.addresses import Node, addresses, node_of
+from pyengine._workflows.configuration.variables import Variables
+from pyengine._workflows.planning.changed.affected import find_affected
+from pyengine._workflows.planning.changed.drift import find_drift
+from pyengine._workflows.planning.changed.instances import InstanceChoice
+from pyengine._workflows.planning.changed.outline import Outline
+from pyengine._workflows.planning.changed.readings import Readings
+from pyengine._workflows.planning.changed.receipts import Receipts
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.rounds import Round
+from pyengine._workflows.planning.scratch_checks import find_other_provider
+from pyengine._workflows.planning.state_client import bookkeeping
+
+
+@dataclass(frozen=True)
+class Recorder:
+    """Records the plans of one command."""
+
+    root: RootModule
+    variables: Variables
+    receipts: Receipts
+    refreshes: bool
+
+    def record(
+        self,
+        last: Round,
+        outline: Outline,
+        seen_no: int,
+        edited: Collection[Node] = (),
+        choice: InstanceChoice | None = None,
+    ) -> None:
+        """Record a plan that began at version `seen_no`. `outline` is from after it.
+
+        `edited` has the blocks that had no receipt for their inputs.
+        """
+        if not (outline.may_write and outline.version_no):
+            return
+        pending = self._require_refresh_of_drift(last)
+        reason = self._find_doubt(last)
+        if reason is None:
+            with bookkeeping(self.root.reporter, "cache the results of this plan"):
+                if seen_no == outline.version_no:
+                    self._record_receipts(last, outline, pending, choice)
+                else:
+                    reason = "the state changed during the plan"
+                # These come last, because a receipt with drift voids the readings of its block.
+                self._record_readings(last, outline, seen_no, pending, edited, choice)
+        if reason:
+            self.root.reporter.notice(f"no results were cached, because {reason}")
+
+    def _find_doubt(self, last: Round) -> str | None:
+        """Return why the plan may not be that of the inputs that kl has hashed."""
+        configuration = self.root.configuration
+        directories = {configuration.module(module) for module in configuration.modules}
+        if self.variables.was_edited() or any(directory.was_edited() for directory in directories):
+            return "a file changed during the plan"
+        objects = [] if last.cut else configuration.objects  # `plan_cut` has checked a cut
+        return find_other_provider(configuration, last.plan, objects)
+
+    def _record_receipts(
+        self, last: Round, outline: Outline, pending: set[str], choice: InstanceChoice | None
+    ) -> None:
+        """Store receipts for the planned blocks that neither change nor read a changing value."""
+        if last.cut and last.cut.skips_reverts:
+            return  # the blocks have not seen the state as it is
+        may_change = self._may_change(last) | set(map(node_of, [*pending, *outline.applying]))
+        planned = self._planned(last)
+        if choice:
+            probe = choice.probe
+            may_change |= self._may_change(probe)
+            probed = self._planned(probe) - may_change
+            self.receipts.record(probed, probe.plan.state, outline.version_no)
+            evaluated = (node for node in last.plan.evaluated if node.kind == "resource")
+            planned = {node for node in evaluated if not choice.is_partial(node)}
+        self.receipts.record(
+            planned - may_change, last.plan.state, outline.version_no, refreshed=self.refreshes
+        )
+
+    def _planned(self, last: Round) -> set[Node]:
+        return last.cut.keep if last.cut else {*self.receipts.digests, *self.receipts.volatile}
+
+    def _may_change(self, last: Round) -> set[Node]:
+        configuration = self.root.configuration
+        found = self.root.statements.connected(change.node for change in last.plan.changes)
+        found.update(find_affected(self.root, self.receipts, last), last.outdated)
+        # An edit of a data source shows only in the changes of its dependents.
+        if self.receipts.volatile:
+            needed = configuration.closure(node for node in found if node in configuration)
+            found |= needed.intersection(self.receipts.volatile)
+        return found
+
+    def _record_readings(
+        self,
+        last: Round,
+        outline: Outline,
+        seen_no: int,
+        pending: set[str],
+        edited: Collection[Node],
+        choice: InstanceChoice | None,
+    ) -> None:
+        readings = Readings(self.root, self.receipts)
+        frozen = last.cut.frozen if last.cut else frozenset()
+        changing = {change.node for change in last.plan.managed}
+        planned = self._planned(last).union(edited if choice else ()) - frozen
+        if not self.refreshes:
+            readings.mark(planned - changing, (), outline.version_no)
+            return
+
+        readings.mark(planned, planned & changing.union(edited), outline.version_no)
+        unchanged = last.plan.instances - pending - {change.address for change in last.plan.changes}
+        doubtful = frozen | {node_of(address) for address in pending if "[" not in address}
+        readings.record((each for each in unchanged if node_of(each) not in doubtful), seen_no)
+
+    def _require_refresh_of_drift(self, last: Round) -> set[str]:
+        """Make the next plan refresh the drift that a change depends on, and return its addresses.
+
+        Otherwise earlier receipts and readings would hide that change from the next plan.
+        """
+        state = last.plan.state
+        drift = find_drift(state) if self.refreshes else {}
+        if not drift:
+            return set()
+        changing = {change.node for change in last.plan.changes}
+        blocks = self.receipts.find_read_drift(changing, drift) | (changing & drift.keys())
+        pending = {
+            address
+            for address in last.plan.instances
+            if node_of(address) in blocks and state.has_drifted(address)
+        }
+        # An object that is gone, and no longer configured, has no address in the plan.
+        pending.update(addresses(blocks - set(map(node_of, pending))))
+        if pending:
+            with bookkeeping(self.root.reporter, "record the drift that this plan has found"):
+                self.root.state.call("forget_readings", blocks=sorted(pending))
+        return pending

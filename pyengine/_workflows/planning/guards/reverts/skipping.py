@@ -1,0 +1,301 @@
+"""Leave the reverts out of a scoped plan, for -skip-reverts.
+
+After each round, the changes that would merely restore an object (values.py) are left out of the
+next one. Terraform has no one way to do that, so there are three:
+
+- An instance that the plan would destroy is *hidden*: the slice lacks it.
+- A block whose changes are all such updates is *frozen*: it gets `ignore_changes = all`.
+- Any other instance is *excluded*: the plan targets everything else.
+
+A reverted replacement makes the arguments of its dependents unknown. Those are judged only in the
+next round, where they usually have no change any more. Whatever revert remains stops the plan.
+
+An output that may have a colleague's change is computed after the apply, when its value is known,
+and is written only if it keeps that change.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Final
+
+from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of, show
+from pyengine._workflows.configuration.cut import Cut
+from pyengine._workflows.configuration.units import is_keyed, unit_instance, unit_of
+from pyengine._workflows.configuration.variables import Variables
+from pyengine._workflows.planning.guards.reverts.search import Revert, find_missing_runs
+from pyengine._workflows.planning.guards.reverts.values import (
+    find_mere_reverts,
+    has_unknown_argument,
+)
+from pyengine._workflows.planning.guards.verdict import Guard, Objection
+from pyengine._workflows.planning.hints import names
+from pyengine._workflows.planning.request import Request
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.rounds import Round
+from pyengine._workflows.terraform import flags as terraform_flags
+from pyengine._workflows.terraform.plan import Plan, PlannedChange
+from pyengine._workflows.terraform.state_changes import as_plain_json
+from pyengine._workflows.text import encode_json, shorten
+from pyengine.errors import KilolockError
+
+# Other objects refer to an object by one of these attributes.
+_IDENTIFIERS: Final = ("id", "arn", "name", "self_link")
+
+
+class SkippedReverts:
+    """The changes that the rounds of one plan leave out."""
+
+    def __init__(self, root: RootModule, variables: Variables, request: Request) -> None:
+        """Start without any. Raises KilolockError where no revert could be found."""
+        if root.work_tree is None:
+            raise KilolockError("invalid_request", "-skip-reverts needs a git checkout")
+        if root.state.read_version_no():
+            root.state.call("clean_commits", slice=root.state.slice_name)  # an old server refuses
+        self._root, self._variables = root, variables
+        self._replaced = set(terraform_flags.values(request.flags, "-replace"))
+        # The runs that the checkout lacks, and whose changes are left alone.
+        self.run_ids: set[str] = set()
+        # The changes that are left out, by address, and the actor of each.
+        self._changes: dict[str, PlannedChange] = {}
+        self._actors: dict[str, str] = {}
+        # The blocks on which each of those objects depends in the state.
+        self._dependencies: dict[str, set[Node]] = {}
+        self._hidden: set[str] = set()
+        self._frozen: set[Node] = set()
+        self._excluded: set[str] = set()
+        self._outputs: set[Node] = set()
+        # The items of the last round without targets, and all their instances.
+        self._listed: set[Node] = set()
+        self._instances: set[str] = set()
+
+    def leave_out(self, cut: Cut) -> Cut:
+        """Return a strategy's cut without the reverts."""
+        if not (self._changes or self._outputs):
+            return cut
+        outputs = self._outputs & (cut.keep | cut.writes)
+        cut = replace(
+            cut,
+            keep=cut.keep - outputs,
+            writes=cut.writes - outputs,
+            skipped_outputs=sorted({*cut.skipped_outputs, *(node.name for node in self._outputs)}),
+            frozen=frozenset(self._frozen),
+            hidden=sorted(self._hidden),
+            skips_reverts=True,
+        )
+        # Targets need the keys of all instances, so a wider cut is first planned without them.
+        if self._excluded and (cut.targets or cut.keep <= self._listed):
+            return replace(cut, targets=self._targets_without_excluded(cut))
+        return cut
+
+    def _targets_without_excluded(self, cut: Cut) -> list[str]:
+        """Replace each target that covers an excluded instance by the other instances below it."""
+        configuration = self._root.configuration
+        unit = partial(unit_of, configuration)
+        blocks = [node for node in cut.keep | cut.writes if node.is_object]
+        targets = set(cut.targets or map(show, map(unit, blocks)))
+
+        # Terraform plans all instances of a dependency that has no target of its own.
+        targeted = {unit(node_of(target)) for target in targets}
+        needed = configuration.closure(
+            (node for node in blocks if unit(node) in targeted and node in configuration),
+            order=True,
+        )
+        reverted = {unit(node_of(address)) for address in self._excluded}
+        targets.update(map(show, (reverted - targeted) & set(map(unit, needed))))
+
+        mixed = set(map(unit_instance, self._excluded))
+        split = {*map(show, reverted), *mixed}
+        for address in self._instances - self._excluded:
+            part = unit_instance(address)
+            if (
+                node_of(address) in cut.keep
+                and {show(unit(node_of(address))), part} & split & targets
+            ):
+                targets.add(address if part in mixed else part)
+        # Without any target, Terraform would plan everything.
+        return sorted(targets - split) or ["terraform_data.kl_nothing"]
+
+    def revise(self, last: Round) -> bool:
+        """Leave out the mere reverts of a round. Return whether Terraform must plan again."""
+        if last.cut is None:
+            return False
+        plan = last.plan
+        lacks_targets = bool(self._excluded) and not last.cut.targets
+        if not last.cut.targets:
+            self._list_instances(last.cut, plan)
+
+        changes = [change for change in plan.changes if change.address not in self._changes]
+        reverts = self._find_reverts(change for change in changes if change.is_managed)
+        found = self._find_mere_reverts(plan, reverts)
+        self._add(plan, found, reverts)
+        return self._defer_outputs(plan) or bool(found) or lacks_targets
+
+    def _list_instances(self, cut: Cut, plan: Plan) -> None:
+        self._listed = cut.keep
+        self._instances = set(plan.instances)
+        self._instances.update(change.stored_address for change in plan.managed)
+        for node in cut.keep:
+            if node.kind == "data":
+                self._instances.update(address for address, _ in plan.state.instances(node))
+
+    def _find_reverts(self, changes: Iterable[PlannedChange]) -> list[Revert]:
+        return find_missing_runs(self._root, self._variables, list(changes), with_doubts=True)
+
+    def _find_mere_reverts(self, plan: Plan, reverts: Sequence[Revert]) -> list[PlannedChange]:
+        """Return the changes that surely only undo missing runs."""
+        proven = [revert.run for revert in reverts if revert.is_missing and revert.run.is_certain]
+        reverted = {address for run in proven for address in run.addresses}
+        changing = {change.node for change in plan.changes}
+        suspects = [change for change in plan.managed if change.address in reverted]
+        recreated = {change.node for change in suspects if change.actions == ("create",)}
+        candidates = [each for each in suspects if self._is_comparable(each, changing, recreated)]
+        if not candidates:
+            return []
+        found, run_ids = find_mere_reverts(
+            self._root, self._variables, candidates, [run.run_id for run in proven]
+        )
+        self.run_ids |= run_ids
+        return found
+
+    def _is_comparable(
+        self, change: PlannedChange, changing: set[Node], recreated: set[Node]
+    ) -> bool:
+        """Return whether the planned values show all that the checkout wants for an object."""
+        is_special = change.deposed or change.moved_from or change.is_import
+        if is_special or change.address in self._replaced or "forget" in change.actions:
+            return False
+        if not (change.is_triggered or has_unknown_argument(self._root, change)):
+            return True
+        configuration = self._root.configuration
+        needs = configuration.closure([change.node])
+        # If a run has removed an object with its dependency, no later round can show more.
+        if change.actions == ("create",) and not recreated.isdisjoint(needs - {change.node}):
+            return True
+        # Otherwise only the provider can have left a part of an argument unknown.
+        is_impure = any(item.impure_calls for node in needs for item in configuration.items(node))
+        return not is_impure and changing.isdisjoint(needs - {change.node})
+
+    def _add(self, plan: Plan, found: Sequence[PlannedChange], reverts: Sequence[Revert]) -> None:
+        """Choose how each change is left out."""
+        actors = {address: each.run.actor for each in reverts for address in each.run.addresses}
+        for change in found:
+            self._changes[change.address] = change
+            self._actors[change.address] = actors[change.address]
+            self._dependencies[change.address] = plan.state.stored_dependencies(change.address, "")
+            if change.actions == ("delete",):
+                self._hidden.add(change.address)
+
+        unfreezable = {
+            change.node
+            for change in plan.managed
+            if change.address not in self._hidden
+            and not (change.address in self._changes and change.can_be_ignored)
+        }
+        for change in found:
+            if change.address in self._hidden:
+                continue
+            if change.node in unfreezable:
+                self._excluded.add(change.address)
+            else:
+                self._frozen.add(change.node)
+
+    def _defer_outputs(self, plan: Plan) -> bool:
+        """Leave for after the apply the outputs that this plan could get wrong. Return if any."""
+        configuration = self._root.configuration
+        changes = [change for change in plan.changes if is_root_output(change.node)]
+        reverts = self._find_reverts(changes)
+        self.run_ids.update(revert.run.run_id for revert in reverts)
+        found = {node_of(address) for revert in reverts for address in revert.run.addresses}
+
+        reverted = {change.node for change in self._changes.values()}
+        for change in changes:
+            needs = configuration.closure([change.node]) if change.node in configuration else set()
+            # Targets drop an output that reads no object.
+            would_vanish = self._excluded and not any(node.is_object for node in needs)
+            if would_vanish or not reverted.isdisjoint(needs):
+                found.add(change.node)
+        is_new = not found <= self._outputs
+        self._outputs |= found
+        return is_new
+
+    def notices(self) -> list[str]:
+        """Name what is left out."""
+        by_actor = defaultdict(list)
+        for address, actor in sorted(self._actors.items()):
+            by_actor[actor].append(address)
+        lines = [
+            f"left out: {shorten(addresses)}, which would revert the work of {actor}"
+            for actor, addresses in sorted(by_actor.items())
+        ]
+        if self._outputs:
+            lines.append(
+                f"left for after the apply: {names(self._outputs)}; each is written only if it"
+                " keeps the changes that this checkout lacks"
+            )
+        return lines
+
+    def failure_notices(self) -> list[str]:
+        """Name what was left out of a plan that has failed, perhaps for that reason."""
+        if not self._actors:
+            return []
+        objects = shorten(
+            [f"{address} of {actor}" for address, actor in sorted(self._actors.items())]
+        )
+        return [f"the plan fails without the changes to {objects}; update the checkout"]
+
+    def objection(self, last: Round, reverts: Sequence[Revert]) -> Objection | None:
+        """Object to the `reverts` that the final plan still has, and to a plan without a change."""
+        reason = self._name_remaining(last, reverts) or self._name_needed(last.plan)
+        if not reason and not last.has_changes and (self._changes or self._outputs):
+            reason = "nothing is left to apply without the reverts"
+        if not reason:
+            return None
+        return Objection(Guard.NOT_SKIPPED, f"{reason}; update the checkout, and plan again")
+
+    def _name_remaining(self, last: Round, reverts: Sequence[Revert]) -> str | None:
+        if not reverts:
+            return None
+        objects = shorten(
+            [f"{shorten(each.run.addresses)} of {each.run.actor}" for each in reverts]
+        )
+        if last.cut is None:
+            return f"only a scoped plan can leave out the changes to {objects}"
+        if any(address in self._changes for each in reverts for address in each.run.addresses):
+            return f"the rest of the plan needs the changes to {objects}"
+        return (
+            f"cannot leave out the changes to {objects}: this checkout has edited them too, or kl"
+            " cannot rule that out"
+        )
+
+    def _name_needed(self, plan: Plan) -> str | None:
+        """Name a change that is left out, although one that remains may need it."""
+        configuration = self._root.configuration
+        uncreated = {
+            each.node: each for each in self._changes.values() if each.actions == ("create",)
+        }
+        for change in plan.managed:
+            needed = list(self._find_users(change)) if change.destroys else []
+            if uncreated and has_unknown_argument(self._root, change):
+                dependencies = configuration.closure([change.node]) - {change.node}
+                needed += [uncreated[node].address for node in dependencies & uncreated.keys()]
+            if needed:
+                address = min(needed)
+                return (
+                    f"the change of {change.address} may need that of {address}, which would revert"
+                    f" the work of {self._actors[address]}"
+                )
+        return None
+
+    def _find_users(self, destroyed: PlannedChange) -> Iterable[str]:
+        """Yield the objects that are left as they are, although they may use a destroyed one."""
+        values = (destroyed.before.get(name) for name in _IDENTIFIERS)
+        identifiers = [encode_json(each)[1:-1] for each in values if each and isinstance(each, str)]
+        # Stored dependencies have no keys, so only the values tell which instance an object uses.
+        is_one_of_many = is_keyed(self._root.configuration, destroyed.node) and identifiers
+        for address, dependencies in self._dependencies.items():
+            if destroyed.node in dependencies:
+                stored = encode_json(as_plain_json(self._changes[address].before))
+                if not is_one_of_many or any(each in stored for each in identifiers):
+                    yield address

@@ -1,0 +1,90 @@
+"""Have the server compare planned values with those from before the runs that a checkout lacks.
+
+The rules are in sql/functions/plans/mere_reverts.sql. The server returns only addresses.
+"""
+
+from collections.abc import Collection, Sequence
+from typing import Final
+
+from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of
+from pyengine._workflows.configuration.block_arguments import configured_names
+from pyengine._workflows.configuration.variables import Variables
+from pyengine._workflows.planning.guards.reverts.search import find_missing_runs
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.terraform.plan import Json, Plan, PlannedChange
+from pyengine._workflows.terraform.state_changes import (
+    as_plain_json,
+    has_unknown,
+    planned_values,
+    without_type,
+)
+
+# After this many runs in a row, a change counts as an edit of both sides.
+_MOST_RUNS: Final = 50
+
+
+def find_mere_reverts(
+    root: RootModule,
+    variables: Variables,
+    changes: Sequence[PlannedChange],
+    run_ids: Collection[str],
+) -> tuple[list[PlannedChange], set[str]]:
+    """Return the changes that only undo missing runs, of which `run_ids` has the last ones.
+
+    Also return the IDs of all those runs.
+    """
+    missing = set(run_ids)
+    for _ in range(_MOST_RUNS):
+        earlier = find_missing_runs(root, variables, changes, ignored_runs=missing)
+        found = {revert.run.run_id for revert in earlier if revert.is_missing}
+        if not found:
+            break
+        missing |= found
+
+    restored = root.state.call(
+        "mere_reverts",
+        changes=[{"address": each.address, "planned": _set_values(each)} for each in changes],
+        runs=sorted(missing),
+        slice=root.state.slice_name,
+    )
+    return [change for change in changes if change.address in set(restored)], missing
+
+
+def _set_values(change: PlannedChange) -> Json:
+    """Return the attributes that a change sets, or None if it removes its object."""
+    if change.actions == ("delete",):
+        return None
+    planned = planned_values(change)
+    names = change.updated & planned.keys() if change.actions == ("update",) else planned
+    return {name: as_plain_json(planned[name]) for name in names}
+
+
+def has_unknown_argument(root: RootModule, change: PlannedChange) -> bool:
+    """Return whether the configuration may give a change a value that is not known yet."""
+    if change.node not in root.configuration or change.actions == ("delete",):
+        return False
+    configured = configured_names(root.configuration, change.node)
+    planned = planned_values(change)
+    return any(has_unknown(without_type(planned.get(name))) for name in configured)
+
+
+def find_losing_outputs(
+    root: RootModule, flags: Sequence[str], plan: Plan, run_ids: Collection[str]
+) -> set[Node]:
+    """Return the outputs in which a plan would undo one of some runs, or any other missing one."""
+    changes = [change for change in plan.changes if is_root_output(change.node)]
+    if not changes:
+        return set()
+    variables = Variables(root.directory, flags)
+    reverts = find_missing_runs(root, variables, changes, with_doubts=True)
+    outputs = []
+    for change in changes:
+        planned = None if change.actions == ("delete",) else as_plain_json(change.after)
+        outputs.append({"address": change.address, "planned": planned})
+    losing = root.state.call(
+        "outputs_losing_changes",
+        outputs=outputs,
+        runs=sorted({*run_ids, *(revert.run.run_id for revert in reverts)}),
+        slice=root.state.slice_name,
+    )
+    return set(map(node_of, losing))

@@ -1,0 +1,160 @@
+"""Lock as little as possible for a scoped plan and its apply, so that they block fewer colleagues.
+
+An apply locks the slice that its plan has seen. The plan needed every block of the cut
+configuration, but many of them turn out not to change. So the apply reserves for writing only the
+instances that it must store, and for reading only their dependencies. Dependencies have no keys,
+and are reserved as whole blocks.
+
+A plan of keyed blocks cannot know beforehand which instances it needs, so it takes no lock. If it
+turns out to need one that another run holds, the strategy plans again with a lock, which waits or
+fails as any other.
+"""
+
+import re
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, replace
+from typing import Final, Self
+
+from pyengine._workflows.configuration.addresses import Node, addresses, is_root_output, node_of
+from pyengine._workflows.configuration.cut import Cut
+from pyengine._workflows.configuration.units import is_keyed
+from pyengine._workflows.planning.orphans import Orphans
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.rounds import Round
+from pyengine._workflows.planning.state_client import if_supported
+from pyengine._workflows.terraform import flags as terraform_flags
+
+# The server might spell such a key differently, and would then drop the instance's change.
+_ESCAPED_KEY: Final = re.compile(r"\\|\$\$\{|%%\{")
+# With more changes, a block is locked whole. Each save of the state handles all its addresses.
+_MOST_INSTANCES: Final = 1000
+# After this many conflicts, all rounds take a lock, so that busy colleagues cannot starve a plan.
+_MOST_CONFLICTS: Final = 3
+
+
+@dataclass(frozen=True)
+class Reservation:
+    """What the apply of a plan locks."""
+
+    # The blocks and outputs that it may write.
+    writes: set[Node]
+    # For some of those blocks, the only instances that it writes.
+    instances: dict[Node, set[str]]
+    reads: set[Node]
+
+    @classmethod
+    def whole(cls, cut: Cut) -> Self:
+        """Return the reservation of all blocks of a cut."""
+        return cls(cut.writes, {}, cut.reads)
+
+    def written_addresses(self) -> list[str]:
+        """Return the instances, and the other blocks."""
+        keyed = [address for block in self.instances.values() for address in block]
+        return sorted([*addresses(self.writes - self.instances.keys()), *keyed])
+
+
+def find_reservation(
+    root: RootModule,
+    orphans: Orphans,
+    last: Round,
+    drifted: Collection[str] = (),
+    whole: Collection[Node] = (),
+) -> Reservation:
+    """Return the reservation for the changes of a round that has a cut.
+
+    The apply also stores the `drifted` instances, and all objects of the blocks in `whole`.
+    """
+    configuration, cut, plan = root.configuration, last.cut, last.plan
+    assert cut is not None
+    stored = {*drifted, *(change.address for change in plan.changes)}
+    moved = {change.node for change in plan.managed if change.moved_from}
+    # An object that the refresh has not found may have no address in the plan.
+    lost = {node for node, _ in plan.state.lost_objects()}
+
+    instances: dict[Node, set[str]] = {}
+    for address in stored:
+        instances.setdefault(node_of(address), set()).add(address)
+    writes = root.statements.connected([*instances, *whole, *last.outdated])
+    unkeyed = {*whole, *last.outdated, *moved, *lost}
+    unkeyed.update(node_of(address) for address in stored if not _has_plain_key(address))
+    unkeyed.update(node for node in instances if len(instances[node]) > _MOST_INSTANCES)
+
+    blocks = [node for node in writes if node in configuration and not is_root_output(node)]
+    direct = [dependency for node in blocks for dependency, _ in configuration.edges(node)]
+    needed = configuration.closure([*direct, *orphans.providers(writes)])
+    reads = {node for node in needed if node.is_object}
+
+    # The state may lack a dependency so far, such as a new data source.
+    writes.update(filter(plan.state.is_new, reads))
+    # An output that this plan does not change may change together with a colleague's apply.
+    outputs = filter(is_root_output, cut.keep)
+    writes |= {
+        output for output in outputs if not configuration.closure([output]).isdisjoint(writes)
+    }
+
+    # The slice can only shrink. `seen` has the blocks in it that only outputs depend on.
+    in_slice = cut.writes | cut.reads | cut.seen
+    writes &= in_slice
+    keyed = {node: instances[node] for node in (instances.keys() & writes) - unkeyed}
+    return Reservation(writes, keyed, (reads & in_slice) - (writes - keyed.keys()))
+
+
+def _has_plain_key(address: str) -> bool:
+    return "[" in address and not _ESCAPED_KEY.search(address) and node_of(address).kind != "data"
+
+
+class Locking:
+    """The locks of the rounds of one plan, and of its apply."""
+
+    def __init__(self, root: RootModule, flags: Sequence[str]) -> None:
+        self._root = root
+        self._waits_for_locks = terraform_flags.is_on(flags, "-lock", default=True)
+        # An older server locks only whole blocks. The first answer of `must_wait` tells.
+        self._knows_instances = False
+        self._conflicts = 0
+        self._is_waiting = False
+
+    def decide(self, cut: Cut) -> Cut:
+        """Return the cut for the next round, which says whether that round takes a lock."""
+        configuration = self._root.configuration
+        has_keys = any(is_keyed(configuration, node) for node in cut.writes | cut.reads)
+        insists = self._is_waiting or self._conflicts >= _MOST_CONFLICTS
+        return replace(cut, takes_lock=insists or not (has_keys or cut.is_probe))
+
+    def must_wait(self, cut: Cut, reservation: Reservation) -> bool:
+        """Return whether a plan that took no lock needs something that another run is writing.
+
+        If so, the rounds take a lock until the next call.
+        """
+        self._is_waiting = not cut.takes_lock and self._is_locked(cut, reservation)
+        self._conflicts += self._is_waiting
+        return self._is_waiting
+
+    def try_without_lock(self) -> None:
+        """Do not wait after all, because the next plan may need less."""
+        self._is_waiting = False
+
+    def _is_locked(self, cut: Cut, reservation: Reservation) -> bool:
+        needed = [*reservation.written_addresses(), *addresses(reservation.reads)]
+        is_locked = True
+        with if_supported():
+            is_locked = self._root.state.call(
+                "is_locked",
+                addresses=[address for address in needed if not is_root_output(node_of(address))],
+                blocks=addresses(node for node in cut.writes | cut.reads if node.is_object),
+            )
+            self._knows_instances = True
+        return is_locked and self._waits_for_locks
+
+    def narrow(self, last: Round, reservation: Reservation) -> bool:
+        """Narrow the slice of a round. Return False if a colleague's write has made it stale."""
+        writes, reads = reservation.written_addresses(), reservation.reads
+        if not self._knows_instances:
+            writes, reads = addresses(reservation.writes), reads - reservation.writes
+        if not writes:
+            return True  # there is nothing to apply, and a slice needs an address
+        return bool(
+            self._root.state.call(
+                "narrow_slice", slice=last.run.name, writes=writes, reads=addresses(reads)
+            )
+        )

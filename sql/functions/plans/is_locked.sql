@@ -1,0 +1,41 @@
+-- A plan of a block with instance keys takes no lock, since it cannot yet say which instances it
+-- needs. Afterwards it asks whether a lock on those would have had to wait.
+
+create or replace function kl.is_locked(p_state text, p_addresses text[], p_blocks text[])
+returns boolean
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_state_id uuid := (kl_internal.find_state(p_state, 'state:read')).id;
+    v_locked   constant kl_internal.paths := kl_internal.written_by_others(v_state_id);
+begin
+    if v_locked = '{}' then
+        return false;
+    end if;
+    -- Only the lock of a whole block covers the path of its address without keys.
+    return v_locked && kl_internal.instance_paths(v_state_id, p_addresses) or exists (
+        select
+        from unnest(p_blocks) as block (address)
+        where v_locked @> kl_internal.address_path(block.address)
+    );
+end;
+$$;
+
+comment on function kl.is_locked(text, text[], text[]) is
+'Check whether a write lock covers any object at some addresses, or the whole of one of some blocks.
+
+A lock on single instances of p_blocks does not count.
+Raises: KL001, KL101, KL102, KL201, KL206.';
+
+-- The paths that are reserved for writing. The caller holds no reservation itself.
+create or replace function kl_internal.written_by_others(p_state_id uuid)
+returns kl_internal.paths
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select coalesce(range_agg(held.writes), '{}')
+    from kl_internal.reservations as held
+    where held.state_id = p_state_id and not held.waits
+        and coalesce(held.expires_at > now(), true);
+$$;

@@ -1,0 +1,92 @@
+-- Any edit of a data file voids the receipt of a block with for_each, and with it the proof that
+-- providers have read its objects (unconfirmed_objects.sql). So a plan that refreshes also records
+-- a reading of each instance that it leaves unchanged. After one key of 1,000 is applied, the next
+-- plan must then read only that one.
+--
+-- A reading holds for one text of the block. Another text may undo drift that this one ignores.
+
+create or replace function kl.unread_objects(p_state text, p_blocks text[], p_texts text[])
+returns text[]
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- readings arrive in bulk, so the statistics lag
+set jit = off
+as $$
+declare
+    v_state_id uuid := (kl_internal.find_state(p_state, 'state:read')).id;
+    v_key      bytea := (
+        select receipt_key.key
+        from kl_internal.receipt_keys as receipt_key
+        where receipt_key.state_id = v_state_id
+    );
+    v_texts    constant jsonb := jsonb_object(
+        array(select kl_internal.address_path(block) from unnest(p_blocks) as block), p_texts
+    );
+begin
+    return array(
+        select distinct object.address
+        from kl_internal.unconfirmed_instances(
+            v_state_id, kl_internal.instance_paths(v_state_id, p_blocks)
+        ) as object
+        cross join lateral kl_internal.block_of(v_state_id, object.block) as owner
+        where kl_internal.has_real_objects(owner) and not exists (
+            select
+            from kl_internal.plan_readings as reading
+            where reading.state_id = v_state_id
+                and reading.path_digest = kl_internal.text_digest(object.path)
+                and reading.version_no >= object.needed_no
+                and reading.block_text
+                    = kl_internal.keyed_hash(v_key, v_texts ->> owner.config_path)
+            offset 0  -- by index for each object
+        )
+    );
+end;
+$$;
+
+comment on function kl.unread_objects(text, text[], text[]) is
+'List the objects of some blocks that no provider has read since their last write or failed apply.
+
+kl refresh counts, and so does a plan that kl.record_readings has recorded. p_texts: for each block,
+a hash of its own text.
+Raises: KL001, KL101, KL102, KL201, KL206.';
+
+create or replace function kl.record_readings(p_state text, p_version_no bigint, p_readings json)
+returns void
+language plpgsql volatile security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set jit = off
+as $$
+declare
+    v_state_id uuid := (kl_internal.find_state(p_state, 'state:write')).id;
+    v_key      bytea;
+    v_locked   constant kl_internal.paths := kl_internal.written_by_others(v_state_id);
+begin
+    perform kl_internal.require_release();
+    insert into kl_internal.receipt_keys as receipt_key (state_id) values (v_state_id)
+    on conflict (state_id) do update set key = receipt_key.key  -- serializes receipt writers
+    returning receipt_key.key into v_key;
+
+    insert into kl_internal.plan_readings as old (state_id, path_digest, version_no, block_text)
+    select distinct on (object.path)
+        v_state_id, kl_internal.text_digest(object.path), object.opened_no,
+        kl_internal.keyed_hash(v_key, given.text)
+    from json_to_recordset(p_readings) as given (text text, addresses text[])
+    cross join lateral unnest(given.addresses) as instance (address)
+    cross join lateral kl_internal.open_object(
+        v_state_id, kl_internal.address_path(instance.address)
+    ) as object
+    -- A running apply may change its objects after the plan has read them.
+    where object.opened_no <= p_version_no and not v_locked @> object.path
+    on conflict (state_id, path_digest) do update
+    set version_no = excluded.version_no, block_text = excluded.block_text
+    where (old.version_no, old.block_text) <> (excluded.version_no, excluded.block_text);
+end;
+$$;
+
+comment on function kl.record_readings(text, bigint, json) is
+'Record the instances that a plan has refreshed and left unchanged, for kl.unread_objects.
+
+p_version_no: a version that is not newer than the plan. p_readings: [{"text", "addresses"}], with
+one element for each block.
+Raises: KL001, KL101, KL102, KL201, KL206, KL309.';

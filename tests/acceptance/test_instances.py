@@ -1,0 +1,230 @@
+"""A refreshing -changed reads the edited keys of a large block, and not their siblings."""
+
+import json
+
+import pytest
+
+from tests.support.branches import APPLY
+from tests.support.rest_cloud import PROVIDER, running_rest_cloud
+from tests.support.scoped_plans import install_providers, is_native, run, write_version
+
+pytestmark = pytest.mark.slow
+
+KEYS = [f"r{number}" for number in range(20)]
+REPOS = """
+locals { repos = jsondecode(file("repos.json")) }
+resource "restapi_object" "repo" {
+  for_each = local.repos
+  path     = "/repos"
+  data     = jsonencode({ id = each.key, topic = each.value })
+}
+"""
+ACCESS = """
+resource "restapi_object" "access" {
+  for_each = local.repos
+  path     = "/access"
+  data = jsonencode({
+    id   = each.key
+    repo = restapi_object.repo[each.key].id
+    team = lookup(jsondecode(file("teams.json")), each.key, "none")
+  })
+}
+-- teams.json --
+{}
+"""
+MODULES = """
+module "service" {
+  source   = "./service"
+  for_each = jsondecode(file("repos.json"))
+  name     = each.key
+  topic    = each.value
+}
+-- service/main.tf --
+terraform {
+  required_providers {
+    restapi = { source = "hashicorp/restapi" }
+  }
+}
+variable "name" {}
+variable "topic" {}
+resource "restapi_object" "role" {
+  path = "/roles"
+  data = jsonencode({ id = var.name })
+}
+resource "restapi_object" "repo" {
+  path = "/repos"
+  data = jsonencode({ id = var.name, topic = var.topic, role = restapi_object.role.id })
+}
+"""
+
+
+class Estate:
+    """A root module with a data file of 20 entries, all applied and read."""
+
+    def __init__(self, terraform, cloud):
+        self.terraform, self.cloud = terraform, cloud
+        self.topics = dict.fromkeys(KEYS, "old")
+
+    def create(self, text):
+        install_providers(self.terraform, "restapi")
+        self.terraform.write(PROVIDER % self.cloud.url, "provider.tf")
+        self.edit()
+        write_version(self.terraform, text, 1)
+        self.terraform("init")
+        self.terraform.apply()
+        self.kl("plan -changed -refresh")
+
+    def edit(self, **topics):
+        self.topics = {key: topic for key, topic in (self.topics | topics).items() if topic}
+        self.terraform.write(json.dumps(self.topics), "repos.json")
+
+    def kl(self, line, code=0):
+        """Run kl. Afterwards `reads` has the objects that it has read."""
+        self.cloud.take_reads()
+        done = run(self.terraform, line, code)
+        self.reads = set(self.cloud.take_reads())
+        return done
+
+    def topic(self, key):
+        return self.cloud.objects[f"/repos/{key}"]["topic"]
+
+    def change_by_hand(self, key):
+        self.cloud.objects[f"/repos/{key}"]["topic"] = "by hand"
+
+
+@pytest.fixture
+def estate(terraform):
+    with running_rest_cloud() as cloud:
+        yield Estate(terraform, cloud)
+
+
+def repos(*keys):
+    return {f"/repos/{key}" for key in keys}
+
+
+@pytest.mark.quick
+@pytest.mark.opentofu
+def test_an_apply_reads_its_own_key_and_the_one_that_was_written_before(estate):
+    estate.create(REPOS)
+    estate.change_by_hand("r9")
+    estate.edit(r1="new")
+    done = estate.kl(f"{APPLY} -explain")
+    assert is_native(done.err)
+    assert estate.reads == repos("r1")
+    assert "restapi_object.repo: refreshed 1 of its instances" in done.err
+    assert done.out.count("Plan: ") == 1
+    assert "Warning" not in done.out
+
+    estate.edit(r2="new")
+    estate.kl(APPLY)
+    assert estate.reads == repos("r1", "r2")
+    estate.kl(APPLY)
+    assert estate.reads == repos("r2")
+    assert [estate.topic(key) for key in ("r1", "r2", "r9")] == ["new", "new", "by hand"]
+
+
+def test_a_keyed_module_is_planned_by_instance_with_its_dependencies(estate):
+    estate.create(MODULES)
+    estate.edit(r1="new")
+    notices = estate.kl(f"{APPLY} -explain").err
+    assert estate.reads == {"/repos/r1", "/roles/r1"}, notices
+    assert estate.topic("r1") == "new"
+
+
+@pytest.mark.costly
+def test_a_dependency_is_read_whole_unless_both_blocks_only_get_new_keys(estate):
+    estate.create(REPOS + ACCESS)
+    estate.edit(added="new")
+    estate.kl(APPLY)
+    assert len(estate.reads) <= 3  # a sample, which shows that the account is right
+    estate.kl(APPLY)
+
+    estate.change_by_hand("r9")
+    estate.terraform.write('{"r1": "ops"}', "teams.json")
+    estate.kl(APPLY)
+    assert estate.reads >= repos(*KEYS)
+    assert estate.cloud.objects["/access/r1"]["team"] == "ops"
+    assert estate.topic("r9") == "old"
+
+
+@pytest.mark.costly
+def test_a_refused_call_is_repeated_after_another_key_is_edited(estate):
+    estate.create(REPOS)
+    estate.cloud.refused.add("/repos/r1")
+    estate.edit(r1="new")
+    estate.kl(APPLY, 1)
+    estate.cloud.refused.clear()
+    estate.edit(r2="new")
+    estate.kl(APPLY)
+    assert estate.reads == repos("r1", "r2")
+    assert estate.topic("r1") == "new"
+
+
+@pytest.mark.costly
+def test_a_replaced_key_and_a_removed_one_are_read(estate):
+    estate.create(REPOS)
+    estate.edit(r1=None)
+    done = estate.kl(f"""{APPLY} '-replace=restapi_object.repo["r2"]'""")
+    assert "1 added, 0 changed, 2 destroyed" in done.out
+    assert estate.reads == repos("r1", "r2")
+
+
+@pytest.mark.costly
+@pytest.mark.parametrize(
+    ("text", "topics", "reason"),
+    [
+        (REPOS.replace("path  ", "{{=>debug = false}}\npath"), {"r1": "new"}, "its own text"),
+        (REPOS, dict.fromkeys([*KEYS[10:], "r1"], "new"), "so many of them"),
+        (REPOS + 'output "names" { value = keys(local.repos) }', {"x": "new"}, "output.names"),
+        (REPOS.replace('repos.json"))', 'repos.json")){{=> }}'), {}, None),
+        (
+            REPOS + '{{=>moved {\nfrom = restapi_object.repo["r1"]\n'
+            'to = restapi_object.repo["x"]\n}\n}}',
+            {"r1": None, "x": "old"},
+            "moves or imports",
+        ),
+    ],
+    ids=["text", "most", "output", "idle", "move"],
+)
+def test_a_block_is_planned_whole(estate, text, topics, reason):
+    estate.create(text)
+    estate.change_by_hand("r9")
+    write_version(estate.terraform, text, 2)
+    estate.edit(**topics)
+    if reason is None:
+        estate.terraform.write(json.dumps(estate.topics, indent=1), "repos.json")
+    done = estate.kl("plan -changed -refresh -explain -verify")
+    assert "restapi_object.repo: refreshed all instances" in done.err
+    assert (reason or "changes nothing without a refresh") in done.err
+    assert 'restapi_object.repo["r9"] will be updated' in done.out
+
+
+@pytest.mark.costly
+def test_a_refresh_that_changes_what_another_block_reads_widens_the_plan(estate):
+    copy = """
+    R "copy" {
+      for_each = local.repos
+      input    = restapi_object.repo[each.key].api_response
+    }
+    """
+    ignoring = REPOS.replace("  path ", '  ignore_changes_to = ["extra"]\n  path ')
+    estate.create(ignoring + copy)
+    estate.edit(r1="new")
+    estate.kl(APPLY)
+    estate.cloud.objects["/repos/r1"]["extra"] = "by hand"
+    estate.edit(r2="new")
+    assert 'terraform_data.copy["r1"] will be updated' in estate.kl(APPLY).out
+    assert "No changes" in estate.terraform("plan")
+
+
+@pytest.mark.costly
+def test_a_plan_of_some_keys_does_not_vouch_for_the_others(estate):
+    estate.create(REPOS)
+    estate.topics = dict.fromkeys(KEYS, "new")
+    estate.edit()
+    estate.terraform.apply()  # so that no key has been read since
+    estate.change_by_hand("r9")
+    estate.kl("plan -changed")
+    estate.edit(r1="newer")
+    estate.kl(APPLY)
+    assert estate.topic("r9") == "new"

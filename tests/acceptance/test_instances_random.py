@@ -1,0 +1,213 @@
+"""Seeded comparisons of plans and applies of single instances with plain Terraform."""
+
+import json
+import os
+import random
+from contextlib import ExitStack
+
+import pytest
+
+from tests.support.branches import APPLY, SKIP, Team
+from tests.support.rest_cloud import PROVIDER, running_rest_cloud
+from tests.support.scoped_plans import install_providers, kl, run, write_version
+from tests.support.terraform import OLD_BINARIES, Folders, programs
+
+pytestmark = [pytest.mark.slow, pytest.mark.costly]
+
+SEEDS = range(int(os.environ.get("KL_TEST_INSTANCE_SEEDS", "2")))
+BINARIES = programs() | {"oldest": each for each in OLD_BINARIES[:1]}
+
+ESTATE = """
+locals { entries = jsondecode(file("entries.json")) }
+resource "restapi_object" "repo" {
+  for_each  = local.entries.repos
+  path      = "/repos"
+  force_new = [each.value.generation]
+  data      = jsonencode({ id = each.key, value = each.value.topic })
+}
+resource "restapi_object" "access" {
+  for_each = local.entries.repos
+  path     = "/access"
+  data = jsonencode({
+    id    = restapi_object.repo[each.key].id
+    value = each.value.team
+  })
+}
+resource "restapi_object" "node" {
+  count = length(local.entries.nodes)
+  path  = "/nodes"
+  data  = jsonencode({ id = "n${count.index}", value = local.entries.nodes[count.index] })
+}
+module "service" {
+  source   = "./service"
+  for_each = local.entries.services
+  name     = each.key
+  image    = each.value
+}
+output "first_node" { value = restapi_object.node[0].data }
+output "images" { value = { for name, service in module.service : name => service.data } }
+output "repos" { value = keys(local.entries.repos) }
+-- service/main.tf --
+terraform {
+  required_providers {
+    restapi = { source = "hashicorp/restapi" }
+  }
+}
+variable "name" {}
+variable "image" {}
+resource "restapi_object" "role" {
+  path = "/roles"
+  data = jsonencode({ id = var.name })
+}
+resource "restapi_object" "task" {
+  path = "/tasks"
+  data = jsonencode({ id = restapi_object.role.id, value = var.image })
+}
+output "data" { value = restapi_object.task.data }
+"""
+EDITS = ("topic", "team", "generation", "new repo", "old repo", "node", "new node", "image")
+
+
+def new_repo(value):
+    return {"topic": value, "team": value, "generation": value}
+
+
+def new_entries(size):
+    return {
+        "repos": {f"r{number}": new_repo("old") for number in range(size)},
+        "nodes": ["old"] * size,
+        "services": {f"s{number}": "old" for number in range(size)},
+    }
+
+
+def edit(entries, kind, value, chance):
+    """Edit one entry, and return the path of the object that changes."""
+    repo = chance.choice(sorted(entries["repos"]))
+    match kind:
+        case "new repo":
+            entries["repos"][value] = new_repo(value)
+            return f"/repos/{value}"
+        case "old repo":
+            del entries["repos"][repo]
+        case "node":
+            index = chance.randrange(len(entries["nodes"]))
+            entries["nodes"][index] = value
+            return f"/nodes/n{index}"
+        case "new node":
+            entries["nodes"].append(value)
+            return f"/nodes/n{len(entries['nodes']) - 1}"
+        case "image":
+            service = chance.choice(sorted(entries["services"]))
+            entries["services"][service] = value
+            return f"/tasks/{service}"
+        case _:
+            entries["repos"][repo][kind] = value
+    return f"/access/{repo}" if kind == "team" else f"/repos/{repo}"
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("binary", BINARIES)
+def test_the_live_objects_and_outputs_equal_those_of_terraform(binary, seed, tmp_path, service):
+    chance, entries = random.Random(f"{binary} {seed}"), new_entries(20)
+    folder = Folders(tmp_path, BINARIES[binary])
+    ours, theirs = folder(service.backend()), folder(service.backend())
+    with ExitStack() as stack:
+        clouds = [stack.enter_context(running_rest_cloud()) for _ in range(2)]
+        for terraform, cloud in zip((ours, theirs), clouds, strict=True):
+            install_providers(terraform, "restapi")
+            terraform.write(PROVIDER % cloud.url, "provider.tf")
+            terraform.write(json.dumps(entries), "entries.json")
+            write_version(terraform, ESTATE, 1)
+            terraform.apply()
+        run(ours, "plan -changed -refresh")
+
+        def apply(code=0):
+            notices = run(ours, f"{APPLY} -explain", code).err
+            assert theirs.attempt("apply", "-auto-approve").exit_code == code
+            assert clouds[0].objects == clouds[1].objects, notices
+            return notices
+
+        partial = 0
+        for step, kind in enumerate(chance.sample(EDITS, len(EDITS))):
+            path = edit(entries, kind, f"v{step}", chance)
+            for terraform in (ours, theirs):
+                terraform.write(json.dumps(entries), "entries.json")
+            event = chance.choice(["nothing", "drift", "deletion", "refusal"])
+            print(kind, path, event)
+            for cloud in clouds:
+                if event == "drift" and path in cloud.objects:
+                    cloud.objects[path]["value"] = "by hand"
+                elif event == "deletion":
+                    cloud.objects.pop(path, None)
+                elif event == "refusal" and kind not in ("old repo", "generation"):
+                    cloud.refused.add(path)
+            if clouds[0].refused:
+                apply(1)
+                for cloud in clouds:
+                    cloud.refused.clear()
+            partial += "of its instances, which change" in apply()
+            assert ours("output", "-json") == theirs("output", "-json")
+    assert partial >= len(EDITS) // 2
+
+
+BRANCHES = """
+locals {
+  repos = merge([for file in fileset(".", "*.yml") : yamldecode(file(file))]...)
+}
+R "repo" {
+  for_each         = local.repos
+  input            = each.value.topic
+  triggers_replace = each.value.generation
+}
+R "access" {
+  for_each = local.repos
+  input    = [T.repo[each.key].id, each.value.team]
+}
+R "site" {
+  count = 2
+  input = file("site${count.index}.txt")
+}
+output "topics" { value = { for name, repo in T.repo : name => repo.output } }
+-- site0.txt --
+old
+-- site1.txt --
+old
+"""
+# Empty lines between the values let git merge any two edits of different ones.
+ENTRY = "{0}:\n\n  topic: topic-{1}\n\n  team: team-{1}\n\n  generation: generation-{1}\n"
+
+
+@pytest.mark.parametrize("seed", range(len(SEEDS) * 2))
+def test_the_merged_code_has_no_change_for_an_edit_that_was_applied(folder, backend, seed):
+    chance = random.Random(seed)
+    names = [f"r{number}" for number in range(4)]
+    files = "".join(f"-- {name}.yml --\n{ENTRY.format(name, 'old')}" for name in names)
+    team = Team(folder, backend, BRANCHES + files)
+    edits = [(f"{name}.yml", field) for name in names for field in ("topic", "team", "generation")]
+    edits += [("site0.txt", ""), ("site1.txt", ""), *((f"new{no}.yml", None) for no in range(4))]
+
+    engineers = [team.clone(f"engineer{number}") for number in range(6)]
+    for number, (file, field) in enumerate(chance.sample(edits, len(engineers))):
+        if field is None:
+            engineers[number].commit(file, "", ENTRY.format(f"new{number}", "new"))
+        else:
+            old = f"{field}-old" if field else "old"
+            engineers[number].commit(file, old, old.replace("old", f"of-{number}"))
+
+    applied = []
+    for pair in zip(engineers[::2], engineers[1::2], strict=True):
+        with ExitStack() as stack:
+            words = [*SKIP.split(), "-lock-timeout=2m"]
+            running = [stack.enter_context(kl(each.terraform).running(*words)) for each in pair]
+            for engineer, done in zip(pair, [each.finish() for each in running], strict=True):
+                print(done.out, done.err)
+                assert "Traceback" not in done.err
+                if done.exit_code == 0:
+                    applied.append(engineer)
+
+    assert len(applied) >= len(engineers) // 2
+    for engineer in applied:
+        team.merge(engineer)
+    team.main.terraform("plan", "-out=merged.log")
+    planned = json.loads(team.main.terraform("show", "-json", "merged.log"))["resource_changes"]
+    assert [each["address"] for each in planned if each["change"]["actions"] != ["no-op"]] == []
