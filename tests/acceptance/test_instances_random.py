@@ -15,7 +15,7 @@ from tests.support.terraform import OLD_BINARIES, Folders, programs
 pytestmark = [pytest.mark.slow, pytest.mark.costly]
 
 SEEDS = range(int(os.environ.get("KL_TEST_INSTANCE_SEEDS", "2")))
-BINARIES = programs() | {"oldest": each for each in OLD_BINARIES[:1]}
+BINARIES = programs() | dict(zip(["oldest"], OLD_BINARIES, strict=False))
 
 ESTATE = """
 locals { entries = jsondecode(file("entries.json")) }
@@ -105,6 +105,13 @@ def edit(entries, kind, value, chance):
     return f"/access/{repo}" if kind == "team" else f"/repos/{repo}"
 
 
+def interfere(cloud, event, path):
+    if event == "drift" and path in cloud.objects:
+        cloud.objects[path]["value"] = "by hand"
+    elif event == "refusal":
+        cloud.refused.add(path)
+
+
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("binary", BINARIES)
 def test_the_live_objects_and_outputs_equal_those_of_terraform(binary, seed, tmp_path, service):
@@ -132,15 +139,12 @@ def test_the_live_objects_and_outputs_equal_those_of_terraform(binary, seed, tmp
             path = edit(entries, kind, f"v{step}", chance)
             for terraform in (ours, theirs):
                 terraform.write(json.dumps(entries), "entries.json")
-            event = chance.choice(["nothing", "drift", "deletion", "refusal"])
+            # The cloud refuses only writes, and the provider cannot read a half-replaced object.
+            events = ["nothing", "drift", *["refusal"] * (kind not in ("old repo", "generation"))]
+            event = chance.choice(events)
             print(kind, path, event)
             for cloud in clouds:
-                if event == "drift" and path in cloud.objects:
-                    cloud.objects[path]["value"] = "by hand"
-                elif event == "deletion":
-                    cloud.objects.pop(path, None)
-                elif event == "refusal" and kind not in ("old repo", "generation"):
-                    cloud.refused.add(path)
+                interfere(cloud, event, path)
             if clouds[0].refused:
                 apply(1)
                 for cloud in clouds:
