@@ -8,6 +8,7 @@ services=${1:-100} resources=${2:-50}
 # shellcheck source=examples/server.sh
 . "$(dirname "$0")/../server.sh"
 find_terraform || { echo "This demo needs terraform or tofu. Neither is installed." >&2 && exit 1; }
+command -v git >/dev/null || { echo "This demo needs git." >&2 && exit 1; }
 start_server
 unset KL_DATA_DIR # kl finds the server by the backend block, as in every root module
 
@@ -16,6 +17,7 @@ exec 3>&1
 as() (
     printf '%s$ %s\n' "$1" "${*:2}" >&3
     cd "$work/$1"
+    export KL_ACTOR=$1
     case $3 in
         plan | apply) "${@:2}" 2>&1 | sed -n \
             '/^Lock Info/,$d; /^Plan/p; /^No changes/p; /^Apply complete/p; /^kl/p; /^Error: /,$p' ;;
@@ -24,6 +26,10 @@ as() (
     esac
 )
 add() { printf '\nresource "terraform_data" "%s" {%s}\n' "$2" "${3:-}" >>"$work/$1"; }
+commit() {
+    git -C "$work/$1" add -A
+    git -C "$work/$1" -c "user.name=$1" -c "user.email=$1@example.com" commit -qm "$2"
+}
 is_waiting() { (cd "$work/bob" && kl status) | grep waiting >/dev/null; }
 
 # Ctrl-C can come at any time. Let running applies save first.
@@ -63,7 +69,7 @@ say "Meanwhile, Bob applies an unrelated change."
 add bob/service_004.tf cache
 as bob kl apply -changed -auto-approve
 
-say "Carol applies the whole file that Ann changed. She has to wait. (Here, all users are $(id -un)@$(uname -n).)"
+say "Carol applies the whole file that Ann changed. She has to wait. (Terraform signs all locks as $(id -un)@$(uname -n).)"
 add carol/service_007.tf queue
 as carol kl apply -f service_007.tf -auto-approve -lock-timeout=10m >"$work/carol.log" &
 carol=$!
@@ -100,6 +106,34 @@ cp "$work/bob/service_004.tf" "$work/carol/service_007.tf" "$work/ann"
 sed 's/prod"/prod?slice=rest"/' "$work/bob/backend.tf" >"$work/ann/backend.tf"
 as ann terraform init -reconfigure
 as ann terraform plan
+
+say "The team moves to git, with a data file of DNS records."
+add ann/dns.tf record '
+  for_each = yamldecode(file("dns.yml"))
+  input    = each.value
+'
+printf 'api: 10.0.0.1\nwww: 10.0.0.2\n' >"$work/ann/dns.yml"
+printf '.terraform\n*.tfstate\n' >"$work/ann/.gitignore"
+git -C "$work/ann" init -qb main
+commit ann "Add the records"
+as ann kl apply -changed -auto-approve
+rm -rf "$work/bob"
+git clone -q "$work/ann" "$work/bob"
+as bob terraform init
+
+say "Ann and Bob each add a record, on their own branches. Ann applies hers."
+for user in ann bob; do
+    git -C "$work/$user" checkout -qb "$user"
+    echo "$user: 10.0.1.1" >>"$work/$user/dns.yml"
+    commit "$user" "Add a record"
+done
+as ann kl apply -changed -auto-approve
+
+say "Bob's branch lacks Ann's record, so his plan would destroy it. Kilolock stops."
+as bob kl apply -changed -auto-approve || true
+
+say "Ann's branch is not merged yet. Bob applies only his own record."
+as bob kl apply -changed -auto-approve -skip-reverts
 
 say "Show the slices and the history."
 as ann kl slice list

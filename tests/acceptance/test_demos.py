@@ -73,4 +73,8 @@ def test_big_demo() -> None:
     for line in ("ann: Apply complete! Resources: 1 added", "carol: Apply complete!"):
         assert line in printed
     assert "3 objects rolled back" in printed
+    stopped, skipped = printed.split("-auto-approve -skip-reverts\n")
+    assert "this plan may undo the work of ann" in stopped
+    assert 'left out: terraform_data.record["ann"]' in skipped
+    assert "Apply complete! Resources: 1 added, 0 changed, 0 destroyed" in skipped
     assert printed.count("No changes.") == 3  # the first plan, and one for each slice

@@ -27,7 +27,7 @@ import psycopg
 import pytest
 
 from pyengine.embedded import EmbeddedServer
-from tests.support.chaos_client import SLICE, new_state
+from tests.support.chaos_client import IN_SLICE, address_of, new_state, scope_of
 from tests.support.chaos_history import Notes, check
 from tests.support.documents import encoded
 from tests.support.proxy import Proxy, losing_answers
@@ -37,7 +37,17 @@ from tests.support.waiting import wait_for
 pytestmark = pytest.mark.slow
 
 # The clients of one state. tests/support/chaos_client.py tells what they do.
-KINDS = ("backend", "terraform", "refresh", "reader", "slice", "sleeper", *["protocol"] * 10)
+KINDS = (
+    "backend",
+    "terraform",
+    "refresh",
+    "reader",
+    "slice",
+    "sleeper",
+    "key",
+    "key",
+    *["protocol"] * 8,
+)
 SEED = int(os.environ.get("KL_TEST_SEED", "1000"))
 _BYTES = 1000  # of notes about one write
 
@@ -158,6 +168,17 @@ def _has_worked(notes: Path) -> bool:
     return re.search(rb'"(seen|lost)"', notes.read_bytes()) is not None
 
 
+def _create_slice(url: str, state: str, kind: str, name: str) -> None:
+    """Create a client's slice. As for a plan, it gets keys only when it is narrowed."""
+    place = {"state": state, "slice": name}
+    writes = list(map(address_of, scope_of(kind, name)))
+    blocks = [address.partition("[")[0] for address in writes]
+    httpx.post(f"{url}/v1/call/create_slice", json=place | {"writes": blocks}).raise_for_status()
+    if kind == "key":
+        narrowed = place | {"writes": writes, "reads": []}
+        httpx.post(f"{url}/v1/call/narrow_slice", json=narrowed).raise_for_status()
+
+
 def _run(clients: int, seconds: int, megabytes: int) -> tuple[Notes, Counter[str]]:
     """Let clients write until every fault has happened, and the time is over."""
     print(f"\nKL_TEST_SEED={SEED}")
@@ -176,11 +197,8 @@ def _run(clients: int, seconds: int, megabytes: int) -> tuple[Notes, Counter[str
             if kind == KINDS[0]:
                 url = f"{proxy.url}/v1/states/{state}"
                 assert httpx.post(url, content=encoded(new_state())).status_code == 200
-            if kind == "slice":
-                made = {"state": state, "slice": name,
-                        "writes": [f"terraform_data.{each}" for each in SLICE]}  # fmt: skip
-                answer = httpx.post(f"{proxy.url}/v1/call/create_slice", json=made)
-                assert answer.status_code == 200
+            if kind in IN_SLICE:
+                _create_slice(proxy.url, state, kind, name)
             world.start_client(state, kind, name)
 
         end = time.monotonic() + seconds
@@ -202,8 +220,8 @@ def _run(clients: int, seconds: int, megabytes: int) -> tuple[Notes, Counter[str
 
 @pytest.mark.costly
 def test_nothing_is_lost() -> None:
-    notes, _ = _run(clients=7, seconds=0, megabytes=1000)
-    assert len(notes.written) > 7
+    notes, _ = _run(clients=9, seconds=0, megabytes=1000)
+    assert len(notes.written) > 9
 
 
 @pytest.mark.chaos

@@ -8,6 +8,7 @@ numbers tell a reader which version it sees. tests/chaos/test_chaos.py reads the
 |---|---|
 | `terraform` | applies a resource with the real program, under a lock of the whole state |
 | `backend`, `slice` | the requests of Terraform, under a lock of the whole state or of a slice |
+| `key` | the same under a lock of one key of a block, as in `kl apply -changed` |
 | `protocol`, `sleeper` | changes an object over the state engine protocol; a sleeper may be late |
 | `refresh` | the requests of `kl refresh`; its provider has changed an object |
 | `reader` | reads the document, a view as analysts do, or a page |
@@ -36,9 +37,11 @@ from tests.support.terraform import Terraform, programs
 
 ALL = [f"x{number}" for number in range(6)]  # the objects of each state
 SLICE = ALL[:2]  # those of its slice
+KEYS = ["k0", "k1"]  # the instances of one more block
 OWN = "own"  # another one, which only the real terraform changes
 # How it signs its locks.
 _TERRAFORM = f"{pwd.getpwuid(os.getuid()).pw_name}@{socket.gethostname()}"
+IN_SLICE = ("slice", "key")
 _LOCKS_ALL = ("terraform", "backend")
 _LEASE_SECONDS = {"protocol": 6, "sleeper": 1}
 _LATER = (502, 503, 507)
@@ -47,7 +50,9 @@ _HELD = """
     where h.state_name = '{state}' and h.who = '{who}' and not h.waits
 """
 _LAST_NUMBERS = """
-    select r.name, r.attributes #> '{{input,value,-1}}' from resources as r
+    select coalesce(substring(r.address from '"(.*)"'), r.name),
+        r.attributes #> '{{input,value,-1}}'
+    from resources as r
     where r.state_name = '{state}'
 """
 
@@ -71,6 +76,7 @@ class Client:
             "terraform": self._with_terraform,
             "backend": self._with_a_lock,
             "slice": self._with_a_lock,
+            "key": self._with_a_lock,
             "refresh": self._with_a_refresh,
             "reader": self._read,
         }
@@ -112,20 +118,21 @@ class Client:
     def _with_a_lock(self) -> None:
         """Send what Terraform sends."""
         path, number = f"/v1/states/{self.state}", next(self._numbers)
-        part = {"slice": self.name} if self.kind == "slice" else {}
+        part = {"slice": self.name} if self.kind in IN_SLICE else {}
         info = lock_info(f"{self.name}-{number}", Who=self.name)
-        self.note("hold", scope=SLICE if part else ALL, lock=info["ID"])
+        self.note("hold", scope=scope_of(self.kind, self.name), lock=info["ID"])
         while (answer := self.send("LOCK", path, info, **part)).status_code != 200:
             self.note("refused", holder=answer.json()["Who"])
             time.sleep(0.05)
         document = self.send("GET", path, **part).json()
-        changed = random.choice([block for block in document["resources"] if block["name"] != OWN])
-        numbers_of(changed).append(number)
+        lists = lists_of(document["resources"])
+        name = random.choice(scope_of(self.kind, self.name))
+        lists[name].append(number)
         document["serial"] += 1
         since = time.monotonic()
         answer = self.send("POST", path, document, ID=info["ID"], **part)
         assert answer.status_code == 200, answer.text
-        self.note("written", since=since, seen={changed["name"]: number})
+        self.note("written", since=since, seen={name: number})
         assert self.send("UNLOCK", path, info, **part).status_code == 200
         self.note("free")
 
@@ -181,10 +188,10 @@ class Client:
         """Apply a resource with a longer list."""
         number = next(self._numbers)
         document = self.send("GET", f"/v1/states/{self.state}").json()
-        [numbers] = [numbers_of(block) for block in document["resources"] if block["name"] == OWN]
+        numbers = lists_of(document["resources"])[OWN]
         text = f'resource "terraform_data" "{OWN}" {{\n  input = {[*numbers, number]}\n}}\n'
         since = time.monotonic()
-        self.note("hold", scope=[*ALL, OWN], who=_TERRAFORM)
+        self.note("hold", scope=[*ALL, *KEYS, OWN], who=_TERRAFORM)
         self.terraform.apply(text, f"-target=terraform_data.{OWN}", "-lock-timeout=10m")
         self.note("written", since=since, seen={OWN: number})
         self.note("free")
@@ -205,9 +212,9 @@ class Client:
         run = self._call("begin_refresh", folder="/").json()
         [provider] = self._call("required_providers", version=f"v{run['version_no']}").json()
         page = self._call("refresh_page", objects=provider["objects"]).json()
-        changed = random.choice([row["resource"] for row in page if row["resource"]["name"] != OWN])
+        changed = random.choice([row["resource"] for row in page if row["resource"]["name"] in ALL])
         name = changed["name"]
-        numbers_of(changed).append(number)
+        lists_of([changed])[name].append(number)
         found = {"resources": [changed], "gone": [], "upgraded": [], "checked": len(page)}
         since = time.monotonic()
         self.note("hold", scope=[name])
@@ -242,7 +249,7 @@ class Client:
         match random.randrange(3):
             case 0:
                 document = self.send("GET", f"/v1/states/{self.state}").json()
-                seen = {block["name"]: numbers_of(block)[-1] for block in document["resources"]}
+                seen = {name: each[-1] for name, each in lists_of(document["resources"]).items()}
             case 1:
                 seen = dict(self.query(_LAST_NUMBERS))
             case _:
@@ -254,21 +261,39 @@ class Client:
         self.note("read", since=since, seen=seen)
 
 
+def scope_of(kind: str, name: str) -> list[str]:
+    """Return the objects that a client with Terraform's requests locks."""
+    if kind == "key":
+        return [KEYS[int(name.rpartition("-")[2]) % len(KEYS)]]
+    return SLICE if kind == "slice" else [*ALL, *KEYS]
+
+
+def address_of(name: str) -> str:
+    return f'terraform_data.keyed["{name}"]' if name in KEYS else f"terraform_data.{name}"
+
+
+def _new_instance(name: str, numbers: list[int]) -> Json:
+    return instance({"id": name, "input": {"value": numbers, "type": ["list", "number"]}})
+
+
 def new_object(name: str, numbers: list[int]) -> Json:
     """Return a resource with a list."""
-    made = {"id": name, "input": {"value": numbers, "type": ["list", "number"]}}
-    return resource(name, instance(made))
+    return resource(name, _new_instance(name, numbers))
 
 
-def numbers_of(block: Json) -> list[int]:
-    """Return the list in a resource."""
-    numbers: list[int] = block["instances"][0]["attributes"]["input"]["value"]
-    return numbers
+def lists_of(blocks: list[Json]) -> dict[str, list[int]]:
+    """Return the list in each object of some resources, by its key or its resource's name."""
+    return {
+        each.get("index_key", block["name"]): each["attributes"]["input"]["value"]
+        for block in blocks
+        for each in block["instances"]
+    }
 
 
 def new_state() -> Json:
     """Return the state that clients begin with."""
-    return state(1, *(new_object(name, [0]) for name in (*ALL, OWN)))
+    keyed = resource("keyed", *({"index_key": key} | _new_instance(key, [0]) for key in KEYS))
+    return state(1, keyed, *(new_object(name, [0]) for name in (*ALL, OWN)))
 
 
 def main() -> None:
@@ -291,7 +316,7 @@ def main() -> None:
         if kind == "terraform":
             locks = [lock_id for (lock_id,) in client.query(_HELD)]
         if locks:
-            part = {"slice": name} if kind == "slice" else {}
+            part = {"slice": name} if kind in IN_SLICE else {}
             client.send("UNLOCK", f"/v1/states/{name_of_state}", {"ID": locks[-1]}, **part)
             client.note("free")
         client.run()

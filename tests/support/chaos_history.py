@@ -16,10 +16,10 @@ from tests.support.clusters import Connection
 _SECONDS_AFTER = 31
 _LISTS = """
     select
-        h.state_name, h.name, h.attributes #> '{input,value}', h.create_version_no,
-        h.delete_version_no
+        h.state_name, coalesce(substring(h.address from '"(.*)"'), h.name),
+        h.attributes #> '{input,value}', h.create_version_no, h.delete_version_no
     from kl.resource_history as h
-    order by h.state_name, h.name, h.create_version_no
+    order by h.state_name, h.address, h.create_version_no
 """
 # A refresh always makes a version.
 _TWICE = """
