@@ -173,7 +173,8 @@ def _create_slice(url: str, state: str, kind: str, name: str) -> None:
     place = {"state": state, "slice": name}
     writes = list(map(address_of, scope_of(kind, name)))
     blocks = [address.partition("[")[0] for address in writes]
-    httpx.post(f"{url}/v1/call/create_slice", json=place | {"writes": blocks}).raise_for_status()
+    created = place | {"writes": blocks, "permanent": kind != "key"}
+    httpx.post(f"{url}/v1/call/create_slice", json=created).raise_for_status()
     if kind == "key":
         narrowed = place | {"writes": writes, "reads": []}
         httpx.post(f"{url}/v1/call/narrow_slice", json=narrowed).raise_for_status()
