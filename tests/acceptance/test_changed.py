@@ -134,7 +134,7 @@ R "formatted" {
         assert line in done.err
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_readers_of_an_unchanged_id_are_not_planned(terraform):
     with_receipts(terraform, 'R "a" { input = {{1=>2}} }' + CROWD)
     assert "planned 1 of 3 blocks" in run(terraform, "apply -changed -auto-approve").err

@@ -52,7 +52,9 @@ def test_every_page_with_commands_has_a_test() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("start", ["kld serve", "make serve"])
+@pytest.mark.parametrize(
+    "start", ["make serve", pytest.param("kld serve", marks=pytest.mark.costly)]
+)
 def test_tutorial(tmp_path: Path, start: str) -> None:
     command = [sys.executable, "-m", "tests.provider_stub.local"]
     source = "registry.terraform.io/hashicorp/local"

@@ -187,7 +187,7 @@ def test_a_merge_queue_only_plans(repository):
     assert job.approve is None
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("repository", "is_declared"), [(GitHub, True), (GitLab, False)], indirect=["repository"]
 )

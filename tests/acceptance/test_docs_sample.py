@@ -110,6 +110,7 @@ def test_a_refresh_has_no_account_and_no_bucket_to_contact(server):
     assert server.rows("select state_name from kl.state_sources where is_mirrored") == []
 
 
+@pytest.mark.costly
 def test_after_its_removal_only_the_audit_trail_names_it(reader, server):
     assert remove_sample(reader) == "The database has no sample now.\n"
 

@@ -158,7 +158,7 @@ def test_a_failed_plan_leaves_no_earlier_plan_in_its_file(terraform):
     assert not (terraform.folder / "saved").exists()
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_variables_come_from_standard_input_or_a_prompt(terraform):
     terraform.write(
         'variable "v" { type = string }\nresource "terraform_data" "a" {\n'

@@ -183,6 +183,7 @@ def test_unmanaged_objects_survive_a_move_and_a_backup(newest_cluster, other_clu
             assert everything(restored) == moved
 
 
+@pytest.mark.costly
 def test_a_move_stops_nobody_who_writes(newest_cluster: Cluster, other_cluster: Cluster) -> None:
     with ExitStack() as stack:
         main = stack.enter_context(newest_cluster.clone())

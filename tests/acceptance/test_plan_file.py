@@ -86,7 +86,7 @@ def test_both_readers_agree(tmp_path, program):
     assert {each.alias for each in direct.providers.values()} == {"", "west"}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_targets_are_as_strict_as_terraform(terraform):
     terraform.write('resource "terraform_data" "a" {}')
     for text in (

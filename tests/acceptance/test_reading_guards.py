@@ -148,6 +148,7 @@ script = "init.sh"
     assert "planned 0 of 8" in run(replace(terraform, folder=elsewhere), "plan -changed").err
 
 
+@pytest.mark.costly
 def test_readers_of_a_file_that_the_plan_writes_are_dependents(terraform):
     """A data source writes an archive, which resources read by a literal or a computed path."""
     terraform.write("", "code.zip")
@@ -175,6 +176,7 @@ R "package" { triggers_replace = data.external.build.result.pid }
         assert "data.external.build returned other values in the unscoped plan" in notices
 
 
+@pytest.mark.costly
 def test_the_summary_lists_the_actions_that_a_plan_invokes(terraform):
     text = """
 action "local_command" "notify" {

@@ -181,6 +181,7 @@ provider "widget" {
     assert "broken.tf:1 cannot be read" in result["failures"][0]["message"]
 
 
+@pytest.mark.costly
 def test_blocks_that_need_modules_and_other_providers(terraform, backend, tmp_path):
     source = "registry.terraform.io/hashicorp"
     mirror = find_mirror("hashicorp/local", "hashicorp/random")
@@ -216,6 +217,7 @@ provider "widget" {
     assert _configs(at) == [EMPTY | {"region": "ap", "token": "T0P"}]
 
 
+@pytest.mark.costly
 def test_a_stored_configuration_wins(terraform, backend):
     at = _prepare(terraform, backend, 'provider "widget" { region = "eu" }', widget("a"))
     kl(terraform)("provider", "configure", "-from", ".")
@@ -300,6 +302,7 @@ module "m" {
     assert "widget_thing.a" in at.drift()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("program", BINARIES)
 def test_the_plan_stays_empty(program, backend, tmp_path):
     mirror = find_mirror("hashicorp/random", "hashicorp/local", "hashicorp/tls")

@@ -65,7 +65,10 @@ def _lines(output):
 
 @pytest.mark.parametrize(
     "binary",
-    [(programs()[name][0],) for name in ("terraform", "tofu") if name in programs()] + OLD_BINARIES,
+    [
+        pytest.param(binary, marks=[pytest.mark.costly] if number else [])
+        for number, binary in enumerate([*programs().values(), *OLD_BINARIES])
+    ],
     ids=lambda binary: f"{'old-' * (binary in OLD_BINARIES)}{Path(binary[0]).name}",
 )
 def test_the_plan_is_the_same(binary, backend, tmp_path):
@@ -181,6 +184,7 @@ def test_a_missing_type_ends_in_one_plain_run(pet):
         assert "1 to add, 0 to change, 2 to destroy" in done.out
 
 
+@pytest.mark.costly
 def test_errors_are_terraforms_own(pet):
     pet.write('resource "random_pett" "a" {}\n')
     own, done = pet.attempt("plan"), relaying(pet).attempt("plan")
@@ -234,6 +238,7 @@ def test_an_encrypted_state_gets_the_whole_schema(backend, tmp_path):
         assert "2 to destroy" in done.out
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("name", CLOUDS)
 def test_other_clouds(terraform, name):
     install_providers(terraform, name)

@@ -134,6 +134,7 @@ def test_the_cache(pet):
     plan(XDG_CACHE_HOME=str(pet.folder / "main.tf"))  # nothing can be written there
 
 
+@pytest.mark.costly
 def test_concurrent_runs_fill_one_cache(pet):
     kl = relaying(pet)
     options = {"cwd": kl.folder, "env": kl.environment(), "stdout": subprocess.DEVNULL}
@@ -162,6 +163,7 @@ def test_errors_have_the_width_of_the_terminal(pet):
     assert relayed.endswith(own)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "outer", [PET, "# It has no random_pet any more.\n"], ids=["used", "unused"]
 )

@@ -60,6 +60,7 @@ def _changes(terraform, name):
     return {each.address: (each.actions, each.moved_from, each.detail) for each in plan.changes}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "edit", [pytest.param(edit, marks=[] if edit == MAIN else pytest.mark.costly) for edit in EDITS]
 )

@@ -37,6 +37,7 @@ def test_constructs(terraform: Terraform, construct: Construct) -> None:
     _compare(terraform, construct)
 
 
+@pytest.mark.costly
 @some("construct", OPENTOFU, every=32)
 def test_constructs_of_opentofu(tofu: Terraform, construct: Construct) -> None:
     _compare(tofu, construct)

@@ -113,7 +113,7 @@ def test_the_fallback_uses_a_permanent_slice(terraform, folder, backend):
     assert inputs(backend) == {"rest": 1, "x": 2}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_kl_token_is_enough_for_a_trusted_server(newest_cluster, folder):
     with newest_cluster.clone() as database, running_server(database, KL_AUTH="database") as server:

@@ -36,6 +36,7 @@ def output(backend):
     return backend.get().json()["outputs"]["o"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("scope", ["-target=T.{}", "-changed"])
 def test_an_output_that_only_two_applies_together_change(backend, team, scope):
     ours, theirs = team

@@ -84,6 +84,7 @@ def _proposed(terraform: Terraform) -> dict[str, list[str]]:
     }
 
 
+@pytest.mark.costly
 def test_both_read_the_same(terraform: Terraform, backend: Backend, mirror: Path) -> None:
     terraform.find_providers_in(mirror)
     terraform.write(MAIN)

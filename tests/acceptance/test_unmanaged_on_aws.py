@@ -64,6 +64,7 @@ def cloud(service, terraform):
     remove_everything(service)
 
 
+@pytest.mark.costly
 def test_each_listed_type_over_three_nights(service, terraform, cloud):
     def refresh(webhook):
         return kl(terraform).attempt("refresh", "-unmanaged", "-webhook", webhook)

@@ -74,7 +74,7 @@ def test_a_mandatory_policy_stops_the_workflow(workflow, service, backend):
     assert inputs(backend) == []
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_the_processes_of_many_roots_reach_the_same_reporter(workflow, service, backend):
     with stored(service, "none", FORBIDS_ALL):
         stopped = workflow("apply-recursive")

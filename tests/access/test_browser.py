@@ -162,6 +162,7 @@ def test_kl_login_and_apply(guarded, site, page, tmp_path):
     assert scoped_plans.kl(terraform)("token", site.url).strip() == file.read_text()
 
 
+@pytest.mark.costly
 def test_the_token_form_behind_a_proxy(guarded, site, page):
     for url, expected in ((site.url, "Sign out"), (site.bare, "--public-url")):
         page.goto(f"{url}/ui")

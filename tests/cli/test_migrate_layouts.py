@@ -113,6 +113,7 @@ def test_local_files(round_trip, terraform, path, state):
     round_trip(backend, [str(terraform.folder)], state, workspaces=state == "default")
 
 
+@pytest.mark.costly
 def test_an_unchanged_export_repairs_the_digest(terraform, migrate, bucket, service):
     bucket.create_lock_table()
     table = f"-dynamodb-table={bucket.name}"

@@ -66,7 +66,7 @@ def test_workspace_prefixes(repository, monkeypatch):
         }
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_an_export_to_another_bucket_keeps_the_keys(repository, monkeypatch):
     keys = {"live/net.tfstate", "env:/prod/live/net.tfstate", "live/db/terraform.tfstate"}
     with running_cloud() as url:

@@ -86,6 +86,7 @@ def reader(bucket, key, name=None):
     )
 
 
+@pytest.mark.costly
 def test_a_bucket_for_each_account(move, cloud):
     bucket = Bucket(cloud)
     write({"shop/config/backend.tfvars": f'bucket = "{bucket.name}"'})
@@ -193,6 +194,7 @@ def test_a_copy_of_a_gcs_bucket(move):
     move.require_empty_plans(2, "app")
 
 
+@pytest.mark.costly
 def test_a_copy_of_an_azure_container_with_workspaces(move):
     """As for gcs. The blob of a workspace is KEYenv:WORKSPACE."""
     account = uuid4().hex

@@ -82,6 +82,7 @@ def test_each_workspace_is_refreshed_with_its_provider_block(mirror, plugins):
     assert f"no state from s3://{mirror.prefix}/new.tfstate" in report
 
 
+@pytest.mark.costly
 def test_a_refresh_records_what_the_checkout_says(mirror, plugins):
     reader = """
         data "terraform_remote_state" "net" { backend = "local" }
@@ -137,6 +138,7 @@ def initialized_root(mirror):
     mirror.run("source")
 
 
+@pytest.mark.costly
 def test_an_initialized_checkout_gets_a_new_module_and_stays_as_it_is(mirror, plugins):
     initialized_root(mirror)
     root(mirror, "app", "module.m.region", 'module "m" { source = "../m" }')
@@ -149,6 +151,7 @@ def test_an_initialized_checkout_gets_a_new_module_and_stays_as_it_is(mirror, pl
     assert {path: path.read_bytes() for path in before} == before
 
 
+@pytest.mark.costly
 def test_the_last_init_serves_if_nothing_can_be_installed(mirror, plugins, tmp_path):
     initialized_root(mirror)
     (tmp_path / "empty").mkdir()
@@ -176,6 +179,7 @@ def test_local_backends_get_advice_for_imported_states(mirror):
     assert "to import" not in report
 
 
+@pytest.mark.costly
 def test_one_root_takes_variables_and_stored_objects(mirror, plugins, monkeypatch):
     more = 'variable "region" { default = "dev" }\nresource "terraform_data" "zone" {}'
     root(mirror, "web", '"${var.region}-${terraform_data.zone.id}"', more)
@@ -208,6 +212,7 @@ def workspaces(mirror):
     mirror.run("source")
 
 
+@pytest.mark.costly
 def test_tables_give_each_workspace_its_variables(mirror, plugins):
     workspaces(mirror)
     report = refresh_roots(mirror)

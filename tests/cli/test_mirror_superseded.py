@@ -99,6 +99,7 @@ def test_a_directory_with_a_lock_and_without_its_file(mirror):
     assert "cannot check the source" in output
 
 
+@pytest.mark.costly
 def test_s3_compares_contents_and_sees_lock_files(mirror, bucket):
     mirror.run(f"{bucket.url}/live")
     bucket.put(KEY, FIRST)  # a mirror does not import this version, so it must not supersede

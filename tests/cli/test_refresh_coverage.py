@@ -114,7 +114,7 @@ def test_the_detailed_exit_status(estate, monkeypatch):
     assert status() == 1
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.parametrize("mode", ["-all", "app"])
 def test_a_failure_is_announced_when_it_begins(estate, chat, monkeypatch, mode):
     url, texts = chat

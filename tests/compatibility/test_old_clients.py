@@ -83,6 +83,7 @@ def test_a_plan_saved_before_the_upgrade_applies_after_it(newest_cluster, checko
             assert terraform("state", "list").split() == [f"terraform_data.{n}" for n in "abcd"]
 
 
+@pytest.mark.costly
 def test_a_review_with_values_across_the_upgrade(newest_cluster, checkouts, tmp_path):
     old = checkouts["a753d16"]  # the last release without kl.review_keys
     terraform = Terraform(tmp_path / "work", next(iter(programs().values())))
@@ -180,6 +181,7 @@ def test_an_old_server_ends_no_conflict(invocation, newest_cluster, old_database
         assert refusal.stops_apply
 
 
+@pytest.mark.costly
 def test_a_review_needs_a_server_that_binds_masked_values(newest_cluster, checkouts, tmp_path):
     old = checkouts["1139e41"]  # the last release that leaves them free
     terraform = Terraform(tmp_path / "work", next(iter(programs().values())))
@@ -202,6 +204,7 @@ def test_a_review_needs_a_server_that_binds_masked_values(newest_cluster, checko
             assert "1 applied" in new_kl("apply", "-recursive", "-var=pin=2", "old.json")
 
 
+@pytest.mark.costly
 def test_an_older_review_with_a_loop_applies_as_before(service, checkouts, tmp_path):
     old = checkouts["a4c855e"]  # the last release that binds all that a loop mentions
     terraform = Terraform(tmp_path / "work", next(iter(programs().values())))

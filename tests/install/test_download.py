@@ -69,6 +69,7 @@ def test_the_first_command_downloads_postgresql_and_later_ones_use_it(machine, c
     assert channel.requests == []
 
 
+@pytest.mark.costly
 def test_concurrent_first_starts_download_once_however_long_it_takes(machine, channel):
     channel.is_open.clear()
     # For these processes, the download takes an hour.
@@ -89,6 +90,7 @@ def test_concurrent_first_starts_download_once_however_long_it_takes(machine, ch
     assert channel.downloads == [channel.package]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("with_children", [True, pytest.param(False, marks=pytest.mark.costly)])
 def test_a_killed_download_is_repeated(machine, channel, with_children):
     channel.is_open.clear()
@@ -237,6 +239,7 @@ def test_missing_cas_name_their_variable(downloads, monkeypatch, tmp_path):
     assert "set SSL_CERT_FILE" in failure(downloads)
 
 
+@pytest.mark.costly
 def test_with_a_read_only_home_the_download_is_in_the_data_directory(machine, channel):
     (machine.home / "share").touch()  # not even root can create a directory below a file
     data = machine.home / "data"

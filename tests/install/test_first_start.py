@@ -70,6 +70,7 @@ def assert_installed(machine):
     assert "permission denied for function lo_create" in machine.kl("query", query, code=1)
 
 
+@pytest.mark.costly
 def test_concurrent_starts_create_one_system_user(without_system_user):
     machine = without_system_user
     directories = [str(machine.home / "private" / name) for name in "aab"]
@@ -117,6 +118,7 @@ def test_concurrent_starts_install_the_schema_once(machine):
     assert_installed(machine)
 
 
+@pytest.mark.costly
 def test_a_start_waits_for_the_initdb_of_a_killed_one(machine):
     real = programs.find_server()[1]
     gate = machine.home / "gate"
@@ -137,6 +139,7 @@ def test_a_start_waits_for_the_initdb_of_a_killed_one(machine):
     machine.kl(*PUSH, "app")
 
 
+@pytest.mark.costly
 def test_a_start_finishes_what_killed_ones_have_left(machine):
     modules = (
         "from pyengine import install; from pyengine.embedded import server\n"

@@ -26,7 +26,7 @@ def write_script(path, text):
     path.chmod(0o755)
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_only_a_new_embedded_database_gets_the_sample(tmp_path):
     for name in ("kl", "python"):
         write_script(tmp_path / name, f'exec "{Path(sys.executable).with_name(name)}" "$@"')

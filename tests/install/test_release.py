@@ -78,7 +78,7 @@ def installation(platform):
     return [line for line in lines if "TF_HTTP_PASSWORD" not in line]
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.parametrize("platform", ["github", "gitlab"])
 def test_an_example_workflow_installs_the_release_from_its_cache(dist, tmp_path, platform):
     uv = tmp_path / ".terraform/uv"

@@ -83,6 +83,7 @@ def addresses(result, state="platform"):
     return {address for address, _ in violations(result, state)}
 
 
+@pytest.mark.costly
 def test_overlapping_ranges(results):
     inside, secondary = 'aws_vpc.new["inside"]', "aws_vpc_ipv4_cidr_block_association.new"
     assert violations(results["overlapping_vpcs"]) == {

@@ -18,6 +18,7 @@ def stop(repository, root="app", **variables):
     return detail
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_a_tag_is_bound_beside_a_secret_and_beside_an_unknown_value(repository):
     app = """variable "size" { default = "small" }
@@ -39,7 +40,7 @@ def test_a_tag_is_bound_beside_a_secret_and_beside_an_unknown_value(repository):
     assert repository.kl(APPLY, TF_VAR_job="2", **reviewed).results == APPLIED
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_free_secret_does_not_free_the_tag_beside_it(repository):
     app = """R "db" { input = var.pin }
         R "web" { input = "${var.tag} ${T.db.input}" }"""
@@ -82,7 +83,7 @@ def test_an_entry_frees_only_its_input(repository, entry):
     assert repository.kl(APPLY, TF_VAR_tag="v2", TF_VAR_job="2").results == APPLIED
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("value", "name"),
     [
@@ -101,7 +102,7 @@ def test_a_lookup_beside_an_unknown_value_is_bound(repository, value, name):
     assert repository.kl(APPLY).results == APPLIED
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.parametrize("queue", ["T.queue.id", '"known"'])
 def test_a_template_with_a_free_secret_stands_for_its_arguments(repository, queue):
     install_providers(repository.terraform, "null")
@@ -115,7 +116,7 @@ def test_a_template_with_a_free_secret_stands_for_its_arguments(repository, queu
     assert repository.kl(APPLY, TF_VAR_tag="v2", TF_VAR_pin="real").results == APPLIED
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_preview_binds_the_known_outputs(repository):
     outputs = 'output "id" { value = T.queue.id }\noutput "tag" { value = var.tag }'
     repository.root("vault", TAG + QUEUE + VAULT + outputs)
@@ -127,7 +128,7 @@ def test_a_preview_binds_the_known_outputs(repository):
     assert repository.kl(APPLY, TF_VAR_tag="v2").results["app"] == "applied"
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "app",
     [
@@ -145,7 +146,7 @@ def test_an_output_and_a_provisioner_bind_their_variables(repository, app):
     assert repository.kl(APPLY, TF_VAR_tag="v2", TF_VAR_job="2").results == APPLIED
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_an_action_binds_its_variables(repository):
     if "Terraform v1.15" not in repository.terraform("version"):
         pytest.skip("only Terraform has actions")
@@ -184,7 +185,7 @@ def test_the_form_in_which_a_variable_is_given_does_not_matter(repository):
     assert repository.kl(APPLY, TF_VAR_on="true").results == APPLIED
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_free_secret_does_not_free_the_variable_that_selects_it(repository):
     install_providers(repository.terraform, "local")
     app = """data "local_sensitive_file" "key" { filename = "../../${var.tag}" }
@@ -198,7 +199,7 @@ def test_a_free_secret_does_not_free_the_variable_that_selects_it(repository):
     assert repository.kl(APPLY, TF_VAR_tag="v2").results == APPLIED
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_free_token_does_not_free_the_result_of_its_lookup(repository):
     install_providers(repository.terraform, "external")
     app = """data "external" "release" {
@@ -215,7 +216,7 @@ def test_a_free_token_does_not_free_the_result_of_its_lookup(repository):
     assert repository.kl(APPLY, TF_VAR_pin="job2").results == APPLIED
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_an_entry_lets_a_secret_become_empty(repository):
     repository.root("app", PIN + 'R "a" { input = var.pin }')
     repository.plan(PLAN, TF_VAR_pin="set")

@@ -138,7 +138,7 @@ def test_an_entry_frees_a_file_by_its_path_or_by_its_call(repository):
     assert repository.kl(APPLY).results == {"app": "applied"}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_loop_binds_only_the_attributes_that_it_reads(repository):
     install_providers(repository.terraform, "external")
     app = """variable "extra" { default = 0 }
@@ -163,7 +163,7 @@ def test_a_loop_binds_only_the_attributes_that_it_reads(repository):
     assert repository.kl(APPLY).results == {"app": "applied"}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_an_attribute_of_an_unchanged_resource_is_bound(repository):
     base = 'variable "tag" { default = "v1" }\nR "base" { input = var.tag }\n'
     repository.root("app", base)

@@ -64,6 +64,7 @@ def test_a_hotfix_of_kl_is_not_reverted(reviewed):
     assert "changed terraform_data.firewall" in reviewed.kl(APPLY, 1).table["app"][1]
 
 
+@pytest.mark.costly
 def test_an_older_review_does_not_undo_one_that_differs_only_in_a_value(repository):
     repository.root("app", 'variable "v" {}\nR "a" { input = var.v }')
     repository.apply("-var=v=first")
@@ -111,6 +112,7 @@ def test_a_state_that_was_created_since_counts(repository):
     assert ") changed terraform_data.a;" in repository.kl(APPLY, 1).table["app"][1]
 
 
+@pytest.mark.costly
 def test_a_preview_is_guarded(repository):
     repository.root("net", 'output "v" { value = 1 }')
     repository.root("app", 'READ(net)\nR "a" { input = O.net.v }')

@@ -57,7 +57,7 @@ def test_an_old_value_does_not_show_a_part_of_a_secret(repository):
     assert leaked(repository, "qz7x") + leaked(repository, "w9v4m1t8") == []
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.parametrize("edit", [('"one"', '"two"'), ('sensitive("qz7x")', '"none"')])
 def test_the_old_result_of_a_data_source_with_a_secret_is_masked(repository, edit):
     install_providers(repository.terraform, "null")
@@ -74,7 +74,7 @@ def test_the_old_result_of_a_data_source_with_a_secret_is_masked(repository, edi
     assert leaked(repository, "qz7x") == []
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_removing_an_output_does_not_show_the_secret_that_it_passed_on(repository):
     repository.root("vault", VAULT.replace('"qz7x"', 'base64encode("w9v4m1t8")'))
     host = 'output "host" { value = "db1" }\n'
@@ -92,7 +92,7 @@ def test_removing_an_output_does_not_show_the_secret_that_it_passed_on(repositor
         repository.apply("-only mid")
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_rendered_secret_stays_masked_when_it_moves_to_another_argument(repository):
     install_providers(repository.terraform, "null")
     repository.root(
@@ -108,7 +108,7 @@ def test_a_rendered_secret_stays_masked_when_it_moves_to_another_argument(reposi
     assert leaked(repository, "qz7x") == []
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_an_attribute_is_bound_once_its_secret_is_moved_out(repository):
     repository.root("vault", VAULT.replace("qz7x", "w9v4m1t8k3"))
     repository.root("app", TAG + 'READ(vault)\nR "a" { input = "${var.tag} ${O.vault.pin}" }')

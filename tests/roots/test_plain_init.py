@@ -66,6 +66,7 @@ def test_plain_init_installs_over_a_copy_and_leaves_the_cache_alone(repository, 
     assert plugin_of(package_in(cache)).stat().st_mtime_ns == before
 
 
+@pytest.mark.costly
 def test_a_ci_job_keeps_its_link_until_a_person_runs_kl(repository, cache, downloads):
     plan(repository, CI="true")
     assert installed(repository).readlink() == package_in(cache)
@@ -77,6 +78,7 @@ def test_a_ci_job_keeps_its_link_until_a_person_runs_kl(repository, cache, downl
     assert len(downloads) == 1
 
 
+@pytest.mark.costly
 @pytest.mark.usefixtures("downloads")
 def test_the_link_to_an_earlier_version_is_not_copied(repository, cache):
     plan(repository, CI="true")
@@ -155,6 +157,7 @@ def test_a_corrupt_package_is_replaced(repository, cache, downloads, corrupt):
     assert len(downloads) == 2
 
 
+@pytest.mark.costly
 def test_a_copy_that_cannot_run_is_restored_from_the_cache(repository, downloads):
     plan(repository)
     _remove_permission(installed(repository))
@@ -162,6 +165,7 @@ def test_a_copy_that_cannot_run_is_restored_from_the_cache(repository, downloads
     assert len(downloads) == 1
 
 
+@pytest.mark.costly
 @pytest.mark.usefixtures("downloads")
 def test_another_build_that_a_lock_file_accepts_stays_in_the_cache(repository, cache):
     plan(repository, CI="true")

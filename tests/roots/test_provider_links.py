@@ -136,6 +136,7 @@ def test_the_oldest_releases_get_links(program, tmp_path, backend):
     _check_one_download(Monorepo(terraform, backend.server.url, backend.name))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("with_copies", [False, True])
 def test_a_job_hashes_a_package_and_requests_its_schema_once(job, with_copies):
     for name in "abc":
@@ -149,6 +150,7 @@ def test_a_job_hashes_a_package_and_requests_its_schema_once(job, with_copies):
     assert printed.count("calling _request") == 1
 
 
+@pytest.mark.costly
 def test_a_refresh_gets_links(second):
     second.repository.apply()
     second.repository.clean()
@@ -157,6 +159,7 @@ def test_a_refresh_gets_links(second):
     assert second.skipped("a")[-1] == ["null"]
 
 
+@pytest.mark.costly
 def test_a_mirrored_root_gets_links(job):
     repository, bucket = job.repository, job.repository.prefix
     source = repository.terraform.folder / "source"
@@ -190,6 +193,7 @@ def test_each_root_gets_its_own_version(job):
         assert version in job.plugin(name, "random").parts
 
 
+@pytest.mark.costly
 def test_init_installs_only_the_providers_that_the_job_lacks(second):
     second.root("c", f"{NULL}\n{PET}")
     assert second.repository.apply("-only c").results == {"c": "applied"}
@@ -232,6 +236,7 @@ def test_a_changed_package_is_neither_linked_nor_applied(repository):
     assert job.plugin("c").read_bytes()[-1:] != b"!"
 
 
+@pytest.mark.costly
 def test_a_changed_copy_in_the_root_is_left_to_init(second):
     package = next(second.top.glob("a/.terraform/providers/*/*/*/*/*_*[!k]"))
     own = second.top / "b" / package.relative_to(second.top / "a")
@@ -261,6 +266,7 @@ def test_concurrent_jobs_share_one_installation(repository):
     assert sorted(map(job.skipped, "abcd")) == [USUAL, [["null"]], [["null"]], [["null"]]]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("edit", "skipped"),
     [("no lock file", USUAL), ("new provider", USUAL), ("new in a module", [["null"], []])],
@@ -277,6 +283,7 @@ def test_a_missing_lock_entry_is_added_as_by_terraform(second, edit, skipped):
     assert second.lock_file("b").read_text() == expected
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_an_unused_lock_entry_is_removed_as_by_terraform(second):
     second.root("b", f"{NULL}\n{PET}")
@@ -298,6 +305,7 @@ def test_init_reports_a_version_that_misses_a_constraint(second, place):
     assert second.skipped("b") == ([["null"], []] if is_remote else USUAL)
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_init_checks_the_constraints_of_a_test_module(second):
     second.repository.write("b/setup/main.tf", requiring("null", "< 3.0"))
@@ -307,6 +315,7 @@ def test_init_checks_the_constraints_of_a_test_module(second):
     assert second.skipped("b") == USUAL
 
 
+@pytest.mark.costly
 def test_a_failed_init_is_not_repeated(second):
     """A cancelled job may have ended it."""
     second.before_binary('[ "$1" = init ] && kill $$')
@@ -314,6 +323,7 @@ def test_a_failed_init_is_not_repeated(second):
     assert second.skipped("b") == [["null"]]
 
 
+@pytest.mark.costly
 def test_a_downloaded_module_that_allows_the_version_keeps_the_link(second):
     module = git_module(second.repository, requiring("null", "~> 3.0") + NULL)
     second.repository.root("b", module)
@@ -321,6 +331,7 @@ def test_a_downloaded_module_that_allows_the_version_keeps_the_link(second):
     assert second.skipped("b") == [["null"]]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("flags", "skipped"),
     [
@@ -335,6 +346,7 @@ def test_flags_that_select_packages_get_the_usual_init(second, flags, skipped):
     assert second.skipped("b") == skipped
 
 
+@pytest.mark.costly
 def test_dev_overrides_get_the_usual_init(second):
     settings = second.repository.terraform.folder / "cli.tfrc"
     override = f'dev_overrides {{ "hashicorp/time" = "{second.top}" }}\n  filesystem_mirror'
@@ -343,6 +355,7 @@ def test_dev_overrides_get_the_usual_init(second):
     assert second.skipped("b") == USUAL
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("change", [r"s/ v1\.[0-9]*/ v1.99/", "1s/$/-beta1/", "s/^on .*/on a_b/"])
 def test_an_untested_release_or_another_platform_gets_the_usual_init(second, change):
     real = second.repository.terraform.program[0]

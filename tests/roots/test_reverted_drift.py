@@ -78,7 +78,7 @@ def test_an_encrypted_plan_warns(repository):
     assert _warnings(repository.top / "s.md") == [CHANGED, DELETED]
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_file_that_a_fresh_checkout_lacks_is_no_drift(repository, tmp_path):
     install_providers(repository.terraform, "local")
     names = {"relative": "a", "absolute": repository.top / "app/b", "outside": tmp_path / "c"}

@@ -130,7 +130,7 @@ def test_the_digest_of_an_earlier_release_still_binds(tmp_path, recorded, frees_
     assert matches(REVIEWED | {"pin": "0815"}) is frees_secrets
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_an_apply_may_have_another_secret_but_must_have_one(repository):
     repository.root("app", DECLARATIONS + 'R "a" { input = [var.tag, var.pin] }')
     repository.write("app/terraform.tfvars", 'tag = "v2"\nsession = "plan"')

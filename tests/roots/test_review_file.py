@@ -183,7 +183,7 @@ def test_the_apply_has_the_variables_of_the_plan(repository, file):
     assert 'v = "given"' in repository.kl(f"apply -recursive {file}").out
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_second_run_finishes_a_failed_one(repository, file):
     repository.root("a", 'R "old" { triggers_replace = 1 }')
     repository.apply()

@@ -81,7 +81,7 @@ def test_an_apply_without_the_reviewed_variable_stops(repository):
     assert 'tag = "reviewed-tag"' in repository.kl(f"{APPLY} -var tag=reviewed-tag").out
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_preview_needs_its_variables_but_an_unchanged_root_does_not(repository):
     repository.root("app", SERVICE)
     repository.root("reader", TAG + 'READ(app)\nR "a" { input = [O.app.tag, var.tag] }')
@@ -119,7 +119,7 @@ def test_a_root_needs_its_variable_file_only_if_it_has_changes(repository):
     assert "../v2.tfvars (missing)" in done.table["app"][1]
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_file_with_the_credentials_of_a_job_is_not_bound(repository):
     repository.root("app", 'variable "token" { ephemeral = true }\nR "a" {}')
     repository.root("other", 'R "a" {}')

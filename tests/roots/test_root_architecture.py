@@ -10,7 +10,7 @@ from tests.support.scoped_plans import install_providers
 from tests.support.startup import OTHER_ARCHITECTURE, at_startup
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_the_plugins_of_terraform_are_shared_refreshed_with_and_relayed(repository, tmp_path):
     install_providers(repository.terraform, "local")
     variables = at_startup(tmp_path / "site", OTHER_ARCHITECTURE)

@@ -40,7 +40,7 @@ def found_in(top, files):
     return {root.name: root for root in Discovery(top, (), top / ".git").roots}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_roots_share_a_data_directory_that_belongs_to_none(repository, tmp_path):
     module = tmp_path / "module"
@@ -61,7 +61,7 @@ def test_roots_share_a_data_directory_that_belongs_to_none(repository, tmp_path)
     assert "address" in plain.err
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_second_table_takes_the_address_out_of_the_data_directory(repository):
     declare(repository, "prod")
     repository.apply()
@@ -274,7 +274,7 @@ def test_a_shell_fails_once_its_data_directory_records_another_state(repository)
     assert "repeat-kl-env-here" in shell(repository, script).err
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.real_executables
 def test_recover_ends_only_the_runs_of_the_selected_root(repository):
     # The provisioner's parent is Terraform, whose parent is kl.

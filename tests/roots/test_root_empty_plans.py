@@ -44,6 +44,7 @@ def test_an_empty_plan_creates_no_encrypted_state(repository, service):
     assert service.backend(f"{repository.prefix}/a").get().status_code == 404
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 @pytest.mark.parametrize("repository", ["tofu"] if "tofu" in programs() else [], indirect=True)
 @pytest.mark.parametrize("place", ["block", "variable"])
@@ -58,6 +59,7 @@ def test_a_state_is_encrypted_without_other_changes(repository, service, place):
     assert "encrypted_data" in service.backend(f"{repository.prefix}/a").get().json()
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 @pytest.mark.parametrize(("deleted", "stored"), [("a", ["b"]), ("ab", [])])
 def test_a_refresh_is_stored(repository, service, deleted, stored):
@@ -88,6 +90,7 @@ def test_the_empty_plan_of_a_scope_writes_nothing(repository, service):
     assert service.backend(f"{repository.prefix}/net").get().json() == before
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_a_configuration_file_that_the_cut_leaves_out_is_no_drift(repository):
     """OpenTofu encrypts the plan, so kl has only `show -json`. Terraform ignores the variable."""

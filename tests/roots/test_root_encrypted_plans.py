@@ -141,7 +141,7 @@ def test_the_destruction_of_a_generated_configuration_file(repository):
     assert 'local_file.a["g"] will be destroyed' in planned("")
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @on_opentofu
 def test_a_wrapper_that_hides_the_pulled_state(repository):
     repository.root("app", 'R "a" {}')

@@ -190,7 +190,7 @@ def test_masks(secret, printed, expected):
     assert without_secrets(printed.encode(), [secret]).decode() == expected
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("before_apply", "detail"),
     [
@@ -221,7 +221,7 @@ def test_a_failed_apply_names_its_cause(repository, before_apply, detail):
     assert ("more may have changed in 1 failed root" in done.out) == has_begun, done.out
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_root_without_a_preview_marks_only_the_readers_of_its_affected_outputs(repository):
     subnets = 'R "subnet" { count = 1 }\noutput "ids" { value = T.subnet[*].id }'
     repository.root("net", f'{subnets}\noutput "vpc" {{ value = "v" }}')

@@ -98,7 +98,7 @@ def test_a_computed_template_must_not_read_further_files(tmp_path):
     assert reasons == ["the template of terraform_data.a reads files or the clock"]
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_only_the_file_that_terraform_reads_ends_the_skip(repository):
     repository.root(
         "app", 'variable "env" {}\nR "a" { input = file("${path.module}/${var.env}.yml") }'

@@ -134,6 +134,7 @@ def test_a_reader_is_judged_again_after_its_upstream_root_planned_empty(reposito
     assert output_of(repository, service, "app") == "two"
 
 
+@pytest.mark.costly
 def test_a_root_is_not_skipped_after_an_earlier_one_wrote_its_file(repository, service):
     writes = 'provisioner "local-exec" { command = "printf %s >../app/data" }'
     repository.root("first", f'R "one" {{\n{writes % "one"}\n}}')

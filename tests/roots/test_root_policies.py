@@ -46,7 +46,7 @@ def test_two_new_roots_are_checked_together(repository, tmp_path):
     assert repository.apply("-jobs=2", code=1).results == {"a": "applied", "b": "stopped"}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.usefixtures("unique")
 def test_an_override_is_recorded_in_the_review_and_the_run(repository, service, tmp_path):
     repository.root("a", ORDERS)
@@ -81,7 +81,7 @@ def test_an_object_can_move_to_a_root_that_is_applied_first(repository, tmp_path
     assert done.results == {"a": "applied", "b": "applied"}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.usefixtures("unique")
 def test_a_value_that_the_preview_lacks_is_checked_in_the_apply(repository, tmp_path):
     repository.root("a", f'{ORDERS}\noutput "name" {{ value = T.queue.output }}')

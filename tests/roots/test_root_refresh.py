@@ -40,7 +40,7 @@ def test_each_root_is_refreshed_in_its_own_directory(repository):
     assert repository.plan("-only a -only b").table == {"b": ("changes", "1 to create")}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_the_summary_has_the_warnings_of_unchanged_roots(repository):
     install_providers(repository.terraform, "local")
     body = f'filename = "{repository.top}/a/f"\ncontent = ""'
@@ -56,7 +56,7 @@ def test_the_summary_has_the_warnings_of_unchanged_roots(repository):
     assert "(not confirmed)" in repository.kl("refresh -recursive").out
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_the_table_has_the_open_drift_of_each_slice(repository):
     install_providers(repository.terraform, "local")
     address, state = repository.address("s"), f"{repository.prefix}/s"
@@ -79,7 +79,7 @@ def test_the_table_has_the_open_drift_of_each_slice(repository):
     assert "local_file.a[1]" in repository.kl("refresh -recursive -only a").out
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.parametrize("repository", ["tofu"] if "tofu" in programs() else [], indirect=True)
 def test_an_encrypted_root_does_not_fail_the_nightly_job(repository):
     repository.root("app", 'R "a" {}')
@@ -94,7 +94,7 @@ def test_an_encrypted_root_does_not_fail_the_nightly_job(repository):
     assert "has not refreshed" not in repository.plan("-verify").err
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_failed_init_uncovers_its_state_and_is_announced_once(repository):
     install_providers(repository.terraform, "local")
     text = 'resource "local_file" "f" {\nfilename = "f"\ncontent = ""\n}'

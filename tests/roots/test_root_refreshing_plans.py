@@ -61,6 +61,7 @@ def test_drift_that_only_a_preview_has_seen_is_applied(repository):
     assert (repository.top / "app/F").read_text() == "x"
 
 
+@pytest.mark.costly
 def test_an_object_that_is_deleted_by_hand_and_in_the_code_leaves_the_state(repository):
     install_providers(repository.terraform, "local")
     gone = 'resource "local_file" "f" {\nfilename = upper("f")\ncontent = "x"\n}\n'

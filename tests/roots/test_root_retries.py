@@ -80,6 +80,7 @@ def _kl_in(repository, directory):
     return replace(client, program=(client.program[0], f"-chdir={repository.top / directory}"))
 
 
+@pytest.mark.costly
 def test_every_call_of_an_apply_outlives_a_gateway_error(repository, front):
     calls = []
 

@@ -196,7 +196,7 @@ def test_the_summary_fits_into_a_comment():
     assert "more |" not in report.as_markdown("plan", outcomes, [])
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_declared_variables_keep_their_types(repository, service):
     values = {

@@ -185,6 +185,7 @@ def test_a_root_that_failed_despite_its_receipt_is_not_skipped(repository, comma
     assert repository.listed("-changed -only app")["app"]["action"] == "plan"
 
 
+@pytest.mark.costly
 def test_verify_drops_a_contradicted_receipt(repository):
     """A wrapper stands for a provider that plans a change for the same inputs."""
     repository.root("app", 'R "a" {}')
@@ -205,6 +206,7 @@ def test_verify_drops_a_contradicted_receipt(repository):
     assert repository.listed("-changed")["app"]["action"] == "plan"
 
 
+@pytest.mark.costly
 def test_slices_of_one_state_are_skipped_separately(repository, service):
     whole = service.backend(f"{repository.prefix}/big")
     assert whole.post(state(1)).is_success
@@ -349,6 +351,7 @@ def test_a_reader_with_data_sources_is_planned_if_its_upstream_root_changes(repo
     assert "data sources may depend on" in rows["far"]["reason"]
 
 
+@pytest.mark.costly
 def test_a_reader_with_data_sources_is_planned_with_an_edited_root_of_its_cycle(repository):
     install_providers(repository.terraform, "null")
     repository.root("a", 'data "null_data_source" "a" {}\noutput "v" { value = 1 }')

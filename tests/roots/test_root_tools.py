@@ -78,6 +78,7 @@ def test_a_reported_error_stores_no_receipt(repository):
     assert repository.listed("-changed")["a"]["action"] == "plan"
 
 
+@pytest.mark.costly
 def test_a_variable_file_that_terraform_cannot_read(repository, service):
     repository.root("a", NODES)
     repository.write("a/prod.tfvars", "n = 2")
@@ -109,6 +110,7 @@ def test_a_variable_file_that_terraform_cannot_read(repository, service):
             writer.kill()
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_init_follows_its_arguments(repository):
     def runs_init(arguments):
@@ -126,6 +128,7 @@ def test_init_follows_its_arguments(repository):
     assert [runs_init("-upgrade"), runs_init("-upgrade")] == [True, True]
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_init_follows_a_link_and_a_computed_source(repository):
     for name in ("one", "two", "three"):
@@ -160,6 +163,7 @@ def test_a_damaged_module_manifest(repository, text, code):
     assert ("modules.json is corrupt" in repository.plan(code=code).out) == bool(code)
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_the_configured_cache_is_shared_and_repaired(repository):
     cache = repository.terraform.folder / "plugin-cache"
@@ -226,6 +230,7 @@ def test_the_review_of_an_encrypted_plan_names_only_changed_attributes(repositor
     assert [change["attributes"] for change in root["changes"]] == [["create_duration"]]
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 @pytest.mark.parametrize("repository", ["tofu"] if "tofu" in programs() else [], indirect=True)
 def test_an_encrypted_plan_has_previews(repository):

@@ -67,6 +67,7 @@ def start(repository, a="", b=""):
     return ids(repository, "a")["db"]
 
 
+@pytest.mark.costly
 def test_a_plan_names_the_users_that_the_run_leaves_behind(repository):
     output = 'output "id" { value = terraform_data.db.id }\n'
     following = "READ(a)\n" + user("O.a.id", "follows") + user("O.a.id", "also", "triggers_replace")
@@ -98,6 +99,7 @@ def test_a_plan_names_the_users_that_the_run_leaves_behind(repository):
     assert line in done.err.splitlines()
 
 
+@pytest.mark.costly
 def test_a_user_counts_until_the_identifier_is_gone_from_its_attribute(repository):
     identifier = start(repository)
     repository.root("b", KEEP + user(f'{{ db = "{identifier}", size = 1 }}'))
@@ -109,6 +111,7 @@ def test_a_user_counts_until_the_identifier_is_gone_from_its_attribute(repositor
     assert "of terraform_data.user)" not in repository.plan().err
 
 
+@pytest.mark.costly
 def test_an_updated_user_does_not_count_if_its_root_fails_elsewhere(repository):
     output = 'output "id" { value = terraform_data.db.id }\n'
     start(repository, output, "READ(a)\n" + user("O.a.id"))
@@ -119,6 +122,7 @@ def test_an_updated_user_does_not_count_if_its_root_fails_elsewhere(repository):
     assert "warning" not in done.err
 
 
+@pytest.mark.costly
 def test_an_earlier_import_with_a_short_id_still_counts(repository):
     repository.root("a", KEEP + importing(42))
     repository.root("b", KEEP + importing(42))
@@ -127,6 +131,7 @@ def test_an_earlier_import_with_a_short_id_still_counts(repository):
     assert "imports: terraform_data.db" in repository.apply(MERGE, 1).table["a"][1]
 
 
+@pytest.mark.costly
 def test_the_other_slices_of_a_state_are_searched(repository, backend):
     identifier = start(repository)
     state = f"{repository.prefix}/a"
@@ -164,6 +169,7 @@ def test_an_object_that_another_root_imports_is_not_destroyed(repository, import
     assert ids(repository, "b")["db"] == identifier
 
 
+@pytest.mark.costly
 def test_roots_that_import_other_objects_than_they_destroy_are_applied(repository):
     start(repository, b="READ(a)\n" + DB)
     repository.root("a", KEEP + importing(uuid.uuid4(), "new"))
@@ -247,6 +253,7 @@ def test_a_moved_object_waits_for_its_block(repository):
     assert repository.apply(MERGE).results == {"a": "applied", "b": "applied"}
 
 
+@pytest.mark.costly
 def test_a_partial_apply_does_not_settle_a_move(repository):
     start(repository)
     move(repository, "a", "b")
@@ -255,6 +262,7 @@ def test_a_partial_apply_does_not_settle_a_move(repository):
     assert "were moved to" in inside(repository, "a", "apply -auto-approve", 1).err
 
 
+@pytest.mark.costly
 def test_only_a_plan_that_destroys_searches_and_a_failed_search_stops_the_apply(repository):
     start(repository)
     with running_gateway(repository.url) as gateway:
@@ -270,6 +278,7 @@ def test_only_a_plan_that_destroys_searches_and_a_failed_search_stops_the_apply(
         assert "the search for other states that manage them failed" in done.table["a"][1]
 
 
+@pytest.mark.costly
 def test_a_moved_object_is_not_added_again_in_another_form(repository):
     identifier = start(repository)
     move(repository, "a", "b")
@@ -287,6 +296,7 @@ def test_an_imported_object_is_not_replaced_without_a_prompt(repository):
     assert "db" not in ids(repository, "b")
 
 
+@pytest.mark.costly
 def test_a_deposed_object_that_another_root_imports_is_not_destroyed(repository):
     identifier = start(repository, b="READ(a)\n")
     failing = 'provisioner "local-exec" { command = "exit 1" }\ntriggers_replace = 1'
@@ -298,6 +308,7 @@ def test_a_deposed_object_that_another_root_imports_is_not_destroyed(repository)
     assert "imports: terraform_data.db" in repository.apply("", 1).table["a"][1]
 
 
+@pytest.mark.costly
 def test_a_plain_apply_stores_an_empty_plan_and_reads_a_pipe(repository, backend):
     condition = 'condition = fileexists("ok") && terraform_data.db.id != ""'
     check = f'check "c" {{\nassert {{\n{condition}\nerror_message = "m"\n}}\n}}\n'
@@ -319,6 +330,7 @@ def test_a_plain_apply_stores_an_empty_plan_and_reads_a_pipe(repository, backend
     assert "v = 7" in replace(client, program=program)("apply", "-auto-approve")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("commands", [["apply -auto-approve"], ["plan -out p", "apply p"]])
 def test_a_plain_apply_settles_a_move(repository, commands):
     start(repository)

@@ -41,6 +41,7 @@ def test_a_tolerated_change_is_listed_apart_and_named_once(app):
         assert texts[1].startswith("Changes outside Terraform in 1 state\n- ")
 
 
+@pytest.mark.costly
 def test_a_block_is_planned_again_only_if_one_of_its_inputs_changes(app):
     follower = item("b", 'policy = disk_item.a.etag == var.etag ? null : "closed"')
     app.create(item("a"), follower, item("other"), 'variable "etag" { default = "1" }')
@@ -57,6 +58,7 @@ def test_a_block_is_planned_again_only_if_one_of_its_inputs_changes(app):
     assert app.drift()["b"] == ("tolerated", "policy")
 
 
+@pytest.mark.costly
 def test_a_plan_that_replaces_or_destroys_the_object_undoes_the_change(app):
     names = ("kept", "moved", "replaced", "removed")
     app.create(*map(item, names))
@@ -73,6 +75,7 @@ def test_a_plan_that_replaces_or_destroys_the_object_undoes_the_change(app):
     assert kinds == dict(zip(names, ["tolerated"] * 2 + ["changed"] * 2, strict=True))
 
 
+@pytest.mark.costly
 def test_a_value_that_follows_a_drifted_dependency_is_not_adopted(app):
     app.create(item("a"), item("b").replace("size = 1", "size = disk_item.a.size"), item("c"))
     for name in "ab":

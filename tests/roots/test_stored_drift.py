@@ -81,6 +81,7 @@ def test_each_kind_of_apply_lists_it(app, lines):
     assert app.drift() == {"a": ("changed", "policy")}
 
 
+@pytest.mark.costly
 def test_an_update_does_not_hide_the_drift_of_another_argument(app):
     app.create(item("a"))
     app.change("a", policy="open")
@@ -89,6 +90,7 @@ def test_an_update_does_not_hide_the_drift_of_another_argument(app):
     assert app.drift() == {"a": ("changed", "policy")}
 
 
+@pytest.mark.costly
 def test_drift_ends_once_a_plan_shows_that_the_block_has_adopted_it(app):
     sized = item("b").replace("size = 1", "size = var.size")
     app.create(item("a"), item("kept"), sized, 'variable "size" { default = 1 }')
@@ -156,6 +158,7 @@ def test_an_encrypted_plan_lists_it(app):
     assert app.drift() == {"a": ("changed", "policy")}
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_an_expired_rotation_is_planned_after_a_refresh(repository, service):
     install_providers(repository.terraform, "time")

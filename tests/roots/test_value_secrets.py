@@ -10,6 +10,7 @@ from tests.support.scoped_plans import install_providers
 from tests.support.terraform import programs
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_a_short_upstream_secret_shows_in_no_form(repository):
     repository.root("vault", VAULT)
@@ -66,7 +67,7 @@ def test_all_outputs_of_another_backend_are_secret(repository):
     assert leaked(repository, "qz7x") == []
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_sensitive_variable_leaves_no_checksum_and_stays_free(repository):
     install_providers(repository.terraform, "local")
     repository.root(
@@ -95,7 +96,7 @@ def test_a_sensitive_variable_leaves_no_checksum_and_stays_free(repository):
     assert leaked(repository, "qz7x") + leaked(repository, "third-key") == []
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.parametrize("repository", ["tofu"] if "tofu" in programs() else [], indirect=True)
 def test_an_encrypted_root_shows_only_names(repository):
     encryption = """
@@ -109,7 +110,7 @@ def test_an_encrypted_root_shows_only_names(repository):
     assert repository.kl(APPLY, TF_ENCRYPTION=encryption).results == {"app": "applied"}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_an_identifier_shows_unless_it_is_made_of_the_secret(repository):
     install_providers(repository.terraform, "local", "random")
     repository.root("vault", VAULT)
@@ -142,7 +143,7 @@ def test_a_value_beside_a_sensitive_element_is_shown_and_bound(repository):
     assert '"latest" instead of "v2"' in repository.kl(APPLY, 1, TF_VAR_tag="latest").out
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_skipped_root_passes_on_a_secret_in_a_form_that_no_search_finds(repository):
     repository.root("vault", VAULT)
     outputs = """output "auth" { value = md5("salt${O.vault.pin}") }
@@ -155,7 +156,7 @@ def test_a_skipped_root_passes_on_a_secret_in_a_form_that_no_search_finds(reposi
     assert leaked(repository, "saltqz7x") == []
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_skipped_root_passes_on_secrets_through_modules_and_templates(repository):
     install_providers(repository.terraform, "local", "null")
     library = """READ(vault)
@@ -207,7 +208,7 @@ def test_only_a_constant_key_separates_a_value_from_a_secret(repository):
     assert leaked(repository, "qz7x") == []
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_variable_that_is_named_like_a_secret_is_masked_wherever_it_goes(repository):
     repository.root("net", 'output "host" { value = "db1" }')
     repository.apply()

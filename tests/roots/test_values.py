@@ -30,7 +30,7 @@ def test_the_flag_needs_a_file_to_write(repository):
     assert "-values needs -summary" in repository.plan("-values", 2).err
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_an_attribute_is_unbound_only_if_the_review_says_so(repository):
     repository.root("app", TAG + 'R "a" { input = { by = var.tag } }')
     repository.plan(PLAN)
@@ -41,7 +41,7 @@ def test_an_attribute_is_unbound_only_if_the_review_says_so(repository):
     assert repository.kl(APPLY, TF_VAR_tag="job2").results == {"app": "applied"}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.parametrize("other_change", ['R "b" {}', ""])
 def test_a_reviewed_update_is_not_left_out_in_silence(repository, other_change):
     repository.root("app", TAG + 'R "a" { input = var.tag }')
@@ -51,7 +51,7 @@ def test_a_reviewed_update_is_not_left_out_in_silence(repository, other_change):
     assert 'input = "v1" instead of "v2"' in repository.kl(APPLY, 1).table["app"][1]
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_failed_apply_is_repeated_with_the_same_review(repository):
     fails = 'provisioner "local-exec" { command = "test -e ../cured" }'
     repository.root("app", f'R "a" {{ input = 1 }}\nR "b" {{\ninput = [T.a.id, 2]\n{fails}\n}}')
@@ -68,7 +68,7 @@ def test_a_reviewed_creation_is_not_left_out_in_silence(repository):
     assert 'lacks these reviewed objects: terraform_data.a["v2"]' in repository.kl(APPLY, 1).out
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_an_applied_review_can_be_repeated_among_cached_blocks(repository):
     others = "\n".join(f'R "other{number}" {{}}' for number in range(9))
     repository.root("app", f'R "a" {{ input = 1 }}\n{others}')
@@ -80,7 +80,7 @@ def test_an_applied_review_can_be_repeated_among_cached_blocks(repository):
     assert "already applied" in repository.kl(APPLY).err
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_reviewed_removal_is_not_left_out_in_silence(repository):
     others = "\n".join(f'R "other{number}" {{}}' for number in range(9))
     repository.root("app", TAG + 'R "a" { count = var.tag == "v1" ? 1 : 0 }\n' + others)
@@ -91,7 +91,7 @@ def test_a_reviewed_removal_is_not_left_out_in_silence(repository):
     assert "already applied" in repository.kl(APPLY, TF_VAR_tag="v2").err
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_the_result_of_a_health_check_is_neither_shown_nor_bound(repository):
     install_providers(repository.terraform, "local")
     repository.root(

@@ -77,7 +77,7 @@ def test_a_squash_merge_ends_the_warning_of_a_revert(committed):
     assert "may revert" not in committed.plan("-only a").err
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_an_empty_plan_settles_a_move_only_after_the_merge(committed, service):
     source, target = (f"{committed.prefix}/{name}" for name in "ab")
     client, address = committed.client(KL_STATE_URL=committed.url), "terraform_data.db"
@@ -94,7 +94,7 @@ def test_an_empty_plan_settles_a_move_only_after_the_merge(committed, service):
     assert service.call("pending_moves", state=target) == []
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_only_readers_and_states_outside_the_run_are_named(repository):
     repository.root("db", 'output "host" { value = 1 }\noutput "port" { value = 1 }')
     repository.root("app", 'READ(db)\nR "a" { input = [O.db.host, O.db.port] }')
@@ -114,7 +114,7 @@ def test_only_readers_and_states_outside_the_run_are_named(repository):
     assert "no root module" not in below.err
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_a_triggered_replacement_names_its_cause_and_is_rerun_quietly(repository):
     lifecycle = "lifecycle {\nreplace_triggered_by = [T.trigger]\ncreate_before_destroy = true\n}"

@@ -184,6 +184,7 @@ def test_the_embedded_database_is_shared_and_stops_with_the_last_server(run: Run
         assert not (folder / "data" / "pgdata" / "postmaster.pid").exists()
 
 
+@pytest.mark.costly
 def test_an_embedded_database_that_dies_is_started_again() -> None:
     with short_folder() as folder, serving(KL_DATA_DIR=str(folder / "data")) as (_, url):
         state_url = f"{url}/v1/states/kept"
@@ -211,6 +212,7 @@ def test_a_full_disk_is_named(migrated: Database) -> None:
         assert (answer.status_code, answer.json()["error"]) == (507, "disk_full")
 
 
+@pytest.mark.costly
 def test_a_server_waits_for_an_administrator(
     newest_cluster: Cluster, capfd: pytest.CaptureFixture[str]
 ) -> None:

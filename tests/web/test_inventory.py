@@ -138,7 +138,7 @@ def test_the_chart_shows_where_the_imported_history_begins(newest_cluster: Clust
     }
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_pages_list_the_objects_of_a_deleted_state(visitor: Visitor) -> None:
     visitor.open("/ui/inventory?at=2024-10-01&account=(none)")
     expect(names(visitor.page)).to_have_count(100)
@@ -182,7 +182,7 @@ def test_a_mistyped_choice_is_refused(filled: Server, query: str) -> None:
     assert filled.client.get(f"/ui/inventory?{query}").status_code == 400
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_token_sees_only_its_states(filled: Server) -> None:
     cookie = f"kilolock_token={Guarded(filled).token('state:view', state_prefix='shop')}"
     with running_server(filled.database, KL_AUTH="database") as guarded:

@@ -52,6 +52,7 @@ def nightly(filled):
     filled.call("delete_state", state=run["state"])  # other tests count the states
 
 
+@pytest.mark.costly
 def test_one_row_leads_to_the_roots_the_job_and_a_diff(visitor):
     page = visitor.page
     visitor.open("/ui/runs?only=failed")
@@ -69,6 +70,7 @@ def test_one_row_leads_to_the_roots_the_job_and_a_diff(visitor):
     assert "gateway" in page.inner_text("main")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("path", ["/ui/runs", "/ui/runs?id=nightly"])
 def test_the_pages_fit_a_phone(visitor, path):
     visitor.page.set_viewport_size({"width": 390, "height": 900})

@@ -11,6 +11,7 @@ from tests.support.service import Server, running_server
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.costly
 def test_an_open_page_shows_new_locks(visitor: Visitor) -> None:
     visitor.page.clock.install()
     visitor.open("/ui")
@@ -59,6 +60,7 @@ def test_longer_lists_load_when_they_are_reached(visitor: Visitor) -> None:
     assert visitor.complaints == []
 
 
+@pytest.mark.costly
 def test_questions_in_sql(visitor: Visitor) -> None:
     page = visitor.page
     visitor.open("/ui/ask?sql=select+41")

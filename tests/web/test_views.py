@@ -64,6 +64,7 @@ _LABELS = """(labels) => labels.map((label) => {
 })"""
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("view", VIEWS | VARIANTS)
 def test_view(visitor: Visitor, view: str) -> None:
     page = visitor.page
@@ -87,6 +88,7 @@ def test_long_names_on_the_map_keep_their_ends(visitor: Visitor) -> None:
     assert visitor.page.locator(".map.wide .label").evaluate_all(_LABELS) == [[True, True]] * 9
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("theme", ["light", pytest.param("dark", marks=pytest.mark.slow)])
 def test_contrast(visitor: Visitor, theme: Literal["light", "dark"]) -> None:
     visitor.page.emulate_media(color_scheme=theme)

@@ -55,7 +55,7 @@ def schemas(found: FoundProvider) -> ProviderSchemas:
     return asyncio.run(get_schema())
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_hash_is_that_of_terraform(found: FoundProvider) -> None:
     if found.version != VERSION:
         pytest.skip(f"the hash is that of {VERSION}")

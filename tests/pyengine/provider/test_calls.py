@@ -220,7 +220,7 @@ def test_provider_that_never_answers_is_killed(stub: Stub) -> None:
     assert 1 < play(stub(hang_on=["ReadResource", "Shutdown"]), act) < 20
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_message_sizes(stub: Stub) -> None:
     large = Codec(json.dumps(SCHEMA)).encode(json.dumps({"id": "x" * 6_000_000}))
 
