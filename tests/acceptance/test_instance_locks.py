@@ -81,6 +81,19 @@ def test_a_siblings_change_leaves_a_saved_plan_valid_but_the_same_keys_does_not(
 
 
 @pytest.mark.costly
+def test_an_output_keeps_a_siblings_change_from_after_the_plan(folder, backend):
+    output = """output "all" {
+      value = { for k, v in yamldecode(file("records.yml")) : k => [v, T.record[k].id] }
+    }"""
+    team = Team(folder, backend, output + RECORDS)
+    alice, bob = two_edits(team)
+    bob.kl("plan -changed -out=plan.log")
+    alice.kl(APPLY)
+    assert "output.all (it keeps its stored value" in bob.kl("apply plan.log")
+    assert backend.get().json()["outputs"]["all"]["value"]["a"][0] == "alice-a"
+
+
+@pytest.mark.costly
 @pytest.mark.parametrize("flags", ["", "-refresh=false", "-skip-reverts"])
 def test_the_same_key_waits(folder, backend, flags):
     team = Team(folder, backend, RECORDS)

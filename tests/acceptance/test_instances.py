@@ -193,6 +193,7 @@ def test_a_block_is_planned_whole(estate, text, topics, reason):
     estate.edit(**topics)
     if reason is None:
         estate.terraform.write(json.dumps(estate.topics, indent=1), "repos.json")
+    estate.kl("plan -changed")  # without a refresh, this proves nothing about the drift
     done = estate.kl("plan -changed -refresh -explain -verify")
     assert "restapi_object.repo: refreshed all instances" in done.err
     assert (reason or "changes nothing without a refresh") in done.err

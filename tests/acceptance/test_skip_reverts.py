@@ -140,6 +140,50 @@ def test_an_object_that_a_colleagues_new_one_uses_is_not_destroyed(folder, backe
     assert team.has("old-topic-a")
 
 
+@pytest.mark.costly
+def test_prevent_destroy_protects_only_against_the_checkouts_own_edits(folder, backend):
+    text = MONOLITH.replace("  input    = each.value", "lifecycle { prevent_destroy = true }")
+    team, _, bob = after_alice(folder, backend, NEW_KEY, LAST_KEY, text)
+    bob.kl(SKIP)
+    assert team.has("new-of-alice")
+    assert team.has("last-of-bob")
+    bob.commit("repos.yml", "b: { topic: old-topic-b, owner: old-owner-b }\n", "")
+    assert "Instance cannot be destroyed" in bob.kl(SKIP, 1)
+
+
+@pytest.mark.costly
+def test_an_amended_commit_is_applied_again(folder, backend):
+    team, _, bob = after_alice(folder, backend, TOPIC_A, TOPIC_C, MONOLITH + OUTPUTS)
+    bob.kl(SKIP)
+    bob.edit("repos.yml", "bob-topic", "amended")
+    bob.shell("git commit -qa --amend --no-edit")
+    bob.kl(SKIP)
+    assert outputs(backend)["repos"] == {"a": "alice-topic", "b": "old-topic-b", "c": "amended"}
+    assert not team.has("bob-topic")
+
+
+@pytest.mark.costly
+def test_a_removed_block_is_destroyed_in_a_module_instance_that_has_a_revert(folder, backend):
+    text = """
+module "service" {
+  source   = "./service"
+  for_each = yamldecode(file("repos.yml"))
+  topic    = each.value
+}
+-- service/main.tf --
+variable "topic" {}
+R "app" { input = var.topic }
+R "legacy" {}
+-- repos.yml --
+a: old-topic-a
+c: old-topic-c
+"""
+    team, _, bob = after_alice(folder, backend, TOPIC_A, TOPIC_C, text)
+    bob.commit("service/main.tf", 'R "legacy" {}', "")
+    assert "1 changed, 2 destroyed" in bob.kl(f"{SKIP} -allow-removed")
+    assert team.has("alice-topic")
+
+
 def test_an_output_gets_both_changes(folder, backend):
     team, alice, bob = after_alice(folder, backend, TOPIC_A, TOPIC_C, MONOLITH + OUTPUTS)
     bob.kl(SKIP)

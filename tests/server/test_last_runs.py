@@ -1,70 +1,8 @@
 """kl.last_runs finds the run that last changed each object."""
 
-import uuid
-
 import pytest
 
-from tests.support.documents import ENCRYPTED, instance, resource, state
-
-A, B = "terraform_data.a", "terraform_data.b"
-COMMIT, MERGE = "1" * 40, "2" * 40
-
-
-class State:
-    """A state with the objects a and b, each of size 1."""
-
-    def __init__(self, backend):
-        self.backend, self._serial, self._sizes = backend, 0, {"a": 1, "b": 1}
-        self.write()
-
-    def call(self, function, **arguments):
-        return self.backend.server.call(function, state=self.backend.name, **arguments)
-
-    def write(self, *, source="http_backend", members=None, **sizes):
-        """Store a version. The size None removes an object."""
-        self._serial += 1
-        self._sizes |= sizes
-        blocks = [
-            resource(name, instance({"size": size}, **members or {}))
-            for name, size in self._sizes.items()
-            if size
-        ]
-        self.backend.post(state(self._serial, *blocks), source=source).raise_for_status()
-
-    def apply(self, actor, planned, *, status="committed", is_recorded=True, job=False, **sizes):
-        """Write as a run of kl apply whose plan changes the address `planned`."""
-        run = {"apply_id": str(uuid.uuid4())}
-        recorded = {"objects": [{"address": planned}], "source": {}, "is_unnamed_job": job}
-        self.call(
-            "begin_scoped_apply", **run, lane="full-trunk-fallback", slice="", actor=actor,
-            blocks=[planned], git_commit=COMMIT, **recorded if is_recorded else {},
-        )  # fmt: skip
-        if sizes:
-            self.write(**sizes)
-        else:
-            self.backend.post(ENCRYPTED).raise_for_status()
-        self.call("finish_scoped_apply", **run, status=status)
-
-    def rows(self, **arguments):
-        objects = [{"address": A}, {"address": B}]
-        return self.call("last_runs", **{"objects": objects, "actor": "me"} | arguments)
-
-    def actors(self, **arguments):
-        """Return the actor of each object's last run, with a question mark if it is uncertain."""
-        return {
-            address: row["actor"] + ("" if row["is_certain"] else "?")
-            for row in self.rows(**arguments)
-            for address in row["addresses"]
-        }
-
-    def prune(self):
-        self.call("prune_state", keep="0 seconds", apply=True)
-
-    def record_clean_plan(self, version_no, **arguments):
-        return self.backend.server.call(
-            "record_clean_plans", states=[self.backend.name], slices=[""],
-            version_nos=[version_no], git_commit=MERGE, **arguments,
-        )  # fmt: skip
+from tests.support.applied_state import MERGE, A, B, State
 
 
 @pytest.fixture
@@ -78,6 +16,11 @@ def test_drift_that_a_run_only_stored_is_not_its_change(shop, is_recorded):
     shop.apply("bob", B, is_recorded=is_recorded, a=3, b=None)
     assert shop.actors() == {A: "ann", B: "bob"}
     assert [row["source"] for row in shop.rows()] == [{} if is_recorded else None] * 2
+
+
+def test_actors_differ_in_a_name_that_starts_with_an_at_sign(shop):
+    shop.apply("@ann", A, a=2)
+    assert [shop.rows(actor=name)[0]["is_own"] for name in ("@ann@host", "@bob")] == [True, False]
 
 
 def test_refreshes_and_bookkeeping_do_not_hide_a_run(shop):

@@ -94,7 +94,7 @@ class WithheldOutputs:
             self._give_up(self._edited(), _SUPERSEDED)
             if not self._pending:
                 return
-            if last := self._plan(flags, manifest.skipped_runs):
+            if last := self._plan(flags, manifest):
                 if last.has_changes and not apply(last):
                     return
                 self.read(last.run.name)  # only the outputs that were withheld again stay pending
@@ -110,7 +110,7 @@ class WithheldOutputs:
                 "to update an output, update the checkout and apply the output's file"
             )
 
-    def _plan(self, flags: Sequence[str], skipped_runs: list[str] | None) -> Round | None:
+    def _plan(self, flags: Sequence[str], manifest: Manifest) -> Round | None:
         """Return a plan of all pending outputs, or else give up at least one and return None."""
         root = self._root
         wanted = frozenset(self._pending)
@@ -128,12 +128,20 @@ class WithheldOutputs:
 
         if last and last.cut:  # without a cut, the planner fell back to the whole configuration
             self._give_up(self._exposed(last), "it is sensitive only in the state")
-            if skipped_runs is not None:
-                losing = find_losing_outputs(root, flags, last.plan, skipped_runs)
-                self._give_up(losing & self._pending, _WOULD_REVERT)
+            self._give_up(self._find_losing(flags, manifest, last) & self._pending, _WOULD_REVERT)
         elif self._pending == wanted:  # no single output is to blame
             self._give_up(set(wanted), "it cannot be planned on its own")
         return last if self._pending == wanted else None
+
+    def _find_losing(self, flags: Sequence[str], manifest: Manifest, last: Round) -> set[Node]:
+        """Return the outputs that would lose a change which this checkout lacks.
+
+        Without -skip-reverts, the guard has judged all runs except those that came after the plan.
+        """
+        changes = [change for change in last.plan.changes if is_root_output(change.node)]
+        if manifest.skipped_runs is None:
+            changes = [change for change in changes if change.node in self._superseded]
+        return find_losing_outputs(self._root, flags, changes, manifest.skipped_runs or ())
 
     def _give_up_blocked(self, outputs: Iterable[Node], strategy: NamedScope) -> None:
         """Give up the outputs that read a block whose change the plan could not leave out."""

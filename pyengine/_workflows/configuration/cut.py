@@ -87,6 +87,8 @@ class Cut:
     frozen: frozenset[Node] = frozenset()
     hidden: Sequence[str] = ()
     skips_reverts: bool = False
+    # The plan ignores `prevent_destroy`, to find reverts. Another one follows.
+    allows_destroy: bool = False
 
 
 def cut(

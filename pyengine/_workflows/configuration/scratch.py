@@ -76,7 +76,7 @@ class Scratch:
             self.copy_of(module).mkdir(parents=True, exist_ok=True)
             for file in configuration.module(module).files:
                 (self.copy_of(module) / file.name).write_bytes(self._cut(module, file))
-        self._write_overrides(cut.create_first, held)
+        self._write_overrides(cut, held)
         self._write_data()
 
     def with_real_paths(self, output: bytes) -> bytes:
@@ -140,12 +140,14 @@ class Scratch:
                 text = quoted(self._configuration.module_path(module)).encode()
                 yield start, end, msgspec.json.encode(text.decode())[1:-1] if file.is_json else text
 
-    def _write_overrides(self, create_first: AbstractSet[Node], held: AbstractSet[Node]) -> None:
+    def _write_overrides(self, cut: Cut, held: AbstractSet[Node]) -> None:
         """Write kl's additions: overrides, the cut modules' version limits, and provider stubs."""
         configuration = self._configuration
         texts: dict[tuple[str, str], list[str]] = {}
-        for node in sorted(create_first | held | self.redirected):
-            lines = ["create_before_destroy = true"] if node in create_first else []
+        unprotected = {node for node in cut.keep if cut.allows_destroy and node.kind == "resource"}
+        for node in sorted(cut.create_first | held | self.redirected | unprotected):
+            lines = ["create_before_destroy = true"] if node in cut.create_first else []
+            lines += ["prevent_destroy = false"] if node in unprotected else []
             lines += ["ignore_changes = all"] if node in held else []
             lines = ["lifecycle {", *lines, "}"]
             if node in self.redirected:

@@ -106,19 +106,20 @@ def _has_plain_key(address: str) -> bool:
 class Locking:
     """The locks of the rounds of one plan, and of its apply."""
 
-    def __init__(self, root: RootModule, flags: Sequence[str]) -> None:
+    def __init__(self, root: RootModule, flags: Sequence[str], *, may_try: bool = True) -> None:
+        """Without `may_try`, every round takes a lock."""
         self._root = root
         self._waits_for_locks = terraform_flags.is_on(flags, "-lock", default=True)
         # An older server locks only whole blocks. The first answer of `must_wait` tells.
         self._knows_instances = False
-        self._conflicts = 0
+        self._tries_left = _MOST_CONFLICTS if may_try else 0
         self._is_waiting = False
 
     def decide(self, cut: Cut) -> Cut:
         """Return the cut for the next round, which says whether that round takes a lock."""
         configuration = self._root.configuration
         has_keys = any(is_keyed(configuration, node) for node in cut.writes | cut.reads)
-        insists = self._is_waiting or self._conflicts >= _MOST_CONFLICTS
+        insists = self._is_waiting or not self._tries_left
         return replace(cut, takes_lock=insists or not (has_keys or cut.is_probe))
 
     def must_wait(self, cut: Cut, reservation: Reservation) -> bool:
@@ -127,7 +128,8 @@ class Locking:
         If so, the rounds take a lock until the next call.
         """
         self._is_waiting = not cut.takes_lock and self._is_locked(cut, reservation)
-        self._conflicts += self._is_waiting
+        if self._is_waiting:
+            self._tries_left = self._tries_left - 1 if self._knows_instances else 0
         return self._is_waiting
 
     def try_without_lock(self) -> None:

@@ -129,8 +129,10 @@ class Planner:
             except FallbackError as reason:
                 if not strategy.drop_precautions():
                     self.fallback = str(reason)
-            except PlanFailedError:
-                if self.root.binary.interrupts or not strategy.drop_shortcuts():
+            except PlanFailedError as exc:
+                if self.root.binary.interrupts:
+                    raise
+                if not ((skipped and skipped.retry(exc.output)) or strategy.drop_shortcuts()):
                     raise
         strategy.held.clear()  # the real files stay as they are
         args = flags(native=False)

@@ -33,8 +33,12 @@ set jit = off
 as $$
 #variable_conflict use_column
 declare
-    v_state_id     uuid := (kl_internal.find_state(p_state, 'state:read', p_slice)).id;
+    v_state        kl_internal.states%rowtype :=
+        kl_internal.find_state(p_state, 'state:read', p_slice);
+    v_state_id     uuid := v_state.id;
     v_is_encrypted boolean := (kl_internal.current_version(v_state_id)).encrypted;
+    v_reads_all    boolean :=
+        kl_internal.may('state:read', v_state.environment_id, v_state.name, '');
 begin
     if not kl_internal.has_run_with_commit(v_state_id) then
         return;
@@ -76,7 +80,13 @@ begin
         kl_internal.actor_key(run.actor, run.is_unnamed_job)
             = kl_internal.actor_key(p_actor, p_is_unnamed_job),
         by_run.is_certain, run.started_at, run.git_commit, (run.info -> 'git_branch')::json,
-        run.source::json, by_run.addresses
+        -- A short secret of another slice could be guessed from the hash of its file.
+        case
+            when v_reads_all or run.slice = p_slice or run.source -> 'uncommitted' = '[]'
+            then run.source
+            else run.source - 'uncommitted'
+        end::json,
+        by_run.addresses
     from by_run
     join kl_internal.apply_runs as run on run.state_id = v_state_id and run.id = by_run.run_id
     where run.git_commit is not null
@@ -103,7 +113,10 @@ returns text
 language sql immutable parallel safe
 set search_path = pg_catalog, pg_temp
 as $$
-    select case when p_is_unnamed_job then 'job' else 'name ' || split_part(p_actor, '@', 1) end;
+    select case
+        when p_is_unnamed_job then 'job'
+        else 'name ' || regexp_replace(p_actor, '(.)@.*$', '\1')
+    end;
 $$;
 
 create or replace function kl_internal.has_run_with_commit(p_state_id uuid)

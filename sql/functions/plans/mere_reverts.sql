@@ -17,7 +17,7 @@ set enable_seqscan = off  -- a cached plan may date from when the table was smal
 set jit = off
 as $$
 declare
-    v_state_id uuid := (kl_internal.find_state(p_state, 'state:read', p_slice)).id;
+    v_state_id uuid := (kl_internal.find_state(p_state, 'state:read')).id;
     v_visible  constant kl_internal.paths := kl_internal.readable_paths(v_state_id, p_slice);
 begin
     return array(
@@ -64,7 +64,7 @@ set enable_seqscan = off  -- a cached plan may date from when the table was smal
 set jit = off
 as $$
 declare
-    v_state   kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:read', p_slice);
+    v_state   kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:read');
     v_visible constant kl_internal.paths := kl_internal.readable_paths(v_state.id, p_slice);
 begin
     return array(

@@ -25,14 +25,7 @@ from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import Round
 from pyengine._workflows.terraform.plan import PlannedChange
 
-# Refreshing a block with fewer objects costs less than a probe.
-LARGE_BLOCK: Final = 20
 _MOST_TARGETS: Final = 1000  # for one unit
-
-
-def is_large(outline: Outline, node: Node) -> bool:
-    """Return whether a resource block has enough objects to be planned in part."""
-    return node.kind == "resource" and outline.instances.get(show(node), 0) >= LARGE_BLOCK
 
 
 class InstanceChoice:
@@ -49,21 +42,22 @@ class InstanceChoice:
     ) -> None:
         """Choose. `causes` has the scope, and `reviewed` the addresses that a review names."""
         assert probe.cut is not None
-        self._root, self._receipts, self._outline, self._causes = root, receipts, outline, causes
+        self._root, self._receipts, self._causes = root, receipts, causes
         self._unit_of = partial(unit_of, root.configuration)
-        self.probe, self._probed = probe, probe.cut
+        self.probe = probe
         # The units that are planned in part, each with its targets. One without any is left out.
         self.chosen: dict[Node, set[str]] = {}
         # The other large units, each with the reason.
         self.whole: dict[Node, str] = {}
 
         # A colleague's apply of one instance must not stop that of another, in any block.
-        self._shared = {self._unit_of(node_of(each)) for each in outline.applying_instances}
+        self._locked = set(map(unit_instance, outline.applying_instances or ()))
+        self._shared = {self._unit_of(node_of(each)) for each in outline.applying_instances or ()}
         self._sizes: dict[Node, int] = {}
         planned = {*causes, *(change.node for change in probe.plan.managed)}
         for node in planned:
             unit = self._unit_of(node)
-            is_candidate = is_large(outline, node) or unit in self._shared
+            is_candidate = outline.is_large(node) or unit in self._shared
             if is_candidate and node in root.configuration and is_keyed(root.configuration, node):
                 size = outline.instances.get(show(node), 1)
                 self._sizes[unit] = max(size, self._sizes.get(unit, 0))
@@ -131,9 +125,8 @@ class InstanceChoice:
             self.give_up("the server is too old to know which were read")
             return
         # A stored instance that the probe lacks is a revert that -skip-reverts has left out.
-        locked = set(map(unit_instance, self._outline.applying_instances))
         readable = self.probe.plan.instances.intersection(unread)
-        wanted = {address for address in readable if unit_instance(address) not in locked}
+        wanted = {address for address in readable if unit_instance(address) not in self._locked}
         wanted.update(reviewed, (change.address for change in self.probe.plan.managed))
 
         for address in wanted:

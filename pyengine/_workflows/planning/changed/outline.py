@@ -1,6 +1,13 @@
 """The summary of a state that `-changed` reads before it chooses a scope."""
 
+from typing import Final
+
 from msgspec import Struct
+
+from pyengine._workflows.configuration.addresses import Node, show
+
+# Refreshing a block with fewer objects costs less than a probe (instances.py).
+_LARGE_BLOCK: Final = 20
 
 
 class Outline(Struct, frozen=True):
@@ -23,7 +30,16 @@ class Outline(Struct, frozen=True):
     # The blocks and outputs that running scoped applies may write. The plan leaves them out where
     # it can, to avoid waiting for their locks.
     applying: list[str] = []
-    # Their instances, where an apply writes only those.
-    applying_instances: list[str] = []
+    # Their instances, where an apply writes only those. None if the server is too old for that.
+    applying_instances: list[str] | None = None
     # The blocks and outputs that had no object when their run began.
     creating: list[str] = []
+
+    @property
+    def knows_instances(self) -> bool:
+        """Return whether the server keeps locks and readings for single instances."""
+        return self.applying_instances is not None
+
+    def is_large(self, node: Node) -> bool:
+        """Return whether a resource block has enough objects to be planned in part."""
+        return node.kind == "resource" and self.instances.get(show(node), 0) >= _LARGE_BLOCK

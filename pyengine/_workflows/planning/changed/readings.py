@@ -11,13 +11,15 @@ its instances, a plan needs three records that outlast such an edit:
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
 from itertools import islice
 from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node, node_of, show
 from pyengine._workflows.configuration.fingerprints import with_values
 from pyengine._workflows.configuration.units import is_keyed
+from pyengine._workflows.planning.changed.outline import Outline
+from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
 from pyengine._workflows.planning.changed.receipts import Receipts
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.state_client import if_supported
@@ -48,10 +50,20 @@ class Readings:
             )
         return None
 
-    def find_read(self, blocks: Collection[Node]) -> set[Node]:
-        """Return the keyed blocks whose instances have all been read."""
-        unread = self.unread(blocks)
-        return set() if unread is None else set(self.keyed(blocks)) - set(map(node_of, unread))
+    def find_missing(self, outline: Outline) -> dict[Node, PlanCause]:
+        """Return the blocks without a receipt, except those that were read instance by instance."""
+        missing = self._receipts.missing()
+        blocks = self.keyed(node for node in missing if missing[node].reason is Reason.UNREAD)
+        unread = self.unread(blocks) if outline.knows_instances else None
+        if unread is None:
+            return missing
+        # A plan without a refresh must not take the place of the one that follows an edit.
+        edited = self.with_new_inputs(blocks)
+        for node in set(blocks) - set(map(node_of, unread)) - edited:
+            del missing[node]
+        return missing | {
+            node: PlanCause(Reason.INPUT) for node in edited if outline.is_large(node)
+        }
 
     def with_new_text(self, blocks: Iterable[Node]) -> set[Node]:
         """Return the keyed blocks whose own text or provider settings may have been edited."""

@@ -45,7 +45,7 @@ class Recorder:
         """
         if not (outline.may_write and outline.version_no):
             return
-        pending = self._require_refresh_of_drift(last)
+        pending = self._require_refresh_of_drift(last, outline)
         reason = self._find_doubt(last)
         if reason is None:
             with bookkeeping(self.root.reporter, "cache the results of this plan"):
@@ -116,12 +116,20 @@ class Recorder:
             readings.mark(planned - changing, (), outline.version_no)
             return
 
-        readings.mark(planned, planned & changing.union(edited), outline.version_no)
-        unchanged = last.plan.instances - pending - {change.address for change in last.plan.changes}
+        readings.mark(planned, planned, outline.version_no)
+        state = last.plan.state
+        drift = find_drift(state)
         doubtful = frozen | {node_of(address) for address in pending if "[" not in address}
-        readings.record((each for each in unchanged if node_of(each) not in doubtful), seen_no)
 
-    def _require_refresh_of_drift(self, last: Round) -> set[str]:
+        def is_confirmed(address: str) -> bool:
+            # Another checkout with the same text may have a change for a drifted instance.
+            node = node_of(address)
+            return node not in doubtful and not (node in drift and state.has_drifted(address))
+
+        unchanged = last.plan.instances - {change.address for change in last.plan.changes}
+        readings.record(filter(is_confirmed, unchanged), seen_no)
+
+    def _require_refresh_of_drift(self, last: Round, outline: Outline) -> set[str]:
         """Make the next plan refresh the drift that a change depends on, and return its addresses.
 
         Otherwise earlier receipts and readings would hide that change from the next plan.
@@ -135,7 +143,7 @@ class Recorder:
         pending = {
             address
             for address in last.plan.instances
-            if node_of(address) in blocks and state.has_drifted(address)
+            if outline.knows_instances and node_of(address) in blocks and state.has_drifted(address)
         }
         # An object that is gone, and no longer configured, has no address in the plan.
         pending.update(addresses(blocks - set(map(node_of, pending))))

@@ -27,7 +27,7 @@ from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.changed import downstream, report
 from pyengine._workflows.planning.changed.affected import find_affected
 from pyengine._workflows.planning.changed.drift import find_refreshed
-from pyengine._workflows.planning.changed.instances import InstanceChoice, is_large
+from pyengine._workflows.planning.changed.instances import InstanceChoice
 from pyengine._workflows.planning.changed.locked import LockedBlocks
 from pyengine._workflows.planning.changed.outline import Outline
 from pyengine._workflows.planning.changed.readings import Readings
@@ -75,12 +75,11 @@ class ChangedScope:
         self._takes_precautions = True
         if not self.outline.may_write:
             self.flags.insert(0, "-lock=false")  # a lock needs state:write
-        self._locking = Locking(root, self.flags)
+        self._locking = Locking(root, self.flags, may_try=self.outline.knows_instances)
 
+        is_special = request.is_destroy or terraform_flags.narrows_plan(self.flags)
         # Whether the rounds may still become probes, whether they are, and the result of those.
-        self._may_probe = self.refreshes and not (
-            request.is_destroy or terraform_flags.narrows_plan(self.flags)
-        )
+        self._may_probe = self.refreshes and self.outline.knows_instances and not is_special
         self._is_probing = False
         self.choice: InstanceChoice | None = None
         # Whether the latest round was a probe or had targets, without waiting for a lock.
@@ -103,7 +102,8 @@ class ChangedScope:
 
     def _choose(self, receipts: Receipts) -> None:
         """Fill `causes` for the first round, or set the reason for a full plan."""
-        missing = self._find_missing(receipts) if self.outline.version_no else None
+        readings = Readings(self.root, receipts)
+        missing = readings.find_missing(self.outline) if self.outline.version_no else None
         if missing is None or (missing and not self.outline.has_receipts):
             self._full_plan_reason = "no results of earlier plans are cached"
             return
@@ -127,20 +127,10 @@ class ChangedScope:
         ]
         self._add_precautions(self._cheap_dependents(likely_to_change))
 
-    def _find_missing(self, receipts: Receipts) -> dict[Node, PlanCause]:
-        """Return the blocks without a receipt, except those that were read instance by instance."""
-        missing = receipts.missing()
-        unread = [node for node, cause in missing.items() if cause.reason is Reason.UNREAD]
-        read = Readings(self.root, receipts).find_read(unread)
-        return {node: cause for node, cause in missing.items() if node not in read}
-
     def _probe_if_worthwhile(self, receipts: Receipts) -> None:
         """Find the changes first, if a refresh of the scope would be costly or meet a lock."""
         if self._may_probe:
-            has_large = any(
-                is_large(self.outline, node)
-                for node in self.causes.keys() & receipts.digests.keys()
-            )
+            has_large = any(map(self.outline.is_large, self.causes.keys() & receipts.digests))
             if has_large or self._locked.has_waiting(self.causes):
                 self._may_probe, self._is_probing = False, True
 
@@ -287,7 +277,7 @@ class ChangedScope:
             self.orphans = Orphans(self.root)
         required = self._locked.update(self.outline, self.orphans)
         if state_changed:
-            required |= self._find_missing(receipts)
+            required |= Readings(self.root, receipts).find_missing(self.outline)
         if self.outline.version_no:
             with_new_data = receipts.missing_for_data(last.plan.state)
             required = dict.fromkeys(with_new_data, PlanCause(Reason.DATA)) | required

@@ -214,7 +214,7 @@ class NamedScope:
 
     def coverage(self, last: Round) -> Coverage:
         """Return the objects and the evaluated outputs of the scope."""
-        if terraform_flags.narrows_plan(self.flags):
+        if self.held or terraform_flags.narrows_plan(self.flags):
             return Coverage([])
         nodes = self.scope.nodes - self.scope.partial
         covered = {node for node in nodes if node.is_object} | (nodes & last.plan.evaluated)

@@ -69,9 +69,14 @@ class SkippedReverts:
         # The items of the last round without targets, and all their instances.
         self._listed: set[Node] = set()
         self._instances: set[str] = set()
+        # Whether the next round ignores `prevent_destroy`, and the number of changes that were left
+        # out when one last did.
+        self._allows_destroy = False
+        self._left_out_when_allowed: int | None = None
 
     def leave_out(self, cut: Cut) -> Cut:
         """Return a strategy's cut without the reverts."""
+        cut = replace(cut, allows_destroy=self._allows_destroy)
         if not (self._changes or self._outputs):
             return cut
         outputs = self._outputs & (cut.keep | cut.writes)
@@ -105,17 +110,29 @@ class SkippedReverts:
         reverted = {unit(node_of(address)) for address in self._excluded}
         targets.update(map(show, (reverted - targeted) & set(map(unit, needed))))
 
+        planned = cut.keep | cut.writes  # with the blocks that only the state has
         mixed = set(map(unit_instance, self._excluded))
         split = {*map(show, reverted), *mixed}
         for address in self._instances - self._excluded:
             part = unit_instance(address)
             if (
-                node_of(address) in cut.keep
+                node_of(address) in planned
                 and {show(unit(node_of(address))), part} & split & targets
             ):
                 targets.add(address if part in mixed else part)
         # Without any target, Terraform would plan everything.
         return sorted(targets - split) or ["terraform_data.kl_nothing"]
+
+    def retry(self, output: bytes) -> bool:
+        """Return whether a failed round may have destroyed a protected object only as a revert.
+
+        The next round then ignores the protection to find that revert, and is never the final one.
+        """
+        is_new = self._left_out_when_allowed != len(self._changes)
+        self._allows_destroy = is_new and b"prevent_destroy" in output
+        if self._allows_destroy:
+            self._left_out_when_allowed = len(self._changes)
+        return self._allows_destroy
 
     def revise(self, last: Round) -> bool:
         """Leave out the mere reverts of a round. Return whether Terraform must plan again."""
@@ -130,7 +147,8 @@ class SkippedReverts:
         reverts = self._find_reverts(change for change in changes if change.is_managed)
         found = self._find_mere_reverts(plan, reverts)
         self._add(plan, found, reverts)
-        return self._defer_outputs(plan) or bool(found) or lacks_targets
+        self._allows_destroy = False
+        return self._defer_outputs(plan) or bool(found) or lacks_targets or last.cut.allows_destroy
 
     def _list_instances(self, cut: Cut, plan: Plan) -> None:
         self._listed = cut.keep
@@ -156,7 +174,10 @@ class SkippedReverts:
         found, run_ids = find_mere_reverts(
             self._root, self._variables, candidates, [run.run_id for run in proven]
         )
-        self.run_ids |= run_ids
+        # The actor may have amended an applied commit, so an own run counts only if it is left out.
+        kept = {change.address for change in found}
+        superseded = {run.run_id for run in proven if run.is_own and kept.isdisjoint(run.addresses)}
+        self.run_ids |= run_ids - superseded
         return found
 
     def _is_comparable(
@@ -205,7 +226,7 @@ class SkippedReverts:
         """Leave for after the apply the outputs that this plan could get wrong. Return if any."""
         configuration = self._root.configuration
         changes = [change for change in plan.changes if is_root_output(change.node)]
-        reverts = self._find_reverts(changes)
+        reverts = [each for each in self._find_reverts(changes) if self._is_protected(each)]
         self.run_ids.update(revert.run.run_id for revert in reverts)
         found = {node_of(address) for revert in reverts for address in revert.run.addresses}
 
@@ -219,6 +240,10 @@ class SkippedReverts:
         is_new = not found <= self._outputs
         self._outputs |= found
         return is_new
+
+    def _is_protected(self, revert: Revert) -> bool:
+        """Return whether a run is a colleague's, or one of which some change is left out."""
+        return not revert.run.is_own or revert.run.run_id in self.run_ids
 
     def notices(self) -> list[str]:
         """Name what is left out."""
@@ -247,12 +272,16 @@ class SkippedReverts:
 
     def objection(self, last: Round, reverts: Sequence[Revert]) -> Objection | None:
         """Object to the `reverts` that the final plan still has, and to a plan without a change."""
-        reason = self._name_remaining(last, reverts) or self._name_needed(last.plan)
+        protected = [each for each in reverts if self._is_left_out(each) or not each.run.is_own]
+        reason = self._name_remaining(last, protected) or self._name_needed(last.plan)
         if not reason and not last.has_changes and (self._changes or self._outputs):
             reason = "nothing is left to apply without the reverts"
         if not reason:
             return None
         return Objection(Guard.NOT_SKIPPED, f"{reason}; update the checkout, and plan again")
+
+    def _is_left_out(self, revert: Revert) -> bool:
+        return not self._changes.keys().isdisjoint(revert.run.addresses)
 
     def _name_remaining(self, last: Round, reverts: Sequence[Revert]) -> str | None:
         if not reverts:
@@ -262,7 +291,7 @@ class SkippedReverts:
         )
         if last.cut is None:
             return f"only a scoped plan can leave out the changes to {objects}"
-        if any(address in self._changes for each in reverts for address in each.run.addresses):
+        if any(map(self._is_left_out, reverts)):
             return f"the rest of the plan needs the changes to {objects}"
         return (
             f"cannot leave out the changes to {objects}: this checkout has edited them too, or kl"

@@ -3,15 +3,15 @@
 The rules are in sql/functions/plans/mere_reverts.sql. The server returns only addresses.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import Final
 
-from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of
+from pyengine._workflows.configuration.addresses import Node, node_of
 from pyengine._workflows.configuration.block_arguments import configured_names
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.guards.reverts.search import find_missing_runs
 from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.terraform.plan import Json, Plan, PlannedChange
+from pyengine._workflows.terraform.plan import Json, PlannedChange
 from pyengine._workflows.terraform.state_changes import (
     as_plain_json,
     has_unknown,
@@ -69,14 +69,15 @@ def has_unknown_argument(root: RootModule, change: PlannedChange) -> bool:
 
 
 def find_losing_outputs(
-    root: RootModule, flags: Sequence[str], plan: Plan, run_ids: Collection[str]
+    root: RootModule, flags: Sequence[str], changes: Sequence[PlannedChange], run_ids: Iterable[str]
 ) -> set[Node]:
-    """Return the outputs in which a plan would undo one of some runs, or any other missing one."""
-    changes = [change for change in plan.changes if is_root_output(change.node)]
+    """Return the changing outputs that would undo some runs, or a colleague's missing one."""
     if not changes:
         return set()
-    variables = Variables(root.directory, flags)
-    reverts = find_missing_runs(root, variables, changes, with_doubts=True)
+    reverts = find_missing_runs(root, Variables(root.directory, flags), changes, with_doubts=True)
+    runs = {*run_ids, *(revert.run.run_id for revert in reverts if not revert.run.is_own)}
+    if not runs:
+        return set()
     outputs = []
     for change in changes:
         planned = None if change.actions == ("delete",) else as_plain_json(change.after)
@@ -84,7 +85,7 @@ def find_losing_outputs(
     losing = root.state.call(
         "outputs_losing_changes",
         outputs=outputs,
-        runs=sorted({*run_ids, *(revert.run.run_id for revert in reverts)}),
+        runs=sorted(runs),
         slice=root.state.slice_name,
     )
     return set(map(node_of, losing))
