@@ -136,11 +136,13 @@ class WithheldOutputs:
     def _find_losing(self, flags: Sequence[str], manifest: Manifest, last: Round) -> set[Node]:
         """Return the outputs that would lose a change which this checkout lacks.
 
-        Without -skip-reverts, the guard has judged all runs except those that came after the plan.
+        Without -skip-reverts, this looks only at those that an apply after the plan may concern.
         """
         changes = [change for change in last.plan.changes if is_root_output(change.node)]
         if manifest.skipped_runs is None:
-            changes = [change for change in changes if change.node in self._superseded]
+            readers = self._root.dependents.reach(self._changed, through_resources=True)
+            unconcerned = _nodes(manifest.outputs).difference(readers, self._superseded)
+            changes = [change for change in changes if change.node not in unconcerned]
         return find_losing_outputs(self._root, flags, changes, manifest.skipped_runs or ())
 
     def _give_up_blocked(self, outputs: Iterable[Node], strategy: NamedScope) -> None:
