@@ -132,6 +132,28 @@ def test_a_keyed_module_is_planned_by_instance_with_its_dependencies(estate):
 
 
 @pytest.mark.costly
+@pytest.mark.parametrize("line", [APPLY, """apply -auto-approve '-target=module.service["%s"]'"""])
+def test_an_output_gets_the_current_data_of_all_module_instances(estate, line):
+    lookup = """
+    data "restapi_object" "account" {
+      path         = "/accounts"
+      search_key   = "id"
+      search_value = var.topic
+    }
+    output "summary" { value = "${data.restapi_object.account.id} ${local.response}" }
+    locals { response = restapi_object.repo.api_response }
+-- outputs.tf --
+output "all" { value = join(",", [for each in module.service : each.summary]) }
+"""
+    estate.cloud.objects |= {f"/accounts/{name}": {"id": name} for name in ("old", "new")}
+    estate.create(MODULES + lookup)
+    for key in ("added", "r1", "r2"):
+        estate.edit(**{key: "new"})
+        estate.kl(line.replace("%s", key))
+    assert "No changes" in estate.terraform("plan")
+
+
+@pytest.mark.costly
 def test_a_dependency_is_read_whole_unless_both_blocks_only_get_new_keys(estate):
     estate.create(REPOS + ACCESS)
     estate.edit(added="new")

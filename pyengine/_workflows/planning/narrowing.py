@@ -17,7 +17,7 @@ from typing import Final, Self
 
 from pyengine._workflows.configuration.addresses import Node, addresses, is_root_output, node_of
 from pyengine._workflows.configuration.cut import Cut
-from pyengine._workflows.configuration.units import is_keyed
+from pyengine._workflows.configuration.units import is_keyed, unit_of
 from pyengine._workflows.planning.orphans import Orphans
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import Round
@@ -91,12 +91,30 @@ def find_reservation(
     writes |= {
         output for output in outputs if not configuration.closure([output]).isdisjoint(writes)
     }
+    # A later plan with a keyed -target computes such an output from the stored data.
+    writes |= find_keyed_data(root, set(filter(is_root_output, writes)))
 
     # The slice can only shrink. `seen` has the blocks in it that only outputs depend on.
     in_slice = cut.writes | cut.reads | cut.seen
     writes &= in_slice
     keyed = {node: instances[node] for node in (instances.keys() & writes) - unkeyed}
     return Reservation(writes, keyed, (reads & in_slice) - (writes - keyed.keys()))
+
+
+def find_keyed_data(root: RootModule, outputs: set[Node]) -> set[Node]:
+    """Return the data sources in keyed modules whose values some root outputs use directly.
+
+    With a keyed -target, Terraform takes those of the other keys from the state, or else uses null.
+    """
+    configuration = root.configuration
+    needed = configuration.closure(output for output in outputs if output in configuration)
+    return {
+        node
+        for node in needed
+        if node.kind == "data"
+        and unit_of(configuration, node) != node
+        and not outputs.isdisjoint(root.dependents.reach([node]))
+    }
 
 
 def _has_plain_key(address: str) -> bool:

@@ -21,6 +21,7 @@ from pyengine._workflows.planning.changed.outline import Outline
 from pyengine._workflows.planning.changed.readings import Readings
 from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
 from pyengine._workflows.planning.changed.receipts import Receipts
+from pyengine._workflows.planning.narrowing import find_keyed_data
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import Round
 from pyengine._workflows.terraform.plan import PlannedChange
@@ -191,7 +192,7 @@ class InstanceChoice:
             self._exclude(needed, f"a change of {show(unit)} depends on it")
 
     def _exclude_for_outputs(self) -> None:
-        """Keep the targets from dropping a change of an output."""
+        """Keep the targets from dropping or falsifying a change of an output."""
         configuration = self._root.configuration
         for node in {change.node for change in self.probe.plan.changes}:
             if not is_root_output(node):
@@ -202,3 +203,5 @@ class InstanceChoice:
                 self.give_up(f"targets would drop the change of {show(node)}")
             unplanned = [unit for unit in units if self.chosen.get(unit) == set()]
             self._exclude(unplanned, f"{show(node)} changes, and reads it")
+            with_data = map(self._unit_of, find_keyed_data(self._root, {node}))
+            self._exclude(with_data, f"{show(node)} changes, and reads a data source in it")
