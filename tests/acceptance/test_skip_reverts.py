@@ -97,8 +97,17 @@ def test_two_branches_each_add_an_entry(folder, backend):
         pytest.param(TOPIC_A, LAST_KEY, marks=pytest.mark.costly),
         pytest.param(("new.tf", "", 'R "new" {{}}'), WEB, marks=pytest.mark.costly),
         pytest.param(WEB, REMOVED_KEY, marks=pytest.mark.costly),
+        pytest.param(REMOVED_KEY, LAST_KEY, marks=pytest.mark.costly),
     ],
-    ids=["update", "replacement", "removed key", "update beside new key", "block", "removal"],
+    ids=[
+        "update",
+        "replacement",
+        "removed key",
+        "update beside new key",
+        "block",
+        "removal",
+        "new key beside removed one",
+    ],
 )
 def test_both_edits_are_live(folder, backend, alices, bobs):
     team, alice, bob = after_alice(folder, backend, alices, bobs)
@@ -160,6 +169,37 @@ def test_an_amended_commit_is_applied_again(folder, backend):
     bob.kl(SKIP)
     assert outputs(backend)["repos"] == {"a": "alice-topic", "b": "old-topic-b", "c": "amended"}
     assert not team.has("bob-topic")
+    bob.edit("repos.yml", "amended", "old-topic-c")
+    bob.shell("git commit -qa --amend --no-edit --allow-empty")
+    bob.kl(SKIP)
+    assert not team.has("amended")
+
+
+@pytest.mark.costly
+def test_a_count_that_both_have_changed_stops(folder, backend):
+    text = 'R "node" { count = 3 }'
+    longer, shorter = ("main.tf", "3", "4"), ("main.tf", "3", "2")
+    _, _, bob = after_alice(folder, backend, longer, shorter, text)
+    assert "may need that of terraform_data.node[3]" in bob.kl(SKIP, 1)
+
+
+@pytest.mark.costly
+def test_a_new_module_instance_does_not_need_a_removed_one(folder, backend):
+    text = """
+module "service" {
+  source   = "./service"
+  for_each = yamldecode(file("repos.yml"))
+}
+-- service/main.tf --
+R "role" {}
+R "app" { input = T.role.id }
+-- repos.yml --
+a: { topic: old-topic-a, owner: old-owner-a }
+b: {}
+"""
+    team, alice, bob = after_alice(folder, backend, REMOVED_KEY, LAST_KEY, text)
+    bob.kl(SKIP)
+    assert_merged_code_is_applied(team, alice, bob)
 
 
 @pytest.mark.costly

@@ -14,6 +14,7 @@ An output that may have a colleague's change is computed after the apply, when i
 and is written only if it keeps that change.
 """
 
+import re
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
@@ -24,7 +25,7 @@ from pyengine._workflows.configuration.addresses import Node, is_root_output, no
 from pyengine._workflows.configuration.cut import Cut
 from pyengine._workflows.configuration.units import is_keyed, unit_instance, unit_of
 from pyengine._workflows.configuration.variables import Variables
-from pyengine._workflows.planning.guards.reverts.search import Revert, find_missing_runs
+from pyengine._workflows.planning.guards.reverts.search import LastRun, Revert, find_missing_runs
 from pyengine._workflows.planning.guards.reverts.values import (
     find_mere_reverts,
     has_unknown_argument,
@@ -42,6 +43,8 @@ from pyengine.errors import KilolockError
 
 # Other objects refer to an object by one of these attributes.
 _IDENTIFIERS: Final = ("id", "arn", "name", "self_link")
+_RESIZING: Final = (("create",), ("delete",))
+_INDEXED: Final = re.compile(r"(.*?\[)\d+\]")
 
 
 class SkippedReverts:
@@ -159,7 +162,13 @@ class SkippedReverts:
                 self._instances.update(address for address, _ in plan.state.instances(node))
 
     def _find_reverts(self, changes: Iterable[PlannedChange]) -> list[Revert]:
-        return find_missing_runs(self._root, self._variables, list(changes), with_doubts=True)
+        found = find_missing_runs(self._root, self._variables, list(changes), with_doubts=True)
+        return [revert for revert in found if not self._is_rewritten(revert.run)]
+
+    def _is_rewritten(self, run: LastRun) -> bool:
+        """Return whether the actor has applied this branch before an amend or a rebase."""
+        branch = self._root.work_tree.branch if self._root.work_tree else None
+        return bool(run.is_own and branch and run.source and run.source.branch == branch)
 
     def _find_mere_reverts(self, plan: Plan, reverts: Sequence[Revert]) -> list[PlannedChange]:
         """Return the changes that surely only undo missing runs."""
@@ -174,10 +183,7 @@ class SkippedReverts:
         found, run_ids = find_mere_reverts(
             self._root, self._variables, candidates, [run.run_id for run in proven]
         )
-        # The actor may have amended an applied commit, so an own run counts only if it is left out.
-        kept = {change.address for change in found}
-        superseded = {run.run_id for run in proven if run.is_own and kept.isdisjoint(run.addresses)}
-        self.run_ids |= run_ids - superseded
+        self.run_ids |= run_ids
         return found
 
     def _is_comparable(
@@ -226,7 +232,7 @@ class SkippedReverts:
         """Leave for after the apply the outputs that this plan could get wrong. Return if any."""
         configuration = self._root.configuration
         changes = [change for change in plan.changes if is_root_output(change.node)]
-        reverts = [each for each in self._find_reverts(changes) if self._is_protected(each)]
+        reverts = self._find_reverts(changes)
         self.run_ids.update(revert.run.run_id for revert in reverts)
         found = {node_of(address) for revert in reverts for address in revert.run.addresses}
 
@@ -240,10 +246,6 @@ class SkippedReverts:
         is_new = not found <= self._outputs
         self._outputs |= found
         return is_new
-
-    def _is_protected(self, revert: Revert) -> bool:
-        """Return whether a run is a colleague's, or one of which some change is left out."""
-        return not revert.run.is_own or revert.run.run_id in self.run_ids
 
     def notices(self) -> list[str]:
         """Name what is left out."""
@@ -272,7 +274,7 @@ class SkippedReverts:
 
     def objection(self, last: Round, reverts: Sequence[Revert]) -> Objection | None:
         """Object to the `reverts` that the final plan still has, and to a plan without a change."""
-        protected = [each for each in reverts if self._is_left_out(each) or not each.run.is_own]
+        protected = [revert for revert in reverts if not self._is_rewritten(revert.run)]
         reason = self._name_remaining(last, protected) or self._name_needed(last.plan)
         if not reason and not last.has_changes and (self._changes or self._outputs):
             reason = "nothing is left to apply without the reverts"
@@ -300,15 +302,9 @@ class SkippedReverts:
 
     def _name_needed(self, plan: Plan) -> str | None:
         """Name a change that is left out, although one that remains may need it."""
-        configuration = self._root.configuration
-        uncreated = {
-            each.node: each for each in self._changes.values() if each.actions == ("create",)
-        }
         for change in plan.managed:
-            needed = list(self._find_users(change)) if change.destroys else []
-            if uncreated and has_unknown_argument(self._root, change):
-                dependencies = configuration.closure([change.node]) - {change.node}
-                needed += [uncreated[node].address for node in dependencies & uncreated.keys()]
+            needed = [*self._find_uncreated(plan, change), *self._find_shifted(change)]
+            needed += self._find_users(change) if change.destroys else []
             if needed:
                 address = min(needed)
                 return (
@@ -316,6 +312,31 @@ class SkippedReverts:
                     f" the work of {self._actors[address]}"
                 )
         return None
+
+    def _find_uncreated(self, plan: Plan, change: PlannedChange) -> Iterable[str]:
+        """Yield the objects that are not created, although an unknown argument may be theirs."""
+        configuration = self._root.configuration
+        uncreated = [each for each in self._changes.values() if each.actions == ("create",)]
+        if not (uncreated and has_unknown_argument(self._root, change)):
+            return
+        dependencies = configuration.closure([change.node]) - {change.node}
+        for missing in uncreated:
+            unit = unit_of(configuration, missing.node)
+            if unit == unit_of(configuration, change.node):
+                may_be_read = unit_instance(missing.address) == unit_instance(change.address)
+            else:  # Terraform itself refuses a missing key of a `for_each` that has others
+                has_name = unit == missing.node and missing.address.endswith('"]')
+                may_be_read = not (has_name and plan.state.has(missing.node))
+            if may_be_read and missing.node in dependencies:
+                yield missing.address
+
+    def _find_shifted(self, change: PlannedChange) -> Iterable[str]:
+        """Yield the left-out instances of a `count` whose length both sides have changed."""
+        if change.actions in _RESIZING and (counted := _INDEXED.match(change.address)):
+            for address, other in self._changes.items():
+                is_sibling = address.startswith(counted[1]) and not address.startswith(counted[0])
+                if is_sibling and other.actions in _RESIZING:
+                    yield address
 
     def _find_users(self, destroyed: PlannedChange) -> Iterable[str]:
         """Yield the objects that are left as they are, although they may use a destroyed one."""
