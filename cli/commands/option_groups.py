@@ -6,7 +6,15 @@ from typing import Final
 import click
 
 _PLAN_AND_APPLY: Final = {
-    "Choose a scope": ("-changed", "-f", "-target", "-with-dependents", "-explain", "-verify"),
+    "Choose a scope": (
+        "-changed",
+        "-f",
+        "-target",
+        "-with-dependents",
+        "-skip-reverts",
+        "-explain",
+        "-verify",
+    ),
     "Choose root modules": (
         *("-root", "-recursive", "-only", "-exclude"),
         *("-list", "-jobs", "-fail-fast"),
@@ -25,7 +33,7 @@ _PLAN_AND_APPLY: Final = {
         "-auto-approve",
     ),
     "Override a check": (
-        *("-allow-incomplete", "-allow-removed", "-accept-deletions"),
+        *("-allow-incomplete", "-allow-removed", "-allow-reverts", "-accept-deletions"),
         *("-ignore-other-states", "-ignore-policy"),
     ),
     "Control the output": ("-json", "-no-color", "-compact-warnings", "-detailed-exitcode"),

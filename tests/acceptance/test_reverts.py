@@ -65,7 +65,7 @@ def test_an_outdated_checkout_stops_until_it_is_updated(team, alice, bob):
     team.merge(alice)
     bob.shell(PULL)
     bob.commit("repos.yml", "alice-repo", "bob-repo")
-    assert "alice" not in bob.kl(APPLY)
+    assert "warning" not in bob.kl(APPLY)
 
 
 def test_the_override_is_recorded(team, alice, bob):

@@ -42,7 +42,7 @@ SLICE = {
     "unconfigured_resources", "unlock_state", "open_drift", "pending_moves", "settle_moves",
     "record_inventory", "changes_since_review", "current_version_id", "record_apply_result",
     "overlapping_changes", "plan_conflicts", "same_objects", "drift_origins", "secret_outputs",
-    "drift_news", "reverted_drift", "record_checkout",
+    "drift_news", "reverted_drift", "record_checkout", "last_runs", "clean_commits",
 }  # fmt: skip
 PUBLIC = ("/healthz", "/readyz", "/versionz", "/v1/openapi.json", "/v1/token", "/ui/sign-in")
 BY_TYPE = {
