@@ -154,6 +154,27 @@ output "all" { value = join(",", [for each in module.service : each.summary]) }
 
 
 @pytest.mark.costly
+def test_a_new_object_gets_the_current_data_of_an_older_module_instance(estate):
+    lookup = """
+    data "restapi_object" "account" {
+      path         = "/accounts"
+      search_key   = "id"
+      search_value = "own"
+    }
+    output "account" { value = data.restapi_object.account.api_data.owner }
+-- users.tf --
+{{=>R "user" { input = module.service["r1"].account }
+}}
+"""
+    estate.cloud.objects["/accounts/own"] = {"id": "own", "owner": "former"}
+    estate.create(MODULES + lookup)
+    estate.cloud.objects["/accounts/own"]["owner"] = "current"
+    write_version(estate.terraform, MODULES + lookup, 2)
+    estate.edit(added="new")
+    assert '+ input  = "current"' in estate.kl(APPLY).out
+
+
+@pytest.mark.costly
 def test_a_dependency_is_read_whole_unless_both_blocks_only_get_new_keys(estate):
     estate.create(REPOS + ACCESS)
     estate.edit(added="new")

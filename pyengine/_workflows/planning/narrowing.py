@@ -101,19 +101,19 @@ def find_reservation(
     return Reservation(writes, keyed, (reads & in_slice) - (writes - keyed.keys()))
 
 
-def find_keyed_data(root: RootModule, outputs: set[Node]) -> set[Node]:
-    """Return the data sources in keyed modules whose values some root outputs use directly.
+def find_keyed_data(root: RootModule, readers: set[Node]) -> set[Node]:
+    """Return the data sources in keyed modules whose values some blocks or outputs use directly.
 
     With a keyed -target, Terraform takes those of the other keys from the state, or else uses null.
     """
     configuration = root.configuration
-    needed = configuration.closure(output for output in outputs if output in configuration)
+    needed = configuration.closure(reader for reader in readers if reader in configuration)
     return {
         node
         for node in needed
         if node.kind == "data"
         and unit_of(configuration, node) != node
-        and not outputs.isdisjoint(root.dependents.reach([node]))
+        and not readers.isdisjoint(root.dependents.reach([node]))
     }
 
 

@@ -175,7 +175,8 @@ class InstanceChoice:
         """Plan whole the units that another unit's change depends on.
 
         A keyed target also narrows a dependency, so the change could read an unrefreshed object.
-        New entries of one data file are the exception: they usually read only one another.
+        New entries of one data file are the exception: they usually read only one another. But
+        the stored values of a data source may be old or missing, so those are never enough.
         """
         blocks, actions = defaultdict(set), defaultdict(set)
         for change in changes:
@@ -188,7 +189,7 @@ class InstanceChoice:
         for unit, nodes in blocks.items():
             needed = set(map(self._unit_of, self._root.configuration.closure(nodes))) - {unit}
             if unit in creating:
-                needed -= creating
+                needed -= creating - set(map(self._unit_of, find_keyed_data(self._root, nodes)))
             self._exclude(needed, f"a change of {show(unit)} depends on it")
 
     def _exclude_for_outputs(self) -> None:
