@@ -176,6 +176,39 @@ def test_an_amended_commit_is_applied_again(folder, backend):
 
 
 @pytest.mark.costly
+def test_an_edit_inside_an_unknown_value_of_a_removed_object_stops(folder, backend):
+    text = MONOLITH.replace("T.repo[each.key].id", '"${T.repo[each.key].id} ${each.value.owner}"')
+    text = text.replace("= each.value\n", "= each.value.topic\n")
+    edit = ("repos.yml", "old-owner-a", "bob-owner")
+    team, _, bob = after_alice(folder, backend, REMOVED_KEY, edit, text)
+    bob.commit("main.tf", "old-web", "bob-web")
+    assert "of alice; update the checkout" in bob.kl(SKIP, 1)
+    assert not team.has("bob-web")
+
+
+@pytest.mark.costly
+def test_own_work_of_another_branch_is_left_out_even_if_it_was_not_committed(folder, backend):
+    team = Team(folder, backend, MONOLITH)
+    alice = team.clone("alice")
+    alice.edit("repos.yml", "old-topic-a", "first-task")
+    alice.kl(APPLY)
+    alice.shell("commit first; git checkout -qb second origin/main")
+    alice.commit("main.tf", "old-web", "second-task")
+    alice.kl(SKIP)
+    assert team.has("first-task")
+    assert team.has("second-task")
+
+
+@pytest.mark.costly
+def test_an_output_that_is_written_after_the_apply_is_a_change_of_its_run(folder, backend):
+    _, _, bob = after_alice(folder, backend, TOPIC_A, TOPIC_C, MONOLITH + OUTPUTS)
+    assert "updated from this checkout after the apply: output.repos" in bob.kl(SKIP)
+    objects = [{"address": "output.repos"}]
+    (run,) = backend.server.call("last_runs", state=backend.name, objects=objects, actor="carol")
+    assert run["actor"] == "bob"
+
+
+@pytest.mark.costly
 def test_a_count_that_both_have_changed_stops(folder, backend):
     text = 'R "node" { count = 3 }'
     longer, shorter = ("main.tf", "3", "4"), ("main.tf", "3", "2")

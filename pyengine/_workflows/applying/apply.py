@@ -307,7 +307,7 @@ def _compute_outputs(
     flags = ["-lock-timeout=60s", "-refresh=false", *terraform_flags.without(flags, "-replace")]
 
     def apply(last: Round) -> bool:
-        root.state.call("continue_scoped_apply", apply_id=apply_id, slice=last.run.name)
+        apply_run.continue_on(root, apply_id, last.run.name, last.plan)
         silence = dict.fromkeys(("stdout", "stderr"), subprocess.DEVNULL)
         code = _run_terraform(root, last.run.plan, manifest, flags, **silence)
         return not _abandon_if_unsaved(root, last.run) and code == 0

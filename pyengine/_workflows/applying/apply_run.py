@@ -66,6 +66,17 @@ def begin(root: RootModule, manifest: Manifest, plan: Plan | None, *, locks: boo
     return apply_id
 
 
+def continue_on(root: RootModule, apply_id: str, slice_name: str, plan: Plan) -> None:
+    """Record that an apply goes on to write the outputs of another plan, on another slice."""
+    record = partial(root.state.call, "continue_scoped_apply", apply_id=apply_id, slice=slice_name)
+    try:
+        record(objects=_describe_changes(plan))
+    except KilolockError as exc:
+        if exc.code != "server_too_old":
+            raise
+        record()
+
+
 def _describe_changes(plan: Plan) -> list[dict[str, Any]]:
     outputs = [change for change in plan.changes if is_root_output(change.node)]
     return describe_objects([*plan.managed, *outputs])

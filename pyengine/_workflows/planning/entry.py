@@ -93,7 +93,8 @@ def plan_request(planner: Planner, request: Request) -> Planned:
         root.report_locks()
         if advice := name_blocking_lock(root.state, exc.output or exc.printed):
             root.reporter.notice(advice)
-        for notice in strategy.failure_notices() + (skipped.failure_notices() if skipped else []):
+        left_out = skipped.failure_notices(exc.output) if skipped else []
+        for notice in strategy.failure_notices() + left_out:
             root.reporter.notice(notice)
         raise
 

@@ -62,7 +62,12 @@ which no view shows. p_is_unnamed_job: the run is a CI job without KL_ACTOR. The
 kl.last_runs.
 Locks: state row. Raises: KL001, KL101, KL102, KL206, KL309.';
 
-create or replace function kl.continue_scoped_apply(p_state text, p_apply_id uuid, p_slice text)
+create or replace function kl.continue_scoped_apply(
+    p_state    text,
+    p_apply_id uuid,
+    p_slice    text,
+    p_objects  json default null
+)
 returns void
 language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
@@ -73,12 +78,14 @@ begin
     update kl_internal.apply_runs as a
     set slice = p_slice, lock_id = null
     where a.state_id = v_run.state_id and a.id = v_run.id and a.slice is not null;
+    perform kl_internal.record_run_objects(v_run.state_id, v_run.id, p_objects);
 end;
 $$;
 
-comment on function kl.continue_scoped_apply(text, uuid, text) is
+comment on function kl.continue_scoped_apply(text, uuid, text, json) is
 'Continue a scoped apply on another slice, to write the outputs that it left out.
 
+p_objects: the outputs that change, as for kl.begin_scoped_apply.
 Locks: state row. Raises: KL001, KL101, KL102, KL201, KL204, KL206.';
 
 create or replace function kl.finish_scoped_apply(

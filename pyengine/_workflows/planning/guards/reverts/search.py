@@ -87,10 +87,12 @@ def find_missing_runs(
     *,
     with_doubts: bool = False,
     ignored_runs: Iterable[str] = (),
+    trusts_own_files: bool = True,
 ) -> list[Revert]:
     """Like `find_reverts`, for some changes and for all stored objects of some blocks.
 
-    With `ignored_runs`, this finds the runs that came before those.
+    With `ignored_runs`, this finds the runs that came before those. Without `trusts_own_files`, the
+    actor's own uncommitted edits must be present, too.
     """
     wanted = _describe_wanted(root, changes, blocks) | {"ignored_runs": sorted(ignored_runs)}
     tree = root.work_tree
@@ -102,7 +104,9 @@ def find_missing_runs(
     runs = _read_last_runs(root, wanted)
     commits = {run.git_commit for run in runs} | {_base_of(run) or "" for run in runs}
     contained = history.find_contained(tree, commits)
-    runs = [run for run in runs if not _is_contained(run, contained)]
+    runs = [
+        run for run in runs if not _is_contained(run, contained, trusts_own_files=trusts_own_files)
+    ]
     if runs and (clean := history.find_contained(tree, _read_clean_commits(root))):
         # A run that has ended meanwhile makes the plan stale, so it need not be judged.
         doubtful = {run.run_id for run in runs}
@@ -178,10 +182,10 @@ def _base_of(run: LastRun) -> str | None:
     return run.git_branch.base if run.git_branch else None
 
 
-def _is_contained(run: LastRun, contained: set[str]) -> bool:
+def _is_contained(run: LastRun, contained: set[str], *, trusts_own_files: bool) -> bool:
     """Return whether the run's commit is in the history, and has all edits that count."""
     is_clean = run.source is None or run.source.uncommitted == []
-    return run.git_commit in contained and (is_clean or run.is_own)
+    return run.git_commit in contained and (is_clean or (run.is_own and trusts_own_files))
 
 
 def _has_recorded_edits(run: LastRun, contained: set[str]) -> bool:

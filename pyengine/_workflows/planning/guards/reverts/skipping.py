@@ -28,7 +28,7 @@ from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.guards.reverts.search import LastRun, Revert, find_missing_runs
 from pyengine._workflows.planning.guards.reverts.values import (
     find_mere_reverts,
-    has_unknown_argument,
+    find_unknown_arguments,
 )
 from pyengine._workflows.planning.guards.verdict import Guard, Objection
 from pyengine._workflows.planning.hints import names
@@ -36,6 +36,7 @@ from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import Round
 from pyengine._workflows.terraform import flags as terraform_flags
+from pyengine._workflows.terraform.errors import read_errors
 from pyengine._workflows.terraform.plan import Plan, PlannedChange
 from pyengine._workflows.terraform.state_changes import as_plain_json
 from pyengine._workflows.text import encode_json, shorten
@@ -162,7 +163,9 @@ class SkippedReverts:
                 self._instances.update(address for address, _ in plan.state.instances(node))
 
     def _find_reverts(self, changes: Iterable[PlannedChange]) -> list[Revert]:
-        found = find_missing_runs(self._root, self._variables, list(changes), with_doubts=True)
+        found = find_missing_runs(
+            self._root, self._variables, list(changes), with_doubts=True, trusts_own_files=False
+        )
         return [revert for revert in found if not self._is_rewritten(revert.run)]
 
     def _is_rewritten(self, run: LastRun) -> bool:
@@ -193,13 +196,15 @@ class SkippedReverts:
         is_special = change.deposed or change.moved_from or change.is_import
         if is_special or change.address in self._replaced or "forget" in change.actions:
             return False
-        if not (change.is_triggered or has_unknown_argument(self._root, change)):
+        unknown = find_unknown_arguments(self._root, change)
+        if not (change.is_triggered or unknown):
             return True
         configuration = self._root.configuration
         needs = configuration.closure([change.node])
-        # If a run has removed an object with its dependency, no later round can show more.
+        # If a run has removed an object with its dependency, no later round can show more. Only a
+        # mere reference to that dependency can hide no edit.
         if change.actions == ("create",) and not recreated.isdisjoint(needs - {change.node}):
-            return True
+            return all(unknown.values())
         # Otherwise only the provider can have left a part of an argument unknown.
         is_impure = any(item.impure_calls for node in needs for item in configuration.items(node))
         return not is_impure and changing.isdisjoint(needs - {change.node})
@@ -263,9 +268,9 @@ class SkippedReverts:
             )
         return lines
 
-    def failure_notices(self) -> list[str]:
+    def failure_notices(self, output: bytes) -> list[str]:
         """Name what was left out of a plan that has failed, perhaps for that reason."""
-        if not self._actors:
+        if not self._actors or any(error.is_lock_failure for error in read_errors(output)):
             return []
         objects = shorten(
             [f"{address} of {actor}" for address, actor in sorted(self._actors.items())]
@@ -317,7 +322,7 @@ class SkippedReverts:
         """Yield the objects that are not created, although an unknown argument may be theirs."""
         configuration = self._root.configuration
         uncreated = [each for each in self._changes.values() if each.actions == ("create",)]
-        if not (uncreated and has_unknown_argument(self._root, change)):
+        if not (uncreated and find_unknown_arguments(self._root, change)):
             return
         dependencies = configuration.closure([change.node]) - {change.node}
         for missing in uncreated:

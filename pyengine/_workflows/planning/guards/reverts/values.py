@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node, node_of
-from pyengine._workflows.configuration.block_arguments import configured_names
+from pyengine._workflows.configuration.block_arguments import configured_arguments
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.guards.reverts.search import find_missing_runs
 from pyengine._workflows.planning.root_module import RootModule
@@ -59,13 +59,16 @@ def _set_values(change: PlannedChange) -> Json:
     return {name: as_plain_json(planned[name]) for name in names}
 
 
-def has_unknown_argument(root: RootModule, change: PlannedChange) -> bool:
-    """Return whether the configuration may give a change a value that is not known yet."""
+def find_unknown_arguments(root: RootModule, change: PlannedChange) -> dict[str, bool]:
+    """Return the arguments whose values may be unknown, each with whether it is a reference."""
     if change.node not in root.configuration or change.actions == ("delete",):
-        return False
-    configured = configured_names(root.configuration, change.node)
+        return {}
     planned = planned_values(change)
-    return any(has_unknown(without_type(planned.get(name))) for name in configured)
+    return {
+        name: is_reference
+        for name, is_reference in configured_arguments(root.configuration, change.node).items()
+        if has_unknown(without_type(planned.get(name)))
+    }
 
 
 def find_losing_outputs(
