@@ -171,11 +171,7 @@ def test_a_request_outlasts_an_outage_behind_pgbouncer(postgres):
         async with db.Database(f"{pooled} user=kl_server", timeout=60) as pool:
             postgres.stop()
             request = asyncio.create_task(pool.run(lambda conn: db.fetch_value(conn, "select 1")))
-            # That statement may be the request's, or one with which the pool prepares a session.
-            failures = ("returns_bad", "connections_errors")
-            await asyncio.to_thread(
-                wait_for, lambda: sum(pool.statistics().get(name, 0) for name in failures) > 2
-            )
+            await asyncio.to_thread(wait_for, lambda: pool.statistics().get("returns_bad", 0) > 2)
             postgres.start()
             assert await request == 1
 
