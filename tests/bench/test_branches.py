@@ -44,6 +44,7 @@ def test_a_plan_after_many_runs(runs, tmp_path):
         clients = {}
         for name, server in servers.items():
             terraform = Terraform(tmp_path / name, programs()["terraform"])
+            terraform.use(server.backend("history").address)
             clients[name] = kl(terraform)
             if name == "baseline":
                 clients[name] = replace(clients[name], program=release.kl)
@@ -64,7 +65,6 @@ def test_a_plan_after_many_runs(runs, tmp_path):
 def prepare(terraform, client, server, runs, *, has_objects):
     """Give a root module its runs and commits, and commit an edit of ten blocks."""
     backend = server.backend("history")
-    terraform.use(backend.address)
     blocks = [f'resource "terraform_data" "r{no}" {{ input = "v0" }}\n' for no in range(_BLOCKS)]
     terraform.write("".join(blocks[:_EDITED]), "edited.tf")
     terraform.apply("".join(blocks[_EDITED:]))
