@@ -6,7 +6,7 @@ import os
 import pytest
 
 from tests.support.chat import running_chat
-from tests.support.disk import App, item
+from tests.support.disk import REQUIRED, App, item
 from tests.support.scoped_plans import install_providers
 
 pytestmark = pytest.mark.slow
@@ -90,6 +90,60 @@ def test_a_dependency_needs_no_variables(app):
     app.kl("refresh")
     assert app.left_by_plans() == {"alarm"}
     assert "(not planned: its block needs var.size" in app.kl("drift").out
+
+
+def items(name, repetition, key):
+    return item(name, repetition).replace(f'name = "{name}"', f'name = "{name}-${{{key}}}"')
+
+
+def alarm_on(names, expected):
+    """Return a block whose plan leaves its policy only if it reads the expected names."""
+    return item("alarm", f'policy = join(" ", {names}) == "{expected}" ? null : "closed"')
+
+
+def refresh_without_zones(app, *blocks):
+    variables = app.repository.terraform.variables
+    variables["TF_VAR_zones"] = "{a = 1, b = 2}"
+    app.create('variable "zones" { type = map(number) }', *blocks)
+    del variables["TF_VAR_zones"]
+    app.change("alarm", policy="open")
+    app.kl("refresh")
+
+
+@pytest.mark.opentofu
+def test_a_dependency_takes_its_keys_from_the_state(app):
+    inner = items("inner", "count = var.size > 0 ? 1 : 0", "var.size")
+    output = 'output "name" { value = disk_item.inner[0].name }'
+    app.repository.write("zone/main.tf", f'{REQUIRED}variable "size" {{}}\n{inner}{output}')
+    refresh_without_zones(
+        app,
+        "locals { zones = length(var.zones) }",
+        items("counted", "count = local.zones", "count.index"),
+        items("keyed", "for_each = var.zones", "each.value"),
+        items("none", "count = local.zones > 2 ? 1 : 0", "count.index"),
+        'module "zone" {\nsource = "../zone"\nfor_each = var.zones\nsize = each.value\n}',
+        items("outer", "", 'module.zone["b"].name'),
+        alarm_on(
+            "[for each in concat(disk_item.counted, values(disk_item.keyed), disk_item.none,"
+            " [disk_item.outer]) : each.name]",
+            "counted-0 counted-1 keyed-1 keyed-2 outer-inner-2",
+        ),
+    )
+    assert app.left_by_plans() == {"alarm"}
+
+
+@pytest.mark.costly
+def test_keys_that_differ_between_modules_need_the_variable(app):
+    inner = items("inner", "count = var.size", "var.size * 10 + count.index")
+    output = 'output "name" { value = disk_item.inner[0].name }'
+    app.repository.write("zone/main.tf", f'{REQUIRED}variable "size" {{}}\n{inner}{output}')
+    refresh_without_zones(
+        app,
+        'module "zone" {\nsource = "../zone"\nfor_each = var.zones\nsize = each.value\n}',
+        items("outer", "", 'module.zone["b"].name'),
+        alarm_on("[disk_item.outer.name]", "outer-inner-20"),
+    )
+    assert "(not planned: var.zones has no value)" in app.kl("drift").out
 
 
 @pytest.mark.costly

@@ -168,6 +168,14 @@ class Configuration:
                     known.add(node)
                     todo.append(node)
 
+    def needs_beside_resources(self, start: Iterable[Node]) -> set[Node]:
+        """Return the nodes and their dependencies, without resources and what only those need."""
+        start = list(start)
+        resources = {node for node in self.closure(start) if node.kind == "resource"}
+        found = set(resources)  # the search stops at these
+        self.add_needs(found, start, guesses=False)
+        return found - resources
+
     def edges(self, node: Node, *, order: bool = False, guesses: bool = True) -> list[Edge]:
         """Return a node's direct dependencies.
 

@@ -111,6 +111,19 @@ class Scratch:
             spans = (match.span() for match in found if match and match[0] in names)
             copy.write_bytes(edited(source, ((*span, UNKNOWN.encode()) for span in spans)))
 
+    def set_keys(self, node: Node, keys: AbstractSet[int | str | None]) -> None:
+        """Override the `count` or `for_each` of a block or a call. `each.value` is unknown."""
+        if self._configuration.repetition(node) == "count":
+            line = f"count = {len(keys)}"
+        else:
+            entries = sorted(f"{quoted(str(key))} = {UNKNOWN}" for key in keys)
+            line = f"for_each = {{{', '.join(entries)}}}"
+        labels = f'"{node.name}"' if node.kind == "module" else f'"{node.type}" "{node.name}"'
+        if not node.module:
+            self.require_unseen(_OVERRIDE)
+        with (self.copy_of(node.module) / _OVERRIDE).open("a", encoding="utf-8") as file:
+            file.write(f"{node.kind} {labels} {{\n{line}\n}}\n")
+
     def _cut(self, module: str, file: File) -> bytes:
         """Return the text of a file without the cut items."""
         source, kept = self._configuration.module(module).sources[file.name], self._kept[module]

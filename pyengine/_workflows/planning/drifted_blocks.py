@@ -23,6 +23,7 @@ from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.planning.mirrored_module import MirroredModule, Overrides
 from pyengine._workflows.planning.provider_blocks import cut_with_flags
 from pyengine._workflows.planning.rounds import PlanFailedError
+from pyengine._workflows.planning.stored_keys import find_stored_keys
 from pyengine._workflows.terraform.binary import PlanTimeoutError
 from pyengine._workflows.terraform.errors import quote_errors, read_errors
 from pyengine._workflows.terraform.plan import Plan, PlannedChange
@@ -83,6 +84,8 @@ def plan_from(
         held = {node for node in chosen.keep - blocks - drifted if node.kind == "resource"}
         with module.scratch(replace(chosen, keep=chosen.keep - unknown), held, starts) as scratch:
             scratch.make_unknown(chosen.keep & unknown)
+            for node, keys in find_stored_keys(module, chosen, unknown).items():
+                scratch.set_keys(node, keys)
             plan = module.plan_changes(scratch, plan_flags)
     except FallbackError as exc:
         raise NoPlanError("its block cannot be planned alone", str(exc)) from exc
@@ -92,7 +95,7 @@ def plan_from(
         output = exc.output.decode(errors="replace")
         failed = _find_failed(module.configuration, exc.output)
         missing = _MISSING_VARIABLE.findall(" ".join(output.split()))
-        # The count or for_each of a dependency cannot be unknown.
+        # Terraform refuses an unknown count or for_each, if the state did not tell the keys.
         missing += sorted(node.name for node in module.configuration.closure(failed) & unknown)
         reason = f"var.{missing[0]} has no value" if missing else "the plan of its block failed"
         raise NoPlanError(reason, quote_errors(output), failed) from exc

@@ -50,9 +50,9 @@ def find_doubt(configuration: Configuration, flags: Sequence[str], block: Node) 
 
     The arguments of other resources do not count, because the block reads their stored values.
     """
-    dependencies = configuration.closure([block]) - {block}
-    needed = {node for node in dependencies if node.kind == "resource"}  # the search stops at these
-    configuration.add_needs(needed, [block], guesses=False)
+    needed = configuration.needs_beside_resources(
+        read for read, _ in configuration.edges(block, guesses=False)
+    )
     for doubt in doubtful_variables(configuration, flags, needed).values():
         return f"its block needs {doubt}"
     return None

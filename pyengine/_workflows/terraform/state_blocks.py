@@ -7,7 +7,13 @@ from typing import Any, Final
 import msgspec
 from msgspec import Raw, Struct
 
-from pyengine._workflows.configuration.addresses import Node, node_of, split_instance
+from pyengine._workflows.configuration.addresses import (
+    Node,
+    child,
+    node_of,
+    parse_target,
+    split_instance,
+)
 from pyengine._workflows.configuration.provider_graph import ProviderAddress
 
 NO_STATE: Final = b'{"version":4}'
@@ -43,6 +49,9 @@ class _StateDocument(Struct, frozen=True):
 
 # The objects of each block, by the result of `object_key`.
 Blocks = dict[Node, dict[str, Instance]]
+Key = int | str | None
+# The instance keys of each block and module call, by the keys of the module calls around it.
+StoredKeys = dict[Node, dict[tuple[Key, ...], set[Key]]]
 
 
 class Pulled(Struct, frozen=True):
@@ -111,4 +120,21 @@ def read_blocks(document: bytes) -> Blocks:
                 address = f"{resource.module}.{node.key}{'' if index == '[null]' else index}"
                 instance.address = address.removeprefix(".")
             found.setdefault(node, {})[key] = instance
+    return found
+
+
+def read_keys(document: bytes) -> StoredKeys:
+    """Return the instance keys in a state document."""
+    found: StoredKeys = {}
+    for resource in msgspec.json.decode(document, type=_StateDocument).resources:
+        module = ""
+        outer: tuple[Key, ...] = ()
+        calls = parse_target(resource.module).steps[1::2] if resource.module else ()
+        for name, key in calls:
+            found.setdefault(Node(module, f"module.{name}"), {}).setdefault(outer, set()).add(key)
+            module, outer = child(module, name), (*outer, key)
+        prefix = "" if resource.mode == "managed" else f"{resource.mode}."
+        node = Node(module, f"{prefix}{resource.type}.{resource.name}")
+        keys = {instance.index_key for instance in resource.instances if not instance.deposed}
+        found.setdefault(node, {})[outer] = keys
     return found

@@ -1,0 +1,62 @@
+"""Take the instance keys of a dependency from the state, if a missing variable decides them.
+
+Terraform plans a block with unknown arguments, but not with an unknown `count` or `for_each`.
+"""
+
+from collections.abc import Set as AbstractSet
+
+from pyengine._workflows.configuration.addresses import Node, parent
+from pyengine._workflows.configuration.cut import Cut
+from pyengine._workflows.configuration.evaluation import arguments
+from pyengine._workflows.configuration.expressions import DOTTED, reference_at
+from pyengine._workflows.configuration.graph import Configuration
+from pyengine._workflows.planning.mirrored_module import MirroredModule
+from pyengine._workflows.terraform.state_blocks import Key, StoredKeys, read_keys
+
+
+def find_stored_keys(
+    module: MirroredModule, cut: Cut, unknown: AbstractSet[Node]
+) -> dict[Node, set[Key]]:
+    """Return the keys of the kept blocks and module calls that `unknown` variables repeat.
+
+    A block is left out if the state does not tell its keys. Its plan then fails.
+    """
+    configuration = module.configuration
+    repeated = [node for node in cut.keep if _is_repeated_by(configuration, node, unknown)]
+    if not repeated:
+        return {}
+    stored = read_keys(module.pull())
+    if any(node in stored and node not in configuration for node in cut.reads | cut.writes):
+        return {}  # a move is pending
+    found = {}
+    for node in repeated:
+        keys = _common_keys(stored, node)
+        if keys is not None and _fits(configuration.repetition(node), keys):
+            found[node] = keys
+    return found
+
+
+def _is_repeated_by(configuration: Configuration, node: Node, variables: AbstractSet[Node]) -> bool:
+    """Return whether a `count` or `for_each` reads some variables, and not through a resource."""
+    is_stored = node.is_object or node.kind == "module"
+    if not variables or not is_stored or not (repetition := configuration.repetition(node)):
+        return False
+    text = arguments(configuration.module(node.module), node.key).get(repetition, "").encode()
+    references = filter(None, (reference_at(text, at.start()) for at in DOTTED.finditer(text)))
+    edges = (edge for each in references for edge in configuration.resolve(node.module, each))
+    return not variables.isdisjoint(configuration.needs_beside_resources(read for read, _ in edges))
+
+
+def _common_keys(stored: StoredKeys, node: Node) -> set[Key] | None:
+    """Return the keys that a block has in every instance of its module, or None if they differ."""
+    first, *others = stored.get(node, {}).values() or [set()]
+    modules = sum(map(len, stored.get(parent(node.module), {}).values())) if node.module else 1
+    is_in_every_module = not first or 1 + len(others) == modules
+    return first if is_in_every_module and all(keys == first for keys in others) else None
+
+
+def _fits(repetition: str, keys: set[Key]) -> bool:
+    """Return whether a `count` or `for_each` can give exactly these keys."""
+    if repetition == "count":
+        return keys == set(range(len(keys)))
+    return all(isinstance(key, str) for key in keys)
