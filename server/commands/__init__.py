@@ -15,8 +15,8 @@ from pyengine.settings import Settings
 from server.commands.backup import backup, restore
 from server.commands.doctor import doctor
 from server.commands.environments import environment, workspace
+from server.commands.help import KldGroup, examples
 from server.commands.options import administrator, database_options, require_embedded, settings_of
-from server.commands.output import examples
 from server.commands.policies import policy
 from server.commands.rules import rule
 from server.commands.tokens import token
@@ -52,6 +52,7 @@ def _line(exc: click.ClickException) -> str:
 
 
 @click.group(
+    cls=KldGroup,
     context_settings={"help_option_names": ["-h", "-help", "--help"]},
     epilog=examples(
         "kld serve                   Start a server with an embedded database",

@@ -19,8 +19,8 @@ from pyengine.embedded import SUPERUSER, embedded
 from pyengine.errors import KilolockError
 from pyengine.install import format_1
 from pyengine.settings import Settings
+from server.commands.help import KldCommand, examples
 from server.commands.options import administrator, database_options, settings_of
-from server.commands.output import examples
 
 # The lines of pg_restore's script that hold no data, and that some servers refuse.
 _UNPORTABLE_LINE: Final = re.compile(
@@ -34,7 +34,7 @@ _UNPORTABLE_LINE: Final = re.compile(
 _file = click.argument("file", type=click.Path(dir_okay=False, path_type=Path))
 
 
-@click.command(epilog=examples("kld backup kilolock.dump"))
+@click.command(cls=KldCommand, epilog=examples("kld backup kilolock.dump"))
 @database_options
 @_file
 @click.pass_context
@@ -91,10 +91,11 @@ async def _backup(settings: Settings, file: Path) -> list[str]:
 
 
 @click.command(
+    cls=KldCommand,
     epilog=examples(
         "kld restore kilolock.dump --data-dir /srv/kilolock",
         "kld restore kilolock.dump --database-url postgresql://admin@db/restored",
-    )
+    ),
 )
 @database_options
 @_file

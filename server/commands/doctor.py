@@ -17,6 +17,7 @@ from pyengine.db.errors import naming_host
 from pyengine.errors import KilolockError
 from pyengine.query import QueryDoor
 from pyengine.settings import Settings
+from server.commands.help import KldCommand, examples
 from server.commands.options import administrator, database_options, settings_of
 from server.commands.output import as_json, print_json, print_line
 
@@ -39,7 +40,7 @@ class Check(msgspec.Struct, frozen=True):
     command: str | None = None
 
 
-@click.command()
+@click.command(cls=KldCommand, epilog=examples("kld doctor", "kld doctor --json"))
 @database_options
 @as_json
 @click.pass_context

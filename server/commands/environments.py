@@ -3,12 +3,13 @@
 import click
 
 from pyengine.wording import count
+from server.commands.help import KldCommand, KldGroup, examples
 from server.commands.options import call_as_administrator, database_options
-from server.commands.output import as_json, examples, print_json, print_table
+from server.commands.output import as_json, print_json, print_table
 from server.commands.place import place
 
 
-@click.group()
+@click.group(cls=KldGroup, epilog=examples("kld workspace create acme", "kld workspace list"))
 def workspace() -> None:
     """Create and list workspaces, which group environments.
 
@@ -16,7 +17,7 @@ def workspace() -> None:
     """
 
 
-@workspace.command("create")
+@workspace.command("create", epilog=examples("kld workspace create acme"))
 @database_options
 @click.argument("name")
 @click.pass_context
@@ -25,7 +26,9 @@ def create_workspace(context: click.Context, name: str) -> None:
     click.echo(call_as_administrator(context, "create_workspace", name=name))
 
 
-@click.group()
+@click.group(
+    cls=KldGroup, epilog=examples("kld environment create acme production", "kld environment list")
+)
 def environment() -> None:
     """Create, list and move environments (namespaces of states).
 
@@ -50,7 +53,9 @@ def create_environment(context: click.Context, workspace_name: str, name: str) -
     )
 
 
-@click.command("list")
+@click.command(
+    "list", cls=KldCommand, epilog=examples("kld workspace list", "kld environment list --json")
+)
 @database_options
 @as_json
 @click.pass_context

@@ -1,4 +1,4 @@
-"""The output of kld commands: lines, tables, JSON, and examples in the help."""
+"""The output of kld commands: lines, tables and JSON."""
 
 import sys
 from collections.abc import Sequence
@@ -47,8 +47,3 @@ def print_table(headings: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
         rows = [[*map(str.ljust, row[:-1], widths), row[-1]] for row in rows]
     for row in rows:
         print_line("  ".join(row))
-
-
-def examples(*lines: str) -> str:
-    """Return the epilog of a command's help. Click does not rewrap a paragraph after \\b."""
-    return "\b\nExamples:\n" + "\n".join(f"  {line}" for line in lines)

@@ -17,8 +17,8 @@ from psycopg.types.json import Json
 from pyengine import db, install
 from pyengine.errors import KilolockError
 from pyengine.settings import check_url
+from server.commands.help import KldCommand, examples
 from server.commands.options import administrator, data_dir_option, settings_of
-from server.commands.output import examples
 
 _CREDENTIALS: Final = ("user", "password", "passfile", "options", "application_name")
 _FIND: Final = """
@@ -77,6 +77,7 @@ class _Environment(Struct):
 
 @click.command(
     "place",
+    cls=KldCommand,
     epilog=examples(
         "kld environment place acme/production \\",
         "  --database-url postgresql://kld@db2.example.com/kilolock",

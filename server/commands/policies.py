@@ -13,13 +13,14 @@ from pyengine.errors import KilolockError
 from pyengine.places import Places
 from pyengine.settings import Settings
 from pyengine.wording import count
+from server.commands.help import KldGroup, examples
 from server.commands.options import (
     administrator,
     call_as_administrator,
     database_options,
     settings_of,
 )
-from server.commands.output import as_json, examples, print_json, print_line, print_table
+from server.commands.output import as_json, print_json, print_line, print_table
 
 
 def _one_environment(_ctx: click.Context, _option: click.Parameter, names: tuple[str, ...]) -> str:
@@ -38,7 +39,10 @@ _environment_option = click.option(
 )
 
 
-@click.group()
+@click.group(
+    cls=KldGroup,
+    epilog=examples("kld policy add public-ingress public_ingress.sql", "kld policy list"),
+)
 def policy() -> None:
     """Add, list and delete the SQL policies that plans must pass."""
 
@@ -127,7 +131,7 @@ async def _add(
     return result, replaces, warnings
 
 
-@policy.command("list")
+@policy.command("list", epilog=examples("kld policy list --json"))
 @database_options
 @as_json
 @click.pass_context
@@ -144,7 +148,7 @@ def list_policies(context: click.Context, *, as_json: bool) -> None:
     print_table(("NAME", "ENVIRONMENT", "LEVEL"), rows)
 
 
-@policy.command("delete")
+@policy.command("delete", epilog=examples("kld policy delete public-ingress"))
 @database_options
 @click.argument("name")
 @_environment_option

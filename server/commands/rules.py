@@ -14,8 +14,9 @@ from server.commands.grants import (
     parse_lifetime,
     with_grants,
 )
+from server.commands.help import KldGroup, examples
 from server.commands.options import call_as_administrator, database_options
-from server.commands.output import as_json, examples, print_json, print_line, print_table
+from server.commands.output import as_json, print_json, print_line, print_table
 
 _FILE: Final = click.Path(exists=True, dir_okay=False, path_type=Path)
 _SCOPES: Final = "openid profile email"
@@ -46,7 +47,7 @@ def _secret(_: click.Context, __: click.Parameter, path: Path | None) -> str | N
     return secret
 
 
-@click.group()
+@click.group(cls=KldGroup, epilog=examples("kld rule create --help", "kld rule list"))
 def rule() -> None:
     """Create, list and delete OpenID Connect sign-in rules.
 
@@ -122,7 +123,7 @@ def create_rule(context: click.Context, /, client_id: str | None, **arguments: o
     print_line(f"created rule {given['name']}")
 
 
-@rule.command("list")
+@rule.command("list", epilog=examples("kld rule list --json"))
 @database_options
 @as_json
 @click.pass_context
@@ -145,7 +146,7 @@ def list_rules(context: click.Context, *, as_json: bool) -> None:
     print_table(("NAME", "FOR", "ISSUER", "CLAIMS", GRANTS_HEADING), rows)
 
 
-@rule.command("delete")
+@rule.command("delete", epilog=examples("kld rule delete plan --keep-tokens"))
 @database_options
 @click.argument("name")
 @click.option(

@@ -12,11 +12,17 @@ from server.commands.grants import (
     parse_lifetime,
     with_grants,
 )
+from server.commands.help import KldGroup, examples
 from server.commands.options import call_as_administrator, database_options
-from server.commands.output import as_json, examples, print_json, print_table
+from server.commands.output import as_json, print_json, print_table
 
 
-@click.group()
+@click.group(
+    cls=KldGroup,
+    epilog=examples(
+        "kld token create ci --permission state:read --permission state:write", "kld token list"
+    ),
+)
 def token() -> None:
     """Create, list and revoke access tokens.
 
@@ -59,7 +65,7 @@ def create_token(context: click.Context, /, *, as_json: bool, **arguments: objec
         click.echo(created["token"])
 
 
-@token.command("list")
+@token.command("list", epilog=examples("kld token list --json"))
 @database_options
 @as_json
 @click.pass_context
@@ -82,7 +88,7 @@ def list_tokens(context: click.Context, *, as_json: bool) -> None:
     print_table(("ID", "TOKEN", "NAME", GRANTS_HEADING, "STATUS"), rows)
 
 
-@token.command("revoke")
+@token.command("revoke", epilog=examples("kld token revoke ci"))
 @database_options
 @click.argument("identifier", metavar="TOKEN")
 @click.pass_context

@@ -7,9 +7,11 @@ from pathlib import Path
 
 import click
 import pytest
+from click.testing import CliRunner
 
 from cli.main import TASKS
 from cli.main import kl as root
+from server.commands import kld
 
 # These work on the root module's backend, on all states, or on none.
 WITHOUT_STATE = {
@@ -58,6 +60,20 @@ def test_every_help_has_examples_before_its_options(kl):
         assert all(len(line) <= 90 for line in examples), path
         assert "Show this message" not in start, path
         assert "x>=" not in text, path
+
+
+def test_the_help_of_kld_has_the_same_layout():
+    def help_of(path):
+        return CliRunner().invoke(kld, [*path.split(), "--help"], prog_name="kld").output
+
+    for path, _ in _walk(kld):
+        start, _, rest = help_of(path).partition("\n\nExamples:\n")
+        assert f"  kld {path}" in rest.partition("\n\n")[0], path
+        assert "Show this message" not in start, path
+        assert "[KL_DATA_DIR]" not in rest, path
+    assert "[KL_DATA_DIR]" in help_of("")
+    assert help_of("doctor").endswith("See kld --help for --database-url, --data-dir.\n")
+    assert "The destination database." in help_of("environment place")
 
 
 def test_only_the_overview_describes_the_connection_options(kl):
