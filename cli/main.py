@@ -31,8 +31,8 @@ _INTERRUPTED: Final = 130
 # none of the modules.
 TASKS: Final[Mapping[str, Mapping[str, tuple[str, str]]]] = {
     "Move states in": {
-        "mirror": ("mirror", "Keep a copy of the states in a bucket, to query them."),
-        "migrate": ("migrate", "Import states from a bucket or a directory, or export them."),
+        "mirror": ("mirror", "Keep a copy of another backend's states, to query them."),
+        "migrate": ("migrate", "Import states from another backend, or export them."),
     },
     "Plan and apply": {
         "plan": ("plan", "Plan a root module, a scope of it, or a whole repository."),

@@ -25,7 +25,7 @@ from pyengine._workflows.migration.sources.opening import open_source, open_stor
 
 @click.group(cls=Group)
 def migrate() -> None:
-    """Import states from a bucket or a directory, or export them.
+    """Import states from another backend, or export them.
 
     To move in, import the states, switch the backend blocks, and then check that
     kl plan -recursive shows no changes.
@@ -63,6 +63,7 @@ def migrate_from(
       kl migrate from s3://acme-states/live -dry-run
       kl migrate from s3://acme-states/live -dynamodb-table terraform-locks
       kl migrate from gs://acme-states
+      kl migrate from tfe://tfe.example.com/acme
       kl migrate from . -prefix team    # local state files below this directory
     """
     reporter = invocation_of(ctx).reporter

@@ -243,7 +243,7 @@ def rollback(ctx: click.Context, addresses: tuple[str, ...], to: str, *, dry_run
     revert the configuration and apply that.
 
     Examples:
-      kl rollback -to previous -dry-run          # preview undoing the last version
+      kl rollback -to previous -dry-run          # preview undoing the last change
       kl rollback -to v7 aws_db_instance.main    # only one resource
     """
     state, slice_name = slice_of(ctx)
