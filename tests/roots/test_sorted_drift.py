@@ -101,15 +101,21 @@ def alarm_on(names, expected):
     return item("alarm", f'policy = join(" ", {names}) == "{expected}" ? null : "closed"')
 
 
-def refresh_without_zones(app, *blocks):
+def create_without_zones(app, *blocks):
+    """Apply some blocks with var.zones, which later commands lack."""
     variables = app.repository.terraform.variables
     variables["TF_VAR_zones"] = "{a = 1, b = 2}"
     app.create('variable "zones" { type = map(number) }', *blocks)
     del variables["TF_VAR_zones"]
+
+
+def refresh_without_zones(app, *blocks):
+    create_without_zones(app, *blocks)
     app.change("alarm", policy="open")
     app.kl("refresh")
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_a_dependency_takes_its_keys_from_the_state(app):
     inner = items("inner", "count = var.size > 0 ? 1 : 0", "var.size")
@@ -131,6 +137,9 @@ def test_a_dependency_takes_its_keys_from_the_state(app):
     )
     assert app.left_by_plans() == {"alarm"}
 
+    app.kl("refresh -var zones={a=1,b=2,c=3}")  # the plan is made again, with other keys
+    assert not app.left_by_plans()
+
 
 @pytest.mark.costly
 def test_keys_that_differ_between_modules_need_the_variable(app):
@@ -144,6 +153,36 @@ def test_keys_that_differ_between_modules_need_the_variable(app):
         alarm_on("[disk_item.outer.name]", "outer-inner-20"),
     )
     assert "(not planned: var.zones has no value)" in app.kl("drift").out
+
+
+@pytest.mark.costly
+def test_keys_that_the_configuration_tells_are_not_replaced(app):
+    keyed = items("keyed", "for_each = { a = var.zones.a, b = 1 }", "each.key")
+    create_without_zones(app, keyed, alarm_on("keys(disk_item.keyed)", "a b"))
+    app.repository.edit("app/main.tf", "b = 1 }", "b = 1, c = 1 }")
+    app.change("alarm", policy="open")
+    app.kl("refresh")
+    assert app.drift() == {"alarm": ("changed", "policy")}
+    assert not app.left_by_plans()
+    assert "not planned" not in app.kl("drift").out
+
+
+@pytest.mark.costly
+@pytest.mark.parametrize("accepts_dependency", [False, True])
+def test_a_deleted_dependency_ends_no_finding(app, accepts_dependency):
+    create_without_zones(
+        app,
+        items("zone", "for_each = var.zones", "each.key"),
+        items("child", "for_each = disk_item.zone", "each.key"),
+    )
+    for name in ("zone-b", "child-b"):
+        (app.disk / f"{name}.json").unlink()
+    app.kl("refresh")
+    if accepts_dependency:
+        app.kl("drift accept disk_item.zone -reason unused")
+    app.repository.plain("app", "apply", "-refresh-only", "-auto-approve", "-var=zones={a=1,b=2}")
+    app.kl("refresh")
+    assert app.drift()['child["b"]'] == ("deleted",)
 
 
 @pytest.mark.costly

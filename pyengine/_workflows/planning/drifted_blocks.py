@@ -17,7 +17,7 @@ from typing import Any, Final
 from msgspec import Raw, Struct
 
 from pyengine._workflows.configuration.addresses import Node, node_of, show
-from pyengine._workflows.configuration.cut import Scope
+from pyengine._workflows.configuration.cut import Cut, Scope
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.planning.mirrored_module import MirroredModule, Overrides
@@ -82,11 +82,7 @@ def plan_from(
         chosen, plan_flags = cut_with_flags(module, Scope(blocks), flags)
         _refuse_programs(module.configuration, chosen.keep)
         held = {node for node in chosen.keep - blocks - drifted if node.kind == "resource"}
-        with module.scratch(replace(chosen, keep=chosen.keep - unknown), held, starts) as scratch:
-            scratch.make_unknown(chosen.keep & unknown)
-            for node, keys in find_stored_keys(module, chosen, unknown).items():
-                scratch.set_keys(node, keys)
-            plan = module.plan_changes(scratch, plan_flags)
+        plan, has_stored_keys = _plan(module, chosen, held, starts, plan_flags, unknown)
     except FallbackError as exc:
         raise NoPlanError("its block cannot be planned alone", str(exc)) from exc
     except PlanTimeoutError as exc:
@@ -95,16 +91,44 @@ def plan_from(
         output = exc.output.decode(errors="replace")
         failed = _find_failed(module.configuration, exc.output)
         missing = _MISSING_VARIABLE.findall(" ".join(output.split()))
-        # Terraform refuses an unknown count or for_each, if the state did not tell the keys.
+        # Terraform refuses an unknown count or for_each, if the state does not tell the keys.
         missing += sorted(node.name for node in module.configuration.closure(failed) & unknown)
         reason = f"var.{missing[0]} has no value" if missing else "the plan of its block failed"
         raise NoPlanError(reason, quote_errors(output), failed) from exc
 
     changes = {change.stored_address: change for change in plan.managed if not change.deposed}
-    return {
+    planned = {
         address: _read_object(plan, changes.get(address), address, start)
         for address, start in starts.items()
     }
+    # A dependency's key may be missing only because its object was deleted by hand.
+    gone = [node_of(address) for address, each in planned.items() if each.values is None]
+    if has_stored_keys and gone:
+        reason = f"var.{min(chosen.keep & unknown).name} has no value"
+        raise NoPlanError(reason, failed=present_blocks(module, gone) or blocks)
+    return planned
+
+
+def _plan(
+    module: MirroredModule,
+    cut: Cut,
+    held: AbstractSet[Node],
+    starts: Overrides,
+    flags: Sequence[str],
+    unknown: AbstractSet[Node],
+) -> tuple[Plan, bool]:
+    """Return the plan, and whether some dependencies needed their stored instance keys."""
+    with module.scratch(replace(cut, keep=cut.keep - unknown), held, starts) as scratch:
+        scratch.make_unknown(cut.keep & unknown)
+        try:
+            return module.plan_changes(scratch, flags), False
+        except PlanFailedError as exc:
+            stored = find_stored_keys(module, cut, held, unknown)
+            if stored.keys().isdisjoint(_find_failed(module.configuration, exc.output)):
+                raise
+        for node, keys in stored.items():
+            scratch.set_keys(node, keys)
+        return module.plan_changes(scratch, flags), True
 
 
 def _refuse_programs(configuration: Configuration, kept: AbstractSet[Node]) -> None:

@@ -5,7 +5,7 @@ Terraform plans a block with unknown arguments, but not with an unknown `count` 
 
 from collections.abc import Set as AbstractSet
 
-from pyengine._workflows.configuration.addresses import Node, parent
+from pyengine._workflows.configuration.addresses import Node, enclosing, parent
 from pyengine._workflows.configuration.cut import Cut
 from pyengine._workflows.configuration.evaluation import arguments
 from pyengine._workflows.configuration.expressions import DOTTED, reference_at
@@ -15,14 +15,19 @@ from pyengine._workflows.terraform.state_blocks import Key, StoredKeys, read_key
 
 
 def find_stored_keys(
-    module: MirroredModule, cut: Cut, unknown: AbstractSet[Node]
+    module: MirroredModule, cut: Cut, held: AbstractSet[Node], unknown: AbstractSet[Node]
 ) -> dict[Node, set[Key]]:
     """Return the keys of the kept blocks and module calls that `unknown` variables repeat.
 
-    A block is left out if the state does not tell its keys. Its plan then fails.
+    A block is left out if the state does not tell its keys. So is a resource that is not `held`,
+    with the module calls around it, because its drift may be a missing key.
     """
     configuration = module.configuration
-    repeated = [node for node in cut.keep if _is_repeated_by(configuration, node, unknown)]
+    planned = {node for node in cut.keep - held if node.kind == "resource"}
+    planned |= {parent(outer) for node in planned for outer in enclosing(node.module)}
+    repeated = [
+        node for node in cut.keep - planned if _is_repeated_by(configuration, node, unknown)
+    ]
     if not repeated:
         return {}
     stored = read_keys(module.pull())
@@ -49,10 +54,11 @@ def _is_repeated_by(configuration: Configuration, node: Node, variables: Abstrac
 
 def _common_keys(stored: StoredKeys, node: Node) -> set[Key] | None:
     """Return the keys that a block has in every instance of its module, or None if they differ."""
-    first, *others = stored.get(node, {}).values() or [set()]
-    modules = sum(map(len, stored.get(parent(node.module), {}).values())) if node.module else 1
-    is_in_every_module = not first or 1 + len(others) == modules
-    return first if is_in_every_module and all(keys == first for keys in others) else None
+    if node not in stored:
+        return set()  # as with `count = var.create ? 1 : 0`
+    first, *others = stored[node].values()
+    modules = sum(map(len, stored[parent(node.module)].values())) if node.module else 1
+    return first if others == [first] * (modules - 1) else None
 
 
 def _fits(repetition: str, keys: set[Key]) -> bool:

@@ -152,8 +152,10 @@ class _Sorting:
         configuration = self._module.configuration
         if block not in configuration:
             return _Inputs(None)
-        parts, reads_data = [], False
-        for planned in sorted({block} | self._drifted & configuration.closure([block])):
+        needed, reads_data = configuration.closure([block]), False
+        # A value for a missing variable may give a dependency other keys than its stored ones.
+        parts = [variable.key.encode() for variable in sorted(needed & self._unknown)]
+        for planned in sorted({block} | self._drifted & needed):
             fingerprint = self._fingerprints.of(planned)
             if fingerprint.volatile:
                 return _Inputs(None)
