@@ -6,8 +6,9 @@ from collections.abc import Iterator
 import pytest
 
 from tests.support.clusters import Cluster, Database
-from tests.support.documents import ENCRYPTED, resource, state, without_schema
+from tests.support.documents import ENCRYPTED, instance, resource, state, without_schema
 from tests.support.guarded import Guarded
+from tests.support.measuring import settle
 from tests.support.placing import move_environment, run_kld
 from tests.support.service import Server, running_server
 from tests.support.writing import put
@@ -171,6 +172,27 @@ def test_hidden_history_concerns_only_queries_of_the_past(database: Database) ->
         while conn.execute("select kl.fill_cache()").fetchone() != (0,):
             pass
         assert conn.execute(notices).fetchone() == (None, NOTICE.format(hidden))
+
+
+@pytest.mark.slow
+@pytest.mark.costly
+def test_very_many_objects_are_not_counted(database: Database) -> None:
+    many = [instance({"id": str(key)}, index_key=key) for key in range(10_001)]
+    put(database, "large", state(1, resource("a", *many, type="acme_gadget")))
+    for name in ("a", "b", "c"):
+        put(database, name, without_schema("widget"))
+    with database.connect("postgres") as conn:
+        settle(conn)
+        (notice,) = conn.execute("select kl.incomplete_notice()").fetchone()
+        assert notice == NOTICE.format("a, b, c (no schema, 3 objects of acme_widget)")
+
+        gadget = without_schema("gadget")
+        gadget["resources"][0]["type"] = "acme_gadget"
+        put(database, "d", gadget)
+        settle(conn)
+        (notice,) = conn.execute("select kl.incomplete_notice()").fetchone()
+    words = r"[abc], d and perhaps more \(no schema, some objects of acme_gadget, acme_widget\)"
+    assert re.fullmatch(NOTICE.format(words), notice)
 
 
 @pytest.mark.slow

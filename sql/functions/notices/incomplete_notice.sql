@@ -114,7 +114,9 @@ begin
             -- The latest start tells the reader which periods are complete.
             max(gap.detail) filter (where gap.cause = 'unknown history') as period,
             string_agg(gap.detail, ', ') filter (where gap.cause ^@ any (v_masking)) as types,
-            array_agg(distinct gap.short_name collate "C") as names
+            array_agg(distinct gap.short_name collate "C") as names,
+            -- See kl_internal.hidden_groups.
+            bool_or(gap.cause ^@ any (v_masking) and gap.objects is null) as has_examples
         from kl_internal.gaps_in_focus(
             p_environment, p_states, p_types, p_attributes,
             p_has_past => p_has_ages or p_subject in ('history', 'moment', 'both'),
@@ -146,9 +148,18 @@ begin
         group by gap.cause
     )
     select format(
-        '%s (%s%s%s)', kl_internal.first_names(causes.names),
+        '%s (%s%s%s)',
+        case
+            when causes.has_examples
+                then array_to_string(causes.names[:3], ', ') || ' and perhaps more'
+            else kl_internal.first_names(causes.names)
+        end,
         concat_ws(' ', causes.cause, causes.period),
-        ', ' || causes.objects || case causes.objects when 1 then ' object' else ' objects' end,
+        case
+            when causes.has_examples then ', some objects'
+            when causes.objects = 1 then ', 1 object'
+            else ', ' || causes.objects || ' objects'
+        end,
         ' of ' || kl_internal.first_names(array(
             select distinct string_to_table(causes.types, ', ') collate "C" order by 1
         ))

@@ -136,14 +136,14 @@ begin
         if v_is_found and 'lacking' = any (v_outcomes) and p_path @> '{"is_optional": false}' then
             return query select kl_internal.describe_lacking(p_path, p_objects);
         end if;
-        if v_outcomes && '{masked, masked above}' and p_path @> '{"reports_masks": true}' then
+        if v_outcomes && '{masked, masked above}' then
             return query select kl_internal.describe_masked(p_path, p_objects);
         end if;
     end if;
 end;
 $$;
 
--- The counted groups of the types among p_examples in which a path is masked, or partly missing.
+-- The counted groups of those types among p_examples that get a line for a mask or a missing path.
 create or replace function kl_internal.count_uneven(
     p_path      jsonb,
     p_examples  kl_internal.object_group[],
@@ -159,8 +159,9 @@ declare
         from unnest(p_examples) as alike
         cross join lateral kl_internal.follow_path(alike.attributes, p_path) as reached
         group by alike.type
-        having array_agg(reached.outcome) && '{masked, masked above}'
-            or array_agg(reached.outcome) @> '{found, lacking}'
+        having bool_or(kl_internal.is_blocked_by_mask(p_path, alike, reached.outcome))
+            or bool_or(reached.outcome in ('found', 'masked'))
+                and bool_or(reached.outcome = 'lacking') and p_path @> '{"is_optional": false}'
     );
 begin
     if v_types = '{}' then
@@ -222,8 +223,26 @@ begin
 end;
 $$;
 
--- The line for an attribute whose mask a statement compares, or does not show. It depends on no
--- value. Strings that are hidden for lack of a schema have their line in kl.incomplete_notices.
+-- Whether a statement compares a mask of some objects, or does not show it. Strings that are hidden
+-- for lack of a schema have their line in kl.incomplete_notices. Inlined.
+create or replace function kl_internal.is_blocked_by_mask(
+    p_path    jsonb,
+    p_objects kl_internal.object_group,
+    p_outcome text
+)
+returns boolean
+language sql immutable parallel safe
+as $$
+    select p_path @> '{"reports_masks": true}'
+        and (
+            p_outcome = 'masked above' or p_outcome = 'masked' and p_path @> '{"is_compared": true}'
+        ) and (
+            (p_objects).hidden_cause is null
+            or not (p_objects).hidden_attributes ? (p_path -> 'steps' ->> 0)
+        );
+$$;
+
+-- The line for an attribute that a mask blocks. It depends on no value.
 create or replace function kl_internal.describe_masked(
     p_path    jsonb,
     p_objects kl_internal.object_group[]
@@ -243,12 +262,7 @@ begin
     )
     from unnest(p_objects) as alike
     cross join lateral kl_internal.follow_path(alike.attributes, p_path) as reached
-    where (
-        reached.outcome = 'masked above'
-        or reached.outcome = 'masked' and p_path @> '{"is_compared": true}'
-    ) and (
-        alike.hidden_cause is null or not alike.hidden_attributes ? (p_path -> 'steps' ->> 0)
-    )
+    where kl_internal.is_blocked_by_mask(p_path, alike, reached.outcome)
     having count(*) > 0;
 end;
 $$;

@@ -1,0 +1,99 @@
+-- The current objects of this database that have hidden strings in some attributes, or in any if
+-- that is null. One row for each state and cause; the first of a cause has its total and its types.
+--
+-- Counting very many objects would take longer than a query by index. So if their types have too
+-- many, the total is null, and the states are only examples.
+create or replace function kl_internal.hidden_groups(
+    p_environment text,
+    p_states      text[],
+    p_types       text[],
+    p_attributes  text[]
+)
+returns table (short_name text, cause text, objects bigint, types text)
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_has_backlog constant boolean := exists (select from kl_internal.cache_backlog as batch);
+    v_state_ids   uuid[];
+    v_groups      kl_internal.object_group[];
+    v_types       text[];
+    v_counts      boolean;
+begin
+    if not v_has_backlog and not exists (
+        select from kl_internal.resource_cache as object where object.hidden_cause is not null
+    ) then
+        return;
+    end if;
+    v_state_ids := kl_internal.states_in_focus(p_environment, p_states);
+    v_counts := v_has_backlog or cardinality(v_state_ids) <= 3
+        or kl_internal.has_few_objects(p_types);
+    v_groups := kl_internal.groups_that_hide(p_types, v_state_ids, p_attributes, v_counts);
+    if cardinality(v_groups) = 0 then
+        return;
+    end if;
+    v_types := array(select distinct alike.type from unnest(v_groups) as alike);
+    if not v_counts and kl_internal.has_few_objects(v_types) then
+        v_counts := true;
+        v_groups := kl_internal.groups_that_hide(v_types, v_state_ids, p_attributes, v_counts);
+    end if;
+
+    return query
+    select
+        environment.state_prefix || state.name, masking.cause,
+        case when not v_counts then null when affected.no = 1 then total.objects else 0 end,
+        case affected.no when 1 then total.types end
+    from (
+        select
+            alike.hidden_cause, sum(alike.objects)::bigint as objects,
+            string_agg(distinct alike.type, ', ') as types
+        from unnest(v_groups) as alike
+        group by alike.hidden_cause
+    ) as total
+    join kl_internal.masking_causes as masking on masking.hidden_cause = total.hidden_cause
+    cross join lateral unnest(array(
+        select distinct unnest(alike.state_ids)
+        from unnest(v_groups) as alike
+        where alike.hidden_cause = total.hidden_cause
+    )) with ordinality as affected (id, no)
+    join kl_internal.states as state on state.id = affected.id
+    join kl_internal.named_environments as environment on environment.id = state.environment_id;
+end;
+$$;
+
+-- Those groups of kl_internal.object_groups that have hidden strings in some attributes.
+create or replace function kl_internal.groups_that_hide(
+    p_types      text[],
+    p_state_ids  uuid[],
+    p_attributes text[],
+    p_counts     boolean
+)
+returns kl_internal.object_group[]
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select array(
+        select alike
+        from kl_internal.object_groups(p_types, p_state_ids, p_counts) as alike
+        where alike.hidden_cause is not null
+            and coalesce(alike.hidden_attributes ?| p_attributes, true)
+    );
+$$;
+
+-- Whether the cache has at most 10,000 objects of some types, or of all if that is null.
+create or replace function kl_internal.has_few_objects(p_types text[])
+returns boolean
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_custom_plan  -- to use the index on type
+as $$
+begin
+    return not exists (
+        select
+        from kl_internal.resource_cache as object
+        where p_types is null or object.type = any (p_types)
+        order by object.type
+        offset 10000
+    );
+end;
+$$;
