@@ -170,7 +170,7 @@ def test_refresh_rules(reader, server, tmp_path):
     tags = {"team": "web", "owner": "finance"}
     grown = {"publicly_accessible": True, "allocated_storage": 30}
     before = {
-        "a-plan-sorts-the-findings": lambda: aws.change("aws_db_instance.main", **grown),
+        "tolerated-fields": lambda: aws.change("aws_db_instance.main", **grown),
         "drift-that-an-apply-stores": lambda: aws.change("aws_s3_bucket.assets", tags=tags),
         "unconfirmed-deletions": lambda: aws.delete("aws_sqs_queue.orders"),
         "shared-arguments": lambda: aws.change(GROUP, ingress=[_open(22), _open(443)]),
