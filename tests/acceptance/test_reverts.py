@@ -136,10 +136,10 @@ def test_uncommitted_edits_are_missing_only_for_others(team, alice, bob):
 def test_no_view_has_the_hash_of_an_uncommitted_file(team, alice):
     alice.edit("web.tf", "old-web", "alice-web")
     alice.kl(APPLY)
+    run, shown = last_run(team.backend, "apply_id, to_jsonb(apply_runs)::text")
     ((hashes,),) = team.backend.server.rows(
-        "select source -> 'uncommitted' from kl_internal.apply_runs where source is not null"
-    )[-1:]
-    (shown,) = last_run(team.backend, "to_jsonb(apply_runs)::text")
+        f"select source -> 'uncommitted' from kl_internal.apply_runs where id = '{run}'"
+    )
     assert len(hashes) == 1
     assert hashes[0] not in shown
 
