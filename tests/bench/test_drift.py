@@ -6,7 +6,6 @@ import subprocess
 import sys
 from contextlib import contextmanager
 from dataclasses import dataclass
-from itertools import pairwise
 from pathlib import Path
 
 import boto3
@@ -26,7 +25,7 @@ from tests.support.costs import postmaster
 from tests.support.documents import encoded, instance, resource, state
 from tests.support.findings import ANYWHERE, AWS, Team, aws, port
 from tests.support.live_cloud import PROVIDER
-from tests.support.measuring import cpu_clock, settle, sizes
+from tests.support.measuring import cpu_milliseconds, settle, sizes
 from tests.support.service import running_server
 from tests.support.terraform import Terraform, environment, programs
 
@@ -166,18 +165,17 @@ def test_many_findings_of_one_object():
                 team.refresh(aws("aws_security_group.web", **attributes(count)))
                 assert len(team.findings()) == count
             for function in ("list_findings", "list_drift"):
-                few, many = (_listing_seconds(database, function, team) for team in teams)
-                table.ratio(f"{function}: 500 / 50 {name}", many / few, 12)
+                growth = _growth_of_listing(database, function, teams)
+                table.ratio(f"{function}: 500 / 50 {name}", growth, 12)
     table.show()
 
 
-def _listing_seconds(database, function, team):
+def _growth_of_listing(database, function, teams):
+    """List the two states in turns, so that a change of the machine's speed affects both."""
+    queries = [f"select * from kl.{function}('{team.backend.name}')" for team in teams]
     with database.connect("postgres") as conn:
-        spent = []
-        for _ in range(2 * _ROUNDS):
-            conn.execute(f"select * from kl.{function}(%s)", [team.backend.name]).fetchall()
-            spent.append(cpu_clock(conn.info.backend_pid) / 1000)
-    return statistics.median(later - earlier for earlier, later in pairwise(spent))
+        turns = [[cpu_milliseconds(conn, query) for query in queries] for _ in range(3 * _ROUNDS)]
+    return statistics.median(many / few for few, many in turns)
 
 
 @contextmanager
