@@ -23,7 +23,8 @@ _ROUNDS = 11
 
 @pytest.mark.parametrize("size", sizes(1_000, 10_000, larger=[100_000]))
 def test_scopes_and_refreshes(size):
-    # Unlike the baseline, a refresh looks for the owner of each queue's policy.
+    # The state has no queues, so that both releases judge the same objects. Only this one looks
+    # for the owner of each queue's policy.
     body = large_body(size).replace(b"aws_sqs_queue", b"aws_eip")
     blocks = json.loads(body)["resources"][large.FIRST_BLOCK :]
     nodes = [_node(block) for block in blocks]
