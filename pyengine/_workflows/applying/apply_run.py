@@ -23,8 +23,8 @@ from pyengine._workflows.actors import actor_of, is_unnamed_job, lock_holder
 from pyengine._workflows.applying.saved_plan import Manifest
 from pyengine._workflows.client.connections import Connections
 from pyengine._workflows.configuration.addresses import is_root_output
-from pyengine._workflows.planning.guards.overlap import describe_objects
-from pyengine._workflows.planning.guards.reverts.search import is_encrypted
+from pyengine._workflows.planning.concurrency.changes import describe_objects
+from pyengine._workflows.planning.concurrency.reverts.search import is_encrypted
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.terraform.plan import Plan
 from pyengine.errors import KilolockError

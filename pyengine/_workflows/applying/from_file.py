@@ -21,10 +21,14 @@ from pyengine._workflows.configuration.addresses import node_of
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.conflicts.links import Link, Relation, warnings
 from pyengine._workflows.invocation import STOPPED, Failure
+from pyengine._workflows.planning.concurrency.reverts.messages import warn_of_reverts
+from pyengine._workflows.planning.concurrency.reverts.search import (
+    Revert,
+    find_reverts,
+    recall_reverts,
+)
 from pyengine._workflows.planning.guards import links, policies
 from pyengine._workflows.planning.guards.judging import Case, judge
-from pyengine._workflows.planning.guards.reverts.messages import warn_of_reverts
-from pyengine._workflows.planning.guards.reverts.search import Revert, find_reverts, recall_reverts
 from pyengine._workflows.planning.guards.verdict import Entrance
 from pyengine._workflows.planning.planner import Planner
 from pyengine._workflows.planning.request import Request

@@ -22,8 +22,8 @@ from pyengine._workflows.configuration.addresses import Node, addresses, is_root
 from pyengine._workflows.configuration.fingerprints import Fingerprints, Surroundings, with_values
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning import inventory
+from pyengine._workflows.planning.concurrency.reverts.source import Source
 from pyengine._workflows.planning.entry import Planned
-from pyengine._workflows.planning.guards.reverts.source import Source
 from pyengine._workflows.planning.inventory import Inventory
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import FALLBACK, NATIVE, Round

@@ -17,7 +17,7 @@ from typing import Final
 from pyengine._workflows.applying.saved_plan import Manifest, inputs_of_outputs
 from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of
 from pyengine._workflows.configuration.cut import Scope
-from pyengine._workflows.planning.guards.reverts.values import find_losing_outputs
+from pyengine._workflows.planning.concurrency.reverts.values import find_losing_outputs
 from pyengine._workflows.planning.hints import names
 from pyengine._workflows.planning.named.strategy import NamedScope
 from pyengine._workflows.planning.orphans import Orphans

@@ -9,8 +9,9 @@ the state, but has no block.
 - Before a plan, `credentials` and `terragrunt` refuse unsafe setups.
 - A round runs Terraform with `relaying` and `foreground`. It examines the result with
   `plan_output`, `scratch_checks` and `outdated`.
-- The strategies use `dependents`, `orphans`, `verification`, `lock_access` and `hints`. They
-  shrink their locks with `narrowing`.
+- The strategies use `dependents`, `orphans`, `verification`, `lock_access` and `hints`.
+- `concurrency` shrinks their locks, and finds the changes that would undo another run.
+  `skip_reverts` leaves those out of a plan.
 - After a plan, `moves` and `affected_states` relate it to other states. `state_reads` (with
   `planned_reads`) and `inventory` update the server's records. `reverted_drift` warns of undone
   manual changes, and `summary` renders Markdown.

@@ -15,14 +15,13 @@ from pyengine._workflows.conflicts.links import Link, warnings
 from pyengine._workflows.planning import state_reads
 from pyengine._workflows.planning.affected_states import reader_notices
 from pyengine._workflows.planning.changed.strategy import ChangedScope
+from pyengine._workflows.planning.concurrency.reverts.clean_plans import record_clean_plan
+from pyengine._workflows.planning.concurrency.reverts.messages import warn_of_reverts
+from pyengine._workflows.planning.concurrency.reverts.search import Revert, find_reverts
+from pyengine._workflows.planning.concurrency.reverts.source import Source, describe_source
 from pyengine._workflows.planning.guards import policies
 from pyengine._workflows.planning.guards.judging import Case
 from pyengine._workflows.planning.guards.links import find_links, read_moves
-from pyengine._workflows.planning.guards.reverts.clean_plans import record_clean_plan
-from pyengine._workflows.planning.guards.reverts.messages import warn_of_reverts
-from pyengine._workflows.planning.guards.reverts.search import Revert, find_reverts
-from pyengine._workflows.planning.guards.reverts.skipping import SkippedReverts
-from pyengine._workflows.planning.guards.reverts.source import Source, describe_source
 from pyengine._workflows.planning.guards.verdict import Objection
 from pyengine._workflows.planning.hints import names
 from pyengine._workflows.planning.moves import settle_followed
@@ -33,6 +32,8 @@ from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.reverted_drift import warn_of_reverted_drift
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import PlanFailedError, Round, Workplace
+from pyengine._workflows.planning.skip_reverts.objections import find_objection
+from pyengine._workflows.planning.skip_reverts.selection import SkippedReverts
 from pyengine._workflows.planning.unfinished_runs import (
     name_blocking_lock,
     read_unfinished,
@@ -108,7 +109,9 @@ def plan_request(planner: Planner, request: Request) -> Planned:
 
     links = find_links(root, last.plan, moves)
     reverts = find_reverts(root, variables, last.plan, with_doubts=request.names_doubts)
-    objection = (skipped and skipped.objection(last, reverts)) or strategy.objection(last)
+    objection = (skipped and find_objection(root, skipped, last, reverts)) or strategy.objection(
+        last
+    )
     planned = Planned(
         strategy,
         last,

@@ -40,7 +40,7 @@ class PlainScope:
         """Return False: there is no scope."""
         return False
 
-    def drop_shortcuts(self) -> bool:
+    def drop_shortcuts(self, failed: Cut) -> bool:  # noqa: ARG002
         """Return False: this is Terraform's own plan."""
         return False
 

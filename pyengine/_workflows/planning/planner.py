@@ -15,7 +15,6 @@ from typing import Final, Protocol
 from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.configuration.cut import Cut, find_encryption
 from pyengine._workflows.configuration.items import FallbackError
-from pyengine._workflows.planning.guards.reverts.skipping import SkippedReverts
 from pyengine._workflows.planning.guards.verdict import Objection
 from pyengine._workflows.planning.request import FULL_BY_CHOICE
 from pyengine._workflows.planning.root_module import RootModule
@@ -28,6 +27,7 @@ from pyengine._workflows.planning.rounds import (
     plan_directory,
     plan_plain,
 )
+from pyengine._workflows.planning.skip_reverts.selection import SkippedReverts
 from pyengine._workflows.planning.state_client import bookkeeping
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine.errors import KilolockError
@@ -54,7 +54,7 @@ class Strategy(Protocol):
         """Remove the blocks that the scope has only to save a round. Return whether it had any."""
         ...
 
-    def drop_shortcuts(self) -> bool:
+    def drop_shortcuts(self, failed: Cut) -> bool:
         """Return whether a failed round may succeed as an ordinary plan, and prepare for that."""
         ...
 
@@ -123,7 +123,8 @@ class Planner:
             return plan_plain(self.root, strategy.flags, progress)
         while self.fallback is None:
             try:
-                cut = skipped.leave_out(strategy.cut()) if skipped else strategy.cut()
+                chosen = strategy.cut()
+                cut = skipped.leave_out(chosen) if skipped else chosen
                 self._announce_cut(cut, strategy.held)
                 return plan_cut(self.root, cut, strategy.held, flags(native=True), progress)
             except FallbackError as reason:
@@ -132,7 +133,7 @@ class Planner:
             except PlanFailedError as exc:
                 if self.root.binary.interrupts:
                     raise
-                if not ((skipped and skipped.retry(exc.output)) or strategy.drop_shortcuts()):
+                if not ((skipped and skipped.retry(exc.output)) or strategy.drop_shortcuts(chosen)):
                     raise
         strategy.held.clear()  # the real files stay as they are
         args = flags(native=False)

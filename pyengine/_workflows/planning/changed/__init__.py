@@ -5,7 +5,8 @@ the `receipts` and the state's `outline`, adds cheap dependents from `downstream
 ones, and follows the `drift` that a refresh finds. `locked` leaves out the blocks of a colleague's
 running apply.
 
-In large blocks, `instances` chooses what to refresh from a probe and from earlier `readings`, and
-`surprises` checks the result. At the end, `storing` finds the drift that the apply saves,
-`recording` caches the results, and `report` has the messages.
+In large blocks, the rounds pass through the phases of `probing`. `instances` chooses what to
+refresh from a probe and from earlier `readings`, and `surprises` checks the result. At the end,
+`storing` finds the drift that the apply saves, `recording` caches the results, and `report` has the
+messages.
 """

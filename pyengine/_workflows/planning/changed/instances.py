@@ -21,7 +21,7 @@ from pyengine._workflows.planning.changed.outline import Outline
 from pyengine._workflows.planning.changed.readings import Readings
 from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
 from pyengine._workflows.planning.changed.receipts import Receipts
-from pyengine._workflows.planning.narrowing import find_keyed_data
+from pyengine._workflows.planning.concurrency.locking import find_keyed_data
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import Round
 from pyengine._workflows.terraform.plan import PlannedChange

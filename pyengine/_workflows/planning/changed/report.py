@@ -16,7 +16,7 @@ from pyengine._workflows.notices import RoutineNotice
 from pyengine._workflows.planning.changed.instances import InstanceChoice
 from pyengine._workflows.planning.changed.outline import Outline
 from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
-from pyengine._workflows.planning.guards.reverts.messages import advise_update
+from pyengine._workflows.planning.concurrency.reverts.messages import advise_update
 from pyengine._workflows.planning.hints import names
 from pyengine._workflows.planning.orphans import Orphans
 from pyengine._workflows.planning.request import NOT_REFRESHED, Request
@@ -42,8 +42,11 @@ class ChangedResult(Protocol):
     refreshes: bool
     # Why each block is in the scope.
     causes: dict[Node, PlanCause]
-    # The instances that were refreshed in large blocks, if a probe has chosen them.
-    choice: InstanceChoice | None
+
+    @property
+    def choice(self) -> InstanceChoice | None:
+        """Return the instances that were refreshed in large blocks, if a probe has chosen them."""
+        ...
 
     def omitted(self, last: Round) -> set[Node]:
         """Return the unedited blocks that are not planned, because another run holds them."""

@@ -7,7 +7,7 @@ A volatile block, such as a data source, is planned despite any receipt.
    root module.
 3. If the plan affects blocks outside the cut, `revise` adds them for another round.
 4. If a plan with a refresh has a large block, those rounds are only probes. A further round then
-   refreshes the instances that change (instances.py).
+   refreshes the instances that change (probing.py).
 5. After the last round, `record` stores receipts for the unchanged blocks.
 
 Without a refresh, the result has the same changes as `terraform plan -refresh=false`. With one, the
@@ -30,6 +30,7 @@ from pyengine._workflows.planning.changed.drift import find_refreshed
 from pyengine._workflows.planning.changed.instances import InstanceChoice
 from pyengine._workflows.planning.changed.locked import LockedBlocks
 from pyengine._workflows.planning.changed.outline import Outline
+from pyengine._workflows.planning.changed.probing import Phase, Probing
 from pyengine._workflows.planning.changed.readings import Readings
 from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
 from pyengine._workflows.planning.changed.receipts import Receipts, find_full_plan_reason
@@ -39,9 +40,9 @@ from pyengine._workflows.planning.changed.storing import (
     find_refreshed_to_store,
 )
 from pyengine._workflows.planning.changed.surprises import find_surprise
+from pyengine._workflows.planning.concurrency.locking import Locking, Reservation, find_reservation
 from pyengine._workflows.planning.guards import accounts
 from pyengine._workflows.planning.guards.verdict import Guard, Objection
-from pyengine._workflows.planning.narrowing import Locking, Reservation, find_reservation
 from pyengine._workflows.planning.orphans import Orphans
 from pyengine._workflows.planning.request import FULL_BY_CHOICE, Request
 from pyengine._workflows.planning.root_module import RootModule
@@ -78,12 +79,9 @@ class ChangedScope:
         self._locking = Locking(root, self.flags, may_try=self.outline.knows_instances)
 
         is_special = request.is_destroy or terraform_flags.narrows_plan(self.flags)
-        # Whether the rounds may still become probes, whether they are, and the result of those.
-        self._may_probe = self.refreshes and self.outline.knows_instances and not is_special
-        self._is_probing = False
-        self.choice: InstanceChoice | None = None
-        # Whether the latest round was a probe or had targets, without waiting for a lock.
-        self._took_shortcut = False
+        self._probing = Probing(
+            is_possible=self.refreshes and self.outline.knows_instances and not is_special
+        )
         # The version before the earliest round on which the final plan rests.
         self._seen_no = self.outline.version_no
 
@@ -129,14 +127,14 @@ class ChangedScope:
 
     def _probe_if_worthwhile(self, receipts: Receipts) -> None:
         """Find the changes first, if a refresh of the scope would be costly or meet a lock."""
-        if self._may_probe:
+        if self._probing.phase is Phase.UNDECIDED:
             has_large = any(map(self.outline.is_large, self.causes.keys() & receipts.digests))
             if has_large or self._locked.has_waiting(self.causes):
-                self._may_probe, self._is_probing = False, True
+                self._probing.start()
 
     def _cheap_dependents(self, start: Collection[Node]) -> list[Node]:
         """Return the dependents that cost less to plan now than a further round would."""
-        if self._is_probing or not self.refreshes:
+        if self._probing.phase is Phase.PROBING or not self.refreshes:
             return downstream.cheap_to_plan(self.root, self.outline, start)
         if self._request.reviewed:
             return []  # refreshing further blocks could bring drift that nobody has reviewed
@@ -158,7 +156,7 @@ class ChangedScope:
         # The former dependents of a deleted resource decide the order of its destruction.
         users = {node for node in orphans.dependents(orphans.deleted) if node in configuration}
         also = orphans.providers(removed) | users
-        choice = self._partial_choice
+        choice = self._probing.partial_choice
         scope = Scope(
             choice.scope() if choice else frozenset(self.causes),
             frozenset(removed),
@@ -168,16 +166,15 @@ class ChangedScope:
         chosen = cut(configuration, self.root.statements, scope)
         deferred = self._locked.outputs_to_defer(self.causes, chosen.keep)
         targets = choice.targets(chosen) if choice else []
-        chosen = self._locking.decide(
-            replace(chosen, skipped_outputs=deferred, is_probe=self._is_probing, targets=targets)
+        is_probe = self._probing.phase is Phase.PROBING
+        return self._locking.decide(
+            replace(chosen, skipped_outputs=deferred, is_probe=is_probe, targets=targets)
         )
-        self._took_shortcut = bool(chosen.is_probe or targets) and not chosen.takes_lock
-        return chosen
 
     @property
-    def _partial_choice(self) -> InstanceChoice | None:
-        """Return the result of the probe, if it lets the final plan leave out instances."""
-        return self.choice if self.choice and self.choice.chosen else None
+    def choice(self) -> InstanceChoice | None:
+        """Return the instances that the probes have chosen, if there were any."""
+        return self._probing.choice
 
     def drop_precautions(self) -> bool:
         """Plan only the dependents that a round shows to be affected, from now on."""
@@ -190,14 +187,14 @@ class ChangedScope:
         self.causes = needed
         return had_precautions
 
-    def drop_shortcuts(self) -> bool:
+    def drop_shortcuts(self, failed: Cut) -> bool:
         """Plan whole blocks with a refresh, if the failed round has not done that."""
-        if self._took_shortcut:
+        # A round that has waited for a lock would only wait again.
+        took_shortcut = bool(failed.is_probe or failed.targets) and not failed.takes_lock
+        if took_shortcut:
             self._remove_precautions()
-            self._is_probing = False
-            if self.choice:
-                self.choice.give_up("the plan of some instances failed")
-        return self._took_shortcut
+            self._probing.fail()
+        return took_shortcut
 
     def targets(self, *, native: bool) -> list[str]:  # noqa: ARG002
         """Return none: the fallback is the full plan."""
@@ -211,8 +208,8 @@ class ChangedScope:
             return False
         before, self.outline = self.outline, self._read_outline()
         if last.cut is None:
-            self.choice = None
-        if self._partial_choice is None:
+            self._probing.stop()
+        if self._probing.partial_choice is None:
             self._seen_no = before.version_no
 
         if last.cut and self._plans_again(receipts, last, last.cut, before):
@@ -222,7 +219,7 @@ class ChangedScope:
 
     def _plans_again(self, receipts: Receipts, last: Round, chosen: Cut, before: Outline) -> bool:
         """Prepare the round that must follow the plan of a cut. Return whether there is one."""
-        if choice := self._partial_choice:
+        if choice := self._probing.partial_choice:
             if self._revise_choice(receipts, choice, last):
                 return True
         else:
@@ -232,7 +229,9 @@ class ChangedScope:
                 return True
 
         reservation = self._find_reservation(receipts, last, chosen)
-        if self._locking.must_wait(chosen, reservation):
+        availability = self._locking.examine(chosen, reservation)
+        self._locking.adapt_to(availability)
+        if availability.must_wait:
             self._prepare_to_wait()
             return True
         if chosen.is_probe:
@@ -242,21 +241,22 @@ class ChangedScope:
 
     def _prepare_to_wait(self) -> None:
         """Let a probe wait for the lock, so that a refresh is not repeated under it."""
-        if self._may_probe:  # only the refresh may have shown a colleague's unsaved change
+        if self._probing.phase is Phase.UNDECIDED:
+            # Only the refresh may have shown a colleague's unsaved change.
             self._locking.try_without_lock()
-        if self._may_probe or self.choice:
-            self._may_probe, self._is_probing, self.choice = False, True, None
+        self._probing.start()
 
     def _choose_instances(self, receipts: Receipts, probe: Round) -> None:
         """End the probes, and choose what the final plan refreshes."""
-        self._is_probing, self._rounds = False, 0
+        self._rounds = 0
         self._remove_precautions()
         changing = {change.node for change in probe.plan.changes}
         self._add(changing, PlanCause(Reason.NEEDED))
         self.causes = self._locked.without_unchanged(self.causes, changing)
-        self.choice = InstanceChoice(
+        choice = InstanceChoice(
             self.root, receipts, self.outline, probe, self.causes, self._request.reviewed
         )
+        self._probing.choose(choice)
 
     def _revise_choice(self, receipts: Receipts, choice: InstanceChoice, last: Round) -> bool:
         """Check a plan of some instances. Return whether more of them must be planned."""
@@ -358,7 +358,7 @@ class ChangedScope:
     def record(self, last: Round) -> None:
         """Store receipts for the planned blocks that neither change nor read a changing value."""
         if self._receipts:
-            choice = self._partial_choice if last.cut else None
+            choice = self._probing.partial_choice if last.cut else None
             recorder = Recorder(self.root, self._variables, self._receipts, self.refreshes)
             recorder.record(last, self.outline, self._seen_no, self._edited(), choice)
 

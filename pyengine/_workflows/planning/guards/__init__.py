@@ -4,10 +4,9 @@ Start with `verdict`, which has the table of guards and defines their terms. `ju
 guards for a plan, and runs their checks. These modules collect the evidence for them:
 
 - `accounts`: the credentials are for the wrong account or region.
-- `reverts`: the plan could undo an apply whose edits this checkout lacks.
-- `overlap`: the plan could undo an apply that ended after this command began.
 - `links`: the plan harms other states.
 - `policies`: the plan violates a stored policy.
 
-The strategies `named` and `changed` have their own objections, which concern their scopes.
+The package `concurrency` has the evidence that a plan could undo another run. The strategies
+`named` and `changed` have their own objections, which concern their scopes.
 """

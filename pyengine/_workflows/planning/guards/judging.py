@@ -15,10 +15,10 @@ from typing import Final
 
 from pyengine._workflows.conflicts.links import OVERRIDE, Link, Relation, describe
 from pyengine._workflows.invocation import Invocation
+from pyengine._workflows.planning.concurrency.changes import name_overlap
+from pyengine._workflows.planning.concurrency.reverts.messages import name_stopping_reverts
+from pyengine._workflows.planning.concurrency.reverts.search import Revert
 from pyengine._workflows.planning.guards.accounts import find_wrong_account
-from pyengine._workflows.planning.guards.overlap import name_overlap
-from pyengine._workflows.planning.guards.reverts.messages import name_stopping_reverts
-from pyengine._workflows.planning.guards.reverts.search import Revert
 from pyengine._workflows.planning.guards.verdict import (
     OFF,
     RULES,

@@ -22,8 +22,8 @@ from pyengine._workflows.configuration.addresses import (
 )
 from pyengine._workflows.configuration.cut import Scope
 from pyengine._workflows.configuration.graph import Configuration
+from pyengine._workflows.planning.concurrency.reverts.messages import advise_update
 from pyengine._workflows.planning.dependents import Impact
-from pyengine._workflows.planning.guards.reverts.messages import advise_update
 from pyengine._workflows.planning.guards.verdict import Guard, Objection
 from pyengine._workflows.planning.hints import as_targets, names
 from pyengine._workflows.planning.orphans import Orphans

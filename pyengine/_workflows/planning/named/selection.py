@@ -35,7 +35,7 @@ from pyengine._workflows.configuration.directory import File, read_file
 from pyengine._workflows.configuration.expressions import CONFIGURATION
 from pyengine._workflows.configuration.items import OBJECTS, STATEMENTS, kind_of
 from pyengine._workflows.configuration.variables import Variables
-from pyengine._workflows.planning.guards.reverts.messages import advise_update
+from pyengine._workflows.planning.concurrency.reverts.messages import advise_update
 from pyengine._workflows.planning.hints import as_targets, names
 from pyengine._workflows.planning.orphans import Orphans
 from pyengine._workflows.planning.root_module import RootModule

@@ -32,15 +32,15 @@ from pyengine._workflows.configuration.addresses import (
 from pyengine._workflows.configuration.cut import Cut, Scope, cut
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.configuration.variables import Variables
+from pyengine._workflows.planning.concurrency.locking import Locking, find_reservation
+from pyengine._workflows.planning.concurrency.reverts.messages import advise_update
 from pyengine._workflows.planning.dependents import Impact, find_broken, find_impacts
-from pyengine._workflows.planning.guards.reverts.messages import advise_update
 from pyengine._workflows.planning.guards.verdict import Objection
 from pyengine._workflows.planning.hints import as_targets, names
 from pyengine._workflows.planning.lock_access import explain_refused_lock
 from pyengine._workflows.planning.named import report
 from pyengine._workflows.planning.named.selection import Selection
 from pyengine._workflows.planning.named.written_files import WrittenFiles
-from pyengine._workflows.planning.narrowing import Locking, find_reservation
 from pyengine._workflows.planning.orphans import Orphans
 from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.root_module import RootModule
@@ -158,7 +158,7 @@ class NamedScope:
         """Return False: the user has named the scope."""
         return False
 
-    def drop_shortcuts(self) -> bool:
+    def drop_shortcuts(self, failed: Cut) -> bool:  # noqa: ARG002
         """Return False: each round is an ordinary plan."""
         return False
 
@@ -195,7 +195,9 @@ class NamedScope:
         ]
         whole = last.cut.writes - partial
         reservation = find_reservation(self.root, self.orphans, last, targeted, whole)
-        if self._locking.must_wait(last.cut, reservation):
+        availability = self._locking.examine(last.cut, reservation)
+        self._locking.adapt_to(availability)
+        if availability.must_wait:
             return False
         is_fresh = not self._request.will_apply or self._locking.narrow(last, reservation)
         self._stale_plans += not is_fresh

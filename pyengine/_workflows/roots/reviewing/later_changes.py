@@ -15,7 +15,7 @@ from typing import Any
 
 from msgspec import UNSET, UnsetType
 
-from pyengine._workflows.planning.guards.overlap import name_changes
+from pyengine._workflows.planning.concurrency.changes import name_changes
 from pyengine._workflows.planning.state_client import StateClient
 from pyengine._workflows.planning.summary import ChangeRecord
 from pyengine._workflows.roots.reviewing.review_file import Review, ReviewedRoot

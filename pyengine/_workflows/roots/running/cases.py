@@ -9,10 +9,10 @@ from dataclasses import replace
 from functools import cached_property, partial
 
 from pyengine._workflows.conflicts.links import OVERRIDE, Link, find_refusal, warnings
+from pyengine._workflows.planning.concurrency.reverts.search import Revert
 from pyengine._workflows.planning.entry import Planned
 from pyengine._workflows.planning.guards.judging import Case, Step
 from pyengine._workflows.planning.guards.policies import check_plan
-from pyengine._workflows.planning.guards.reverts.search import Revert
 from pyengine._workflows.planning.guards.verdict import Objection
 from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.root_module import RootModule

@@ -23,12 +23,12 @@ from pyengine._workflows.configuration.remote_states import unaffected_outputs
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.notices import as_warning
 from pyengine._workflows.planning.affected_states import reader_notices
+from pyengine._workflows.planning.concurrency.reverts.messages import warn_of_reverts
+from pyengine._workflows.planning.concurrency.reverts.search import find_reverts
 from pyengine._workflows.planning.entry import plan_request
 from pyengine._workflows.planning.guards.judging import judge
 from pyengine._workflows.planning.guards.links import find_links, read_moves
 from pyengine._workflows.planning.guards.policies import prepare_plan
-from pyengine._workflows.planning.guards.reverts.messages import warn_of_reverts
-from pyengine._workflows.planning.guards.reverts.search import find_reverts
 from pyengine._workflows.planning.orphans import Orphans
 from pyengine._workflows.planning.planned_reads import planned_urls
 from pyengine._workflows.planning.planner import Planner

@@ -9,7 +9,7 @@ from typing import Final
 from pyengine._workflows.configuration.addresses import Node, node_of
 from pyengine._workflows.configuration.block_arguments import configured_arguments
 from pyengine._workflows.configuration.variables import Variables
-from pyengine._workflows.planning.guards.reverts.search import find_missing_runs
+from pyengine._workflows.planning.concurrency.reverts.search import find_missing_runs
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.terraform.plan import Json, PlannedChange
 from pyengine._workflows.terraform.state_changes import (

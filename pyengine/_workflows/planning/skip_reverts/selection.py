@@ -1,6 +1,6 @@
 """Leave the reverts out of a scoped plan, for -skip-reverts.
 
-After each round, the changes that would merely restore an object (values.py) are left out of the
+After each round, the changes that would merely restore an object are left out of the
 next one. Terraform has no one way to do that, so there are three:
 
 - An instance that the plan would destroy is *hidden*: the slice lacks it.
@@ -14,23 +14,24 @@ An output that may have a colleague's change is computed after the apply, when i
 and is written only if it keeps that change.
 """
 
-import re
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of, show
 from pyengine._workflows.configuration.cut import Cut
-from pyengine._workflows.configuration.units import is_keyed, unit_instance, unit_of
+from pyengine._workflows.configuration.units import unit_instance, unit_of
 from pyengine._workflows.configuration.variables import Variables
-from pyengine._workflows.planning.guards.reverts.search import LastRun, Revert, find_missing_runs
-from pyengine._workflows.planning.guards.reverts.values import (
+from pyengine._workflows.planning.concurrency.reverts.search import (
+    LastRun,
+    Revert,
+    find_missing_runs,
+)
+from pyengine._workflows.planning.concurrency.reverts.values import (
     find_mere_reverts,
     find_unknown_arguments,
 )
-from pyengine._workflows.planning.guards.verdict import Guard, Objection
 from pyengine._workflows.planning.hints import names
 from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.root_module import RootModule
@@ -38,14 +39,8 @@ from pyengine._workflows.planning.rounds import Round
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.errors import read_errors
 from pyengine._workflows.terraform.plan import Plan, PlannedChange
-from pyengine._workflows.terraform.state_changes import as_plain_json
-from pyengine._workflows.text import encode_json, shorten
+from pyengine._workflows.text import shorten
 from pyengine.errors import KilolockError
-
-# Other objects refer to an object by one of these attributes.
-_IDENTIFIERS: Final = ("id", "arn", "name", "self_link")
-_RESIZING: Final = (("create",), ("delete",))
-_INDEXED: Final = re.compile(r"(.*?\[)\d+\]")
 
 
 class SkippedReverts:
@@ -62,14 +57,14 @@ class SkippedReverts:
         # The runs that the checkout lacks, and whose changes are left alone.
         self.run_ids: set[str] = set()
         # The changes that are left out, by address, and the actor of each.
-        self._changes: dict[str, PlannedChange] = {}
-        self._actors: dict[str, str] = {}
+        self.changes: dict[str, PlannedChange] = {}
+        self.actors: dict[str, str] = {}
         # The blocks on which each of those objects depends in the state.
-        self._dependencies: dict[str, set[Node]] = {}
+        self.dependencies: dict[str, set[Node]] = {}
         self._hidden: set[str] = set()
         self._frozen: set[Node] = set()
         self._excluded: set[str] = set()
-        self._outputs: set[Node] = set()
+        self.outputs: set[Node] = set()
         # The items of the last round without targets, and all their instances.
         self._listed: set[Node] = set()
         self._instances: set[str] = set()
@@ -81,14 +76,14 @@ class SkippedReverts:
     def leave_out(self, cut: Cut) -> Cut:
         """Return a strategy's cut without the reverts."""
         cut = replace(cut, allows_destroy=self._allows_destroy)
-        if not (self._changes or self._outputs):
+        if not (self.changes or self.outputs):
             return cut
-        outputs = self._outputs & (cut.keep | cut.writes)
+        outputs = self.outputs & (cut.keep | cut.writes)
         cut = replace(
             cut,
             keep=cut.keep - outputs,
             writes=cut.writes - outputs,
-            skipped_outputs=sorted({*cut.skipped_outputs, *(node.name for node in self._outputs)}),
+            skipped_outputs=sorted({*cut.skipped_outputs, *(node.name for node in self.outputs)}),
             frozen=frozenset(self._frozen),
             hidden=sorted(self._hidden),
             skips_reverts=True,
@@ -132,10 +127,10 @@ class SkippedReverts:
 
         The next round then ignores the protection to find that revert, and is never the final one.
         """
-        is_new = self._left_out_when_allowed != len(self._changes)
+        is_new = self._left_out_when_allowed != len(self.changes)
         self._allows_destroy = is_new and b"prevent_destroy" in output
         if self._allows_destroy:
-            self._left_out_when_allowed = len(self._changes)
+            self._left_out_when_allowed = len(self.changes)
         return self._allows_destroy
 
     def revise(self, last: Round) -> bool:
@@ -147,7 +142,7 @@ class SkippedReverts:
         if not last.cut.targets:
             self._list_instances(last.cut, plan)
 
-        changes = [change for change in plan.changes if change.address not in self._changes]
+        changes = [change for change in plan.changes if change.address not in self.changes]
         reverts = self._find_reverts(change for change in changes if change.is_managed)
         found = self._find_mere_reverts(plan, reverts)
         self._add(plan, found, reverts)
@@ -166,9 +161,9 @@ class SkippedReverts:
         found = find_missing_runs(
             self._root, self._variables, list(changes), with_doubts=True, trusts_own_files=False
         )
-        return [revert for revert in found if not self._is_rewritten(revert.run)]
+        return [revert for revert in found if not self.is_rewritten(revert.run)]
 
-    def _is_rewritten(self, run: LastRun) -> bool:
+    def is_rewritten(self, run: LastRun) -> bool:
         """Return whether the actor has applied this branch before an amend or a rebase."""
         branch = self._root.work_tree.branch if self._root.work_tree else None
         return bool(run.is_own and branch and run.source and run.source.branch == branch)
@@ -213,9 +208,9 @@ class SkippedReverts:
         """Choose how each change is left out."""
         actors = {address: each.run.actor for each in reverts for address in each.run.addresses}
         for change in found:
-            self._changes[change.address] = change
-            self._actors[change.address] = actors[change.address]
-            self._dependencies[change.address] = plan.state.stored_dependencies(change.address, "")
+            self.changes[change.address] = change
+            self.actors[change.address] = actors[change.address]
+            self.dependencies[change.address] = plan.state.stored_dependencies(change.address, "")
             if change.actions == ("delete",):
                 self._hidden.add(change.address)
 
@@ -223,7 +218,7 @@ class SkippedReverts:
             change.node
             for change in plan.managed
             if change.address not in self._hidden
-            and not (change.address in self._changes and change.can_be_ignored)
+            and not (change.address in self.changes and change.can_be_ignored)
         }
         for change in found:
             if change.address in self._hidden:
@@ -241,116 +236,38 @@ class SkippedReverts:
         self.run_ids.update(revert.run.run_id for revert in reverts)
         found = {node_of(address) for revert in reverts for address in revert.run.addresses}
 
-        reverted = {change.node for change in self._changes.values()}
+        reverted = {change.node for change in self.changes.values()}
         for change in changes:
             needs = configuration.closure([change.node]) if change.node in configuration else set()
             # Targets drop an output that reads no object.
             would_vanish = self._excluded and not any(node.is_object for node in needs)
             if would_vanish or not reverted.isdisjoint(needs):
                 found.add(change.node)
-        is_new = not found <= self._outputs
-        self._outputs |= found
+        is_new = not found <= self.outputs
+        self.outputs |= found
         return is_new
 
     def notices(self) -> list[str]:
         """Name what is left out."""
         by_actor = defaultdict(list)
-        for address, actor in sorted(self._actors.items()):
+        for address, actor in sorted(self.actors.items()):
             by_actor[actor].append(address)
         lines = [
             f"left out: {shorten(addresses)}, which would revert the work of {actor}"
             for actor, addresses in sorted(by_actor.items())
         ]
-        if self._outputs:
+        if self.outputs:
             lines.append(
-                f"left for after the apply: {names(self._outputs)}; each is written only if it"
+                f"left for after the apply: {names(self.outputs)}; each is written only if it"
                 " keeps the changes that this checkout lacks"
             )
         return lines
 
     def failure_notices(self, output: bytes) -> list[str]:
         """Name what was left out of a plan that has failed, perhaps for that reason."""
-        if not self._actors or any(error.is_lock_failure for error in read_errors(output)):
+        if not self.actors or any(error.is_lock_failure for error in read_errors(output)):
             return []
         objects = shorten(
-            [f"{address} of {actor}" for address, actor in sorted(self._actors.items())]
+            [f"{address} of {actor}" for address, actor in sorted(self.actors.items())]
         )
         return [f"the plan fails without the changes to {objects}; update the checkout"]
-
-    def objection(self, last: Round, reverts: Sequence[Revert]) -> Objection | None:
-        """Object to the `reverts` that the final plan still has, and to a plan without a change."""
-        protected = [revert for revert in reverts if not self._is_rewritten(revert.run)]
-        reason = self._name_remaining(last, protected) or self._name_needed(last.plan)
-        if not reason and not last.has_changes and (self._changes or self._outputs):
-            reason = "nothing is left to apply without the reverts"
-        if not reason:
-            return None
-        return Objection(Guard.NOT_SKIPPED, f"{reason}; update the checkout, and plan again")
-
-    def _is_left_out(self, revert: Revert) -> bool:
-        return not self._changes.keys().isdisjoint(revert.run.addresses)
-
-    def _name_remaining(self, last: Round, reverts: Sequence[Revert]) -> str | None:
-        if not reverts:
-            return None
-        objects = shorten(
-            [f"{shorten(each.run.addresses)} of {each.run.actor}" for each in reverts]
-        )
-        if last.cut is None:
-            return f"only a scoped plan can leave out the changes to {objects}"
-        if any(map(self._is_left_out, reverts)):
-            return f"the rest of the plan needs the changes to {objects}"
-        return (
-            f"cannot leave out the changes to {objects}: this checkout has edited them too, or kl"
-            " cannot rule that out"
-        )
-
-    def _name_needed(self, plan: Plan) -> str | None:
-        """Name a change that is left out, although one that remains may need it."""
-        for change in plan.managed:
-            needed = [*self._find_uncreated(plan, change), *self._find_shifted(change)]
-            needed += self._find_users(change) if change.destroys else []
-            if needed:
-                address = min(needed)
-                return (
-                    f"the change of {change.address} may need that of {address}, which would revert"
-                    f" the work of {self._actors[address]}"
-                )
-        return None
-
-    def _find_uncreated(self, plan: Plan, change: PlannedChange) -> Iterable[str]:
-        """Yield the objects that are not created, although an unknown argument may be theirs."""
-        configuration = self._root.configuration
-        uncreated = [each for each in self._changes.values() if each.actions == ("create",)]
-        if not (uncreated and find_unknown_arguments(self._root, change)):
-            return
-        dependencies = configuration.closure([change.node]) - {change.node}
-        for missing in uncreated:
-            unit = unit_of(configuration, missing.node)
-            if unit == unit_of(configuration, change.node):
-                may_be_read = unit_instance(missing.address) == unit_instance(change.address)
-            else:  # Terraform itself refuses a missing key of a `for_each` that has others
-                has_name = unit == missing.node and missing.address.endswith('"]')
-                may_be_read = not (has_name and plan.state.has(missing.node))
-            if may_be_read and missing.node in dependencies:
-                yield missing.address
-
-    def _find_shifted(self, change: PlannedChange) -> Iterable[str]:
-        """Yield the left-out instances of a `count` whose length both sides have changed."""
-        if change.actions in _RESIZING and (counted := _INDEXED.match(change.address)):
-            for address, other in self._changes.items():
-                is_sibling = address.startswith(counted[1]) and not address.startswith(counted[0])
-                if is_sibling and other.actions in _RESIZING:
-                    yield address
-
-    def _find_users(self, destroyed: PlannedChange) -> Iterable[str]:
-        """Yield the objects that are left as they are, although they may use a destroyed one."""
-        values = (destroyed.before.get(name) for name in _IDENTIFIERS)
-        identifiers = [encode_json(each)[1:-1] for each in values if each and isinstance(each, str)]
-        # Stored dependencies have no keys, so only the values tell which instance an object uses.
-        is_one_of_many = is_keyed(self._root.configuration, destroyed.node) and identifiers
-        for address, dependencies in self._dependencies.items():
-            if destroyed.node in dependencies:
-                stored = encode_json(as_plain_json(self._changes[address].before))
-                if not is_one_of_many or any(each in stored for each in identifiers):
-                    yield address

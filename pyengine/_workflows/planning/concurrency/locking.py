@@ -121,6 +121,15 @@ def _has_plain_key(address: str) -> bool:
     return "[" in address and not _ESCAPED_KEY.search(address) and node_of(address).kind != "data"
 
 
+@dataclass(frozen=True)
+class Availability:
+    """The server's response about the addresses that a plan needs."""
+
+    must_wait: bool
+    # The server has shown that it can lock instances. An older one locks only whole blocks.
+    knows_instances: bool
+
+
 class Locking:
     """The locks of the rounds of one plan, and of its apply."""
 
@@ -128,7 +137,6 @@ class Locking:
         """Without `may_try`, every round takes a lock."""
         self._root = root
         self._waits_for_locks = terraform_flags.is_on(flags, "-lock", default=True)
-        # An older server locks only whole blocks. The first answer of `must_wait` tells.
         self._knows_instances = False
         self._tries_left = _MOST_CONFLICTS if may_try else 0
         self._is_waiting = False
@@ -140,31 +148,30 @@ class Locking:
         insists = self._is_waiting or not self._tries_left
         return replace(cut, takes_lock=insists or not (has_keys or cut.is_probe))
 
-    def must_wait(self, cut: Cut, reservation: Reservation) -> bool:
-        """Return whether a plan that took no lock needs something that another run is writing.
-
-        If so, the rounds take a lock until the next call.
-        """
-        self._is_waiting = not cut.takes_lock and self._is_locked(cut, reservation)
-        if self._is_waiting:
-            self._tries_left = self._tries_left - 1 if self._knows_instances else 0
-        return self._is_waiting
-
-    def try_without_lock(self) -> None:
-        """Do not wait after all, because the next plan may need less."""
-        self._is_waiting = False
-
-    def _is_locked(self, cut: Cut, reservation: Reservation) -> bool:
+    def examine(self, cut: Cut, reservation: Reservation) -> Availability:
+        """Find out whether a plan that took no lock needs something that another run is writing."""
+        if cut.takes_lock:
+            return Availability(must_wait=False, knows_instances=self._knows_instances)
         needed = [*reservation.written_addresses(), *addresses(reservation.reads)]
-        is_locked = True
         with if_supported():
             is_locked = self._root.state.call(
                 "is_locked",
                 addresses=[address for address in needed if not is_root_output(node_of(address))],
                 blocks=addresses(node for node in cut.writes | cut.reads if node.is_object),
             )
-            self._knows_instances = True
-        return is_locked and self._waits_for_locks
+            return Availability(is_locked and self._waits_for_locks, knows_instances=True)
+        return Availability(self._waits_for_locks, self._knows_instances)
+
+    def adapt_to(self, availability: Availability) -> None:
+        """Let the rounds take a lock until the next call, if the plan must wait."""
+        self._knows_instances = availability.knows_instances
+        self._is_waiting = availability.must_wait
+        if self._is_waiting:
+            self._tries_left = self._tries_left - 1 if self._knows_instances else 0
+
+    def try_without_lock(self) -> None:
+        """Do not wait after all, because the next plan may need less."""
+        self._is_waiting = False
 
     def narrow(self, last: Round, reservation: Reservation) -> bool:
         """Narrow the slice of a round. Return False if a colleague's write has made it stale."""

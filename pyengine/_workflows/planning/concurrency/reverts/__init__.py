@@ -8,6 +8,6 @@ lacks. SQL finds that run (sql/functions/plans/last_runs.sql), and git looks for
 - `search` finds the reverts of a plan.
 - `clean_plans` records that a commit without further edits agrees with the state. That is the
   evidence where git has none, as for a branch that was amended before its merge.
-- `skipping` leaves the reverts out of a plan, for -skip-reverts. `values` decides which it may.
+- `values` decides which reverts -skip-reverts may leave out.
 - `messages` has the warning, the guard's objection, and the advice that replaces a hint.
 """

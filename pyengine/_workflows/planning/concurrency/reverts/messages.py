@@ -6,7 +6,11 @@ from typing import Final
 from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.notices import as_warning
-from pyengine._workflows.planning.guards.reverts.search import LastRun, Revert, find_missing_runs
+from pyengine._workflows.planning.concurrency.reverts.search import (
+    LastRun,
+    Revert,
+    find_missing_runs,
+)
 from pyengine._workflows.planning.guards.verdict import ALLOW_REVERTS
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.terraform.plan import PlannedChange

@@ -26,8 +26,8 @@ from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.git import history
 from pyengine._workflows.git.history import Branch
 from pyengine._workflows.git.work_tree import WorkTree
-from pyengine._workflows.planning.guards.overlap import describe_objects, find_undoing_changes
-from pyengine._workflows.planning.guards.reverts.source import Source, name_repository
+from pyengine._workflows.planning.concurrency.changes import describe_objects, find_undoing_changes
+from pyengine._workflows.planning.concurrency.reverts.source import Source, name_repository
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.terraform.plan import Plan, PlannedChange
 from pyengine.errors import KilolockError

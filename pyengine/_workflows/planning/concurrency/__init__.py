@@ -1,0 +1,38 @@
+"""Keep the plans and applies of several users from undoing one another.
+
+Nine mechanisms ask whether another run has changed something. A result in capitals is a guard
+(guards/verdict.py).
+
+| Mechanism        | Question                     | Evidence                  | Result            |
+|------------------|------------------------------|---------------------------|-------------------|
+| 1 Overlap        | Did a run change a planned   | Versions, and the ends of | OVERLAP           |
+|                  | object during this command?  | runs                      |                   |
+| 2 Since a review | Did a run change a reviewed  | Versions after the one in | UNREVIEWED        |
+|                  | object after the review?     | the review file           |                   |
+| 3 Reverts        | Does this checkout lack the  | The run's commit and      | REVERT, or the    |
+|                  | last run of a planned object?| edits, git, other plans   | change is skipped |
+| 4 Slice serial   | Did an object that the apply | Versions that wrote the   | The plan is stale |
+|                  | locks change after the plan? | plan's slice              |                   |
+| 5 New dependents | Does a new object use one    | Stored dependencies       | The plan is stale |
+|                  | that the plan destroys?      |                           |                   |
+| 6 Locked blocks  | Is a running apply writing   | Reservations              | kl waits, or omits|
+|                  | what this plan needs?        |                           | an unedited block |
+| 7 Withheld       | Did an output or its inputs  | Versions after the plan   | kl computes the   |
+|   outputs        | change after the plan?       |                           | output again      |
+| 8 Losing outputs | Would that new value lose    | The output before and     | The output keeps  |
+|                  | the change of a missing run? | after that run            | its stored value  |
+| 9 Removed blocks | May a block that only the    | The state and the         | REMOVED_BLOCK     |
+|                  | state has be a colleague's?  | configuration, without git|                   |
+
+Their Python, and their files below sql/functions:
+
+1. `changes`; plans/overlapping_changes.sql
+2. roots/reviewing/later_changes.py; plans/changes_since_review.sql
+3. `reverts` and the package skip_reverts; plans/last_runs.sql
+4. `locking`; slices/slice_head.sql
+5. applying/apply.py; plans/new_dependents.sql
+6. `locking` and changed/locked.py; plans/is_locked.sql
+7. applying/withheld_outputs.py; slices/withhold_outputs.sql
+8. reverts/values.py; plans/mere_reverts.sql
+9. changed/report.py; slices/unconfigured_resources.sql
+"""
