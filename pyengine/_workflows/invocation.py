@@ -115,7 +115,10 @@ def find_job_url(env: Mapping[str, str]) -> str | None:
         attempt = env.get("GITHUB_RUN_ATTEMPT") or "1"
         urls.append(url if attempt == "1" else f"{url}/attempts/{attempt}")
 
-    for url in urls:
-        if url.isprintable() and (parts := _WEB_URL.fullmatch(url)):
-            return parts[1] + parts[2]
-    return None
+    return next(filter(None, map(as_web_url, urls)), None)
+
+
+def as_web_url(text: str) -> str | None:
+    """Return an http or https URL without its user name and password, or None for other text."""
+    parts = _WEB_URL.fullmatch(text) if text.isprintable() else None
+    return parts[1] + parts[2] if parts else None

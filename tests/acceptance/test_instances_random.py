@@ -215,3 +215,52 @@ def test_the_merged_code_has_no_change_for_an_edit_that_was_applied(folder, back
     team.main.terraform("plan", "-out=merged.log")
     planned = json.loads(team.main.terraform("show", "-json", "merged.log"))["resource_changes"]
     assert [each["address"] for each in planned if each["change"]["actions"] != ["no-op"]] == []
+
+
+SEATS = """
+locals { seats = yamldecode(file("seats.yml")) }
+R "seat" {
+  for_each = local.seats
+  input    = each.value
+}
+-- seats.yml --
+"""
+
+
+def write_seats(engineer, seats, note=""):
+    lines = "".join(f"{name}: {role}\n" for name, role in seats.items())
+    (engineer.folder / "seats.yml").write_text(lines + note)
+    engineer.shell("commit seats")
+
+
+def with_edits(seats, edits):
+    return {name: role for name, role in (seats | edits).items() if role}
+
+
+def stored_seats(backend):
+    (block,) = backend.get().json()["resources"]
+    return {each["index_key"]: each["attributes"]["input"]["value"] for each in block["instances"]}
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_no_edit_is_left_out_after_squashes_and_amends(folder, backend, seed):
+    """Each branch adds a seat, and edits or removes a merged one. No plan runs on main."""
+    chance, merged = random.Random(seed), {"founder": "owner"}
+    team = Team(folder, backend, f"{SEATS}founder: owner\n")
+    live, unmerged = dict(merged), []
+    for number in range(8):
+        edits = {f"user{number}": "member"}
+        taken = {"founder"}.union(*unmerged)
+        if free := sorted(merged.keys() - taken):
+            edits[chance.choice(free)] = chance.choice([None, None, f"role{number}"])
+        engineer = team.clone(f"engineer{number}")
+        write_seats(engineer, with_edits(merged, edits))
+        printed = engineer.kl(SKIP)
+        live = with_edits(live, edits)
+        assert stored_seats(backend) == live, printed
+
+        unmerged.append(edits)
+        while len(unmerged) > chance.randint(1, 2):
+            merged = with_edits(merged, unmerged.pop(chance.randrange(len(unmerged))))
+            amendment = chance.choice(["", f"# review {number}\n"])
+            write_seats(team.main, merged, amendment)

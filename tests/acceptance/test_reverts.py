@@ -130,7 +130,7 @@ def test_uncommitted_edits_are_missing_only_for_others(team, alice, bob):
     team.merge(alice, squash=True)
     bob.shell(PULL)
     bob.edit("web.tf", "alice-web", "bob-web")
-    assert "warning" not in bob.kl(APPLY)
+    assert "warning" not in bob.kl("plan")
 
 
 def test_no_view_has_the_hash_of_an_uncommitted_file(team, alice):
@@ -152,7 +152,7 @@ def test_files_that_the_plan_does_not_read_do_not_count(alice, bob):
     alice.kl("apply -f web.tf -auto-approve")
     bob.commit("web.tf", "old-web", "alice-web")
     bob.edit("web.tf", "alice-web", "bob-web")
-    assert "warning" not in bob.kl(APPLY)
+    assert "warning" not in bob.kl("plan")
 
 
 @pytest.mark.opentofu
@@ -167,11 +167,11 @@ def test_a_clean_plan_vouches_for_an_amended_branch(team, alice, bob):
     outdated.shell("git reset -q --hard HEAD^")
     bob.shell(PULL)
     bob.commit("web.tf", "alice-web", "bob-web")
-    assert "first run kl plan -changed in a clean checkout of the merge" in bob.kl(APPLY, 1)
+    assert WARNING in bob.kl("plan")
 
     assert "planned 0 of 3 blocks" in team.main.kl("plan -changed")
     assert WARNING in outdated.kl("plan -f web.tf")
-    assert "warning" not in bob.kl(APPLY)
+    assert "warning" not in bob.kl("plan")
 
 
 @pytest.mark.costly
@@ -184,7 +184,7 @@ def test_a_skipped_root_vouches_too(team, alice, bob):
     assert "1 skipped" in team.main.kl("plan -recursive -changed")
     bob.shell(PULL)
     bob.commit("web.tf", "alice-web", "bob-web")
-    assert "warning" not in bob.kl(APPLY)
+    assert "warning" not in bob.kl("plan")
 
 
 @pytest.mark.costly
@@ -233,7 +233,7 @@ def test_a_file_that_each_job_generates_is_not_missing(alice, bob):
     bob.commit("db.tf", "", "")
     bob.shell("git rm -q --cached generated.tf; git commit -q --amend --no-edit")
     bob.edit("web.tf", "old-web", "bob-web")
-    assert "warning" not in bob.kl(APPLY)
+    assert "warning" not in bob.kl("plan")
 
 
 @pytest.mark.costly

@@ -4,7 +4,7 @@ import pytest
 
 from pyengine._workflows.configuration.checkout import Checkout
 from pyengine._workflows.configuration.input_files import find_inputs
-from pyengine._workflows.git.history import Branch, find_contained, find_merged
+from pyengine._workflows.git.history import Branch, find_contained, find_unmerged
 from pyengine._workflows.git.work_tree import read_work_tree
 from tests.support.branches import shell
 
@@ -17,14 +17,14 @@ def top(tmp_path):
 
 def branch_of(top):
     tree = read_work_tree(top)
-    base = tree.find_base()
+    base = tree.merge_base
     edits = tree.committed_edits(base) | tree.uncommitted_edits(tree.uncommitted)
     return Branch(base, frozenset(edits.values()))
 
 
 def merged(top, *branches):
-    found = find_merged(read_work_tree(top), branches)
-    return [branch in found for branch in branches]
+    unmerged = find_unmerged(read_work_tree(top), branches)
+    return [branch not in unmerged for branch in branches]
 
 
 def test_only_ancestors_are_contained(top):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.applied_state import MERGE, A, B, State
+from tests.support.applied_state import COMMIT, MERGE, A, B, State
 
 
 @pytest.fixture
@@ -102,3 +102,38 @@ def test_a_clean_plan_vouches_for_what_it_has_seen_unchanged(shop):
     assert shop.actors(clean_commits=[MERGE]) == {B: "bob"}
     shop.record_clean_plan(3, planned=[B])
     assert shop.actors(clean_commits=[MERGE]) == {}
+
+
+def pull(number, repository="app"):
+    return {"pull_request": {"number": number, "url": f"https://example.com/{repository}/{number}"}}
+
+
+@pytest.mark.parametrize(
+    ("earlier", "later", "actor", "expected"),
+    [
+        (pull(1), pull(1), "bob", (True, True)),
+        (pull(1), pull(2), "bob", (False, False)),
+        (pull(1), pull(2), "ann", (False, True)),
+        (pull(1), pull(1, "other"), "bob", (False, False)),
+        (pull(1), {"job": "default"}, "bob", (False, False)),
+        (pull(1), {"job": "default"}, "ann", (False, True)),
+        ({}, pull(1), "ann", (True, True)),
+        ({}, {"job": "default"}, "bob", (False, False)),
+        ({"job": "default"}, {"job": "default"}, "bob", (False, True)),
+        ({"job": "default"}, {"job": "unknown"}, "bob", (False, False)),
+        ({"job": "branch"}, {"job": "branch"}, "bob", (False, False)),
+        (pull(1), None, "ann", (True, True)),
+    ],
+)
+def test_whose_run_it_is(backend, earlier, later, actor, expected):
+    applied = State(backend)
+    applied.apply("ann", A, source={"work": earlier}, a=2)
+    (run,) = applied.rows(actor=actor, work=later)
+    assert (run["is_own"], run["only_warns"]) == expected
+
+
+def test_a_job_of_an_earlier_release_counts_for_the_default_branch(backend):
+    applied = State(backend)
+    applied.apply("runner", A, source={"base": COMMIT}, job=True, a=2)
+    (run,) = applied.rows(work={"job": "default"})
+    assert run["only_warns"]

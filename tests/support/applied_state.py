@@ -29,10 +29,24 @@ class State:
         ]
         self.backend.post(state(self._serial, *blocks), source=source).raise_for_status()
 
-    def apply(self, actor, planned, *, status="committed", is_recorded=True, job=False, **sizes):
+    def apply(
+        self,
+        actor,
+        planned,
+        *,
+        status="committed",
+        is_recorded=True,
+        job=False,
+        source=None,
+        **sizes,
+    ):
         """Write as a run of kl apply whose plan changes the address `planned`."""
         run = {"apply_id": str(uuid.uuid4())}
-        recorded = {"objects": [{"address": planned}], "source": {}, "is_unnamed_job": job}
+        recorded = {
+            "objects": [{"address": planned}],
+            "source": source or {},
+            "is_unnamed_job": job,
+        }
         self.call(
             "begin_scoped_apply", **run, lane="full-trunk-fallback", slice="", actor=actor,
             blocks=[planned], git_commit=COMMIT, **recorded if is_recorded else {},

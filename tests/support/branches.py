@@ -1,5 +1,6 @@
 """Engineers who each have a clone of one root module, and apply from their own branches."""
 
+import re
 import subprocess
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -12,6 +13,7 @@ APPLY = "apply -changed -auto-approve"
 WARNING = "this plan may revert that change"
 SKIP = f"{APPLY} -skip-reverts"
 STOP = "this plan may undo the work of"
+BASE_PLAN = "planning the base"
 PAUSE = """provisioner "local-exec" {
   command = "while [ -e hold.log ]; do touch begun.log; sleep 0.1; done"
 }"""
@@ -67,6 +69,11 @@ class Engineer:
             (self.folder / "hold.log").unlink()
             assert running.finish().exit_code == code
 
+    def follow(self, printed, work):
+        """Run the command that a stop has printed for some merged or abandoned work."""
+        (line,) = re.findall(rf"(?m)^kl: only if .*{work}.* abandoned, run: kl (.*)", printed)
+        return self.kl(f"{line} -auto-approve")
+
     def shell(self, script):
         return shell(self.folder, script).strip()
 
@@ -115,6 +122,11 @@ class Team:
         self.main.shell(
             f"git fetch -q {engineer.folder}; git merge -q {how} FETCH_HEAD; commit merge"
         )
+
+    def merge_amended(self, engineer, name):
+        """Squash an applied branch with a further edit of a file, so that git cannot find it."""
+        engineer.commit(name, "", "# reviewed")
+        self.merge(engineer, squash=True)
 
     def has(self, text):
         """Return whether the state contains a text."""

@@ -21,7 +21,7 @@ from tests.support.service import Backend
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 _PROGRESS = re.compile(r"^.*: Still \w+\.\.\. \[.* elapsed\].*\n", re.MULTILINE)
 _TIME = re.compile(r'after (\d+m)?\d+s|"@timestamp":"[^"]*"|"elapsed_seconds":\d+')
-_FOREIGN = ("TF_", "KL_", "PG", "AWS_")
+_FOREIGN = ("TF_", "KL_", "PG", "AWS_", "GITHUB_", "CI_")
 _BACKEND = 'terraform {\n  backend "http" {}\n}\n'
 # The oldest releases that we support.
 OLD_BINARIES = [(p,) for p in os.environ.get("KL_TEST_OLD_BINARIES", "").split(os.pathsep) if p]

@@ -24,7 +24,7 @@ from pyengine._workflows.applying.saved_plan import Manifest
 from pyengine._workflows.client.connections import Connections
 from pyengine._workflows.configuration.addresses import is_root_output
 from pyengine._workflows.planning.concurrency.changes import describe_objects
-from pyengine._workflows.planning.concurrency.reverts.search import is_encrypted
+from pyengine._workflows.planning.concurrency.reverts.last_runs import is_encrypted
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.terraform.plan import Plan
 from pyengine.errors import KilolockError

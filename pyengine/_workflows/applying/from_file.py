@@ -21,15 +21,22 @@ from pyengine._workflows.configuration.addresses import node_of
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.conflicts.links import Link, Relation, warnings
 from pyengine._workflows.invocation import STOPPED, Failure
-from pyengine._workflows.planning.concurrency.reverts.messages import warn_of_reverts
+from pyengine._workflows.planning.concurrency.changes import find_undoing_changes
+from pyengine._workflows.planning.concurrency.reverts.last_runs import read_last_runs
+from pyengine._workflows.planning.concurrency.reverts.messages import (
+    warn_of_refusal,
+    warn_of_reverts,
+)
 from pyengine._workflows.planning.concurrency.reverts.search import (
     Revert,
     find_reverts,
-    recall_reverts,
+    only_for,
+    with_superseded,
 )
+from pyengine._workflows.planning.concurrency.reverts.ways_out import name_ways_out
 from pyengine._workflows.planning.guards import links, policies
 from pyengine._workflows.planning.guards.judging import Case, judge
-from pyengine._workflows.planning.guards.verdict import Entrance
+from pyengine._workflows.planning.guards.verdict import Entrance, Guard
 from pyengine._workflows.planning.planner import Planner
 from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.root_module import RootModule
@@ -100,9 +107,11 @@ def _judge_and_apply(
     moves = links.read_moves(root.state)
     plan_links = links.find_links(root, plan, moves)
     if manifest and manifest.reverted_runs is not None:
-        reverts = recall_reverts(root, plan, manifest.reverted_runs)
+        reverts = _recall_reverts(root, plan, manifest)
     else:
         reverts = find_reverts(root, Variables(root.directory, flags), plan)
+        for warning in warn_of_refusal(root, plan):
+            root.reporter.notice(warning)
 
     for warning in policy_report.lines() + warn_of_reverts(reverts) + warnings(plan_links):
         root.reporter.notice(warning)
@@ -111,6 +120,8 @@ def _judge_and_apply(
     verdict = judge(SavedPlan(root, request, plan, reverts, plan_links, policy_report))
     guard_notices.report_warnings(root, verdict)
     if refusal := verdict.refusal:
+        if manifest and refusal.guard is Guard.REVERT:
+            _report_ways_out(root, plan, manifest, reverts)
         guard_notices.report_refusal(root, refusal)
         return Failure(STOPPED, refusal.reason)
 
@@ -127,6 +138,34 @@ def _judge_and_apply(
         followed = [move for move in not_undone if _has_block_arrived(move, plan)]
         links.settle_moves(root.state, followed, version_no)
     return failure
+
+
+def _recall_reverts(root: RootModule, plan: Plan, manifest: Manifest) -> list[Revert]:
+    """Return the reverts of the checkout that made a plan. An update has not changed the plan."""
+    saved, objects = manifest.reverted_runs, manifest.reverted_objects
+    if not saved:
+        return []
+    work = manifest.source.work if manifest.source else None
+    runs = read_last_runs(root, find_undoing_changes(root, plan), work=work)
+    reverts = [Revert(run, saved[run.run_id]) for run in runs if run.run_id in saved]
+    if objects is None:
+        return reverts
+    return with_superseded(set(filter(objects.get, objects)), only_for(objects, reverts))
+
+
+def _report_ways_out(
+    root: RootModule, plan: Plan, manifest: Manifest, reverts: Sequence[Revert]
+) -> None:
+    tree = root.work_tree
+    if tree is None or tree.commit != manifest.commit:
+        notices = ["a saved plan keeps the reverts of the checkout that made it; plan again"]
+    elif tree.stale_submodules:
+        notices = ["a submodule is outdated; run git submodule update --recursive, and plan again"]
+    else:
+        stopping = [revert for revert in reverts if revert.stops_apply]
+        notices = name_ways_out(root, manifest.variable_flags, stopping, plan.changes)
+    for notice in notices:
+        root.reporter.notice(notice)
 
 
 def _complete_manifest(

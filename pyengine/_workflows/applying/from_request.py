@@ -158,7 +158,7 @@ def _is_approved(root: RootModule, request: Request, planned: Planned, verdict: 
         return True
     for question in verdict.questions:
         root.reporter.notice(f"warning: {question.reason}, or answer yes")
-    needs_approval = planned.last.has_changes or verdict.questions
+    needs_approval = planned.last.has_changes or planned.last.defers_outputs or verdict.questions
     return root.reporter.approve(destroys_all=request.is_destroy) if needs_approval else True
 
 
@@ -188,11 +188,13 @@ def _end_unapplied(
 def _has_hidden_write(root: RootModule, request: Request, planned: Planned) -> bool:
     """Return whether a plan without changes must be applied all the same.
 
-    Its apply may store refreshed values, or encrypt the state with a new key. But it must not
-    create a state, which may still have to be migrated.
+    Its apply may store refreshed values or deferred outputs, or encrypt the state with a new key.
+    But it must not create a state, which may still have to be migrated.
     """
     plan = planned.last.plan
     strategy = planned.strategy
+    if planned.last.defers_outputs:
+        return True
     if isinstance(strategy, ChangedScope) and strategy.drift_to_store(planned.last):
         return True
     # Terraform lists no drift for a provider that has neither a block nor an object left.

@@ -23,6 +23,7 @@ from pyengine._workflows.configuration.fingerprints import Fingerprints, Surroun
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning import inventory
 from pyengine._workflows.planning.concurrency.reverts.source import Source
+from pyengine._workflows.planning.concurrency.reverts.ways_out import repeat_variables
 from pyengine._workflows.planning.entry import Planned
 from pyengine._workflows.planning.inventory import Inventory
 from pyengine._workflows.planning.root_module import RootModule
@@ -80,6 +81,11 @@ class Manifest(Struct, frozen=True):
     source: Source | None = None
     # `Revert.is_missing` for the ID of each run that the plan may undo. None: that is not known.
     reverted_runs: dict[str, bool] | None = None
+    # `Revert.is_superseded` for each object that the plan may revert. The other changes are the
+    # branch's own. None: all objects of those runs count.
+    reverted_objects: dict[str, bool] | None = None
+    # For a saved plan: its variable flags without their values, for the commands in notices.
+    variable_flags: list[str] = []
     # With -skip-reverts: the IDs of the runs whose changes the outputs must keep.
     skipped_runs: list[str] | None = None
     # kl has narrowed the plan with -target, of which Terraform's apply would warn.
@@ -112,6 +118,11 @@ def describe(
         skipped_runs=planned.skipped_runs,
         has_own_targets=bool(last.cut and last.cut.targets),
         reverted_runs={revert.run.run_id: revert.is_missing for revert in planned.reverts},
+        reverted_objects={
+            address: revert.is_superseded
+            for revert in planned.reverts
+            for address in revert.run.addresses
+        },
     )
 
 
@@ -185,7 +196,9 @@ def save(
     names = [node.name for node in filter(is_root_output, written)]
     names += manifest.outputs
     inputs = inputs_of_outputs(root, names, flags) if names else {}
-    manifest = msgspec.structs.replace(manifest, output_inputs=inputs)
+    manifest = msgspec.structs.replace(
+        manifest, output_inputs=inputs, variable_flags=repeat_variables(flags)
+    )
 
     if zipfile.is_zipfile(plan):
         with zipfile.ZipFile(plan, "a") as parts:
@@ -196,7 +209,13 @@ def save(
         envelope = msgspec.json.decode(plan.read_bytes(), type=dict[str, Raw])
         # The manifest is not encrypted, so it omits the details of the configuration.
         public = msgspec.structs.replace(
-            manifest, blocks=[], reason=None, output_inputs={}, reads=None, inventory=None
+            manifest,
+            blocks=[],
+            reason=None,
+            output_inputs={},
+            reads=None,
+            inventory=None,
+            reverted_objects=None,
         )
         if public.source and public.source.uncommitted:  # a secret could be guessed from a hash
             source = msgspec.structs.replace(public.source, uncommitted=None)

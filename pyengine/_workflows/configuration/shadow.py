@@ -25,7 +25,7 @@ class ShadowTree:
         }
         self.root.mkdir(parents=True)
         for directory, names in self._own.items():
-            copy = self._copy_of(directory)
+            copy = self.copy_of(directory)
             try:
                 entries = list(os.scandir(directory))
             except PermissionError:
@@ -49,7 +49,7 @@ class ShadowTree:
         differed = False
         repository = next((path for path in self._own if (path / ".git").exists()), self._real)
         for directory, own in self._own.items():
-            copy = self._copy_of(directory)
+            copy = self.copy_of(directory)
             for entry in list(os.scandir(copy)):
                 if entry.name not in own and not entry.is_symlink():
                     _move(Path(entry.path), directory / entry.name)
@@ -76,7 +76,8 @@ class ShadowTree:
         is_linked = path.parent in self._own and os.path.isdir(path)  # noqa: PTH112 - never raises
         return "linked" if is_linked and not path.is_symlink() else None
 
-    def _copy_of(self, directory: Path) -> Path:
+    def copy_of(self, directory: Path) -> Path:
+        """Return the place of a real, absolute path in the shadow."""
         return self.top / directory.relative_to(directory.anchor)
 
 

@@ -1,7 +1,8 @@
 """Query the git checkout, which is never changed.
 
 This module looks up commits, deleted files and unmerged edits. `work_tree` describes the edits from
-which a plan is made, and `history` finds out whether another checkout has them.
+which a plan is made, and `history` and `replay` find out whether another checkout has them.
+`submodules` finds those that are behind, and `export` writes a copy of a commit.
 
 git is optional. If it is missing or fails, the functions return None or False. The exception is
 `may_be_unmerged`, whose safe result inside a repository is True.
@@ -59,6 +60,11 @@ def ignores(path: Path) -> bool:
     return output(path.parent, "check-ignore", "--quiet", "--", path.name) is not None
 
 
+def tracks(directory: Path, path: Path) -> bool:
+    """Return whether the repository around a directory has a file."""
+    return bool(output(directory, "--literal-pathspecs", "ls-files", "--", str(path)))
+
+
 def last_content(path: Path) -> bytes | None:
     """Return the last content of a deleted file, whether or not its deletion is committed."""
     printed = output(path.parent, "rev-list", "-1", "HEAD", "--", path.name) or b""
@@ -73,9 +79,14 @@ def last_content(path: Path) -> bytes | None:
 
 
 def default_branch(directory: Path) -> str | None:
-    """Return the branch that others merge into. A local one counts only without a remote."""
+    """Return the branch that others merge into."""
+    return find_shared_branch(directory, "HEAD", "main", "master")
+
+
+def find_shared_branch(directory: Path, *names: str) -> str | None:
+    """Return the first branch that `origin` has. A local one counts only without a remote."""
     prefix = "refs/remotes/origin" if output(directory, "remote") else "refs/heads"
-    for name in ("HEAD", "main", "master"):
+    for name in names:
         if output(directory, "rev-parse", "--verify", f"{prefix}/{name}"):
             return f"{prefix}/{name}"
     return None

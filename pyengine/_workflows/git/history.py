@@ -3,13 +3,15 @@
 A plan can concern the objects of hundreds of runs, so each function asks git about all at once.
 """
 
+import os
 import re
 from collections import defaultdict
 from collections.abc import Collection, Generator, Iterable
 from contextlib import closing
+from datetime import datetime
 from typing import Final, NamedTuple
 
-from pyengine._workflows.git.command import fields, words
+from pyengine._workflows.git.command import fields, output, words
 from pyengine._workflows.git.work_tree import RAW, WorkTree, hash_edit, new_blob
 
 _COMMIT: Final = re.compile(r"[0-9a-f]{40}|[0-9a-f]{64}")
@@ -34,15 +36,28 @@ def find_contained(tree: WorkTree, commits: Iterable[str]) -> set[str]:
     return known.difference(words(tree.top, "rev-list", "--stdin", lines=revisions))
 
 
-def find_merged(tree: WorkTree, branches: Collection[Branch]) -> set[Branch]:
-    """Return the branches whose edits are all in the history. It must contain their bases.
+def find_newest(tree: WorkTree, commits: Collection[str]) -> str | None:
+    """Return the one of some commits that contains all the others, if there is one."""
+    found = list(set(commits))
+    if len(found) > 1:
+        found = words(tree.top, "merge-base", "--independent", *found)
+    return found[0] if len(found) == 1 else None
+
+
+def first_parents(tree: WorkTree, limit: int) -> list[str]:
+    """Return the checked-out commit, its first parent, and so on."""
+    return words(tree.top, "rev-list", "--first-parent", f"--max-count={limit}", tree.commit, "--")
+
+
+def find_unmerged(tree: WorkTree, branches: Collection[Branch]) -> dict[Branch, set[str]]:
+    """Return the edits that the history lacks, for each branch with any. It must have their bases.
 
     Only commits after a branch's base count, since a hotfix may restore an earlier content. A merge
     usually follows soon after the base, so the search starts there, and ends when all are found.
     """
     unseen = {branch: set(branch.edits) for branch in branches if branch.edits}
     if not unseen:
-        return set(branches)
+        return {}
     by_base = defaultdict(list)
     for branch in unseen:
         by_base[branch.base].append(branch)
@@ -62,7 +77,22 @@ def find_merged(tree: WorkTree, branches: Collection[Branch]) -> set[Branch]:
             for branch in by_base.get(commit, ()):
                 for edit in branch.edits:
                     waiting[edit].append(branch)
-    return set(branches).difference(unseen)
+    return unseen
+
+
+def may_be_behind(tree: WorkTree, moment: datetime) -> bool:
+    """Return whether a pull may bring commits: git has some, or has not fetched since a moment."""
+    for ref in filter(None, (tree.target, "@{upstream}")):
+        if words(tree.top, "rev-list", "--max-count=1", f"{tree.commit}..{ref}", "--"):
+            return True
+    if not output(tree.top, "remote"):
+        return False
+    # A clone writes the second file, and every later fetch the first.
+    printed = output(tree.top, "rev-parse", "--git-path", "FETCH_HEAD", "--git-path", "packed-refs")
+    for name in os.fsdecode(printed or b"").splitlines():
+        if (record := tree.top / name).exists():
+            return record.stat().st_mtime < moment.timestamp()
+    return True
 
 
 def first_commits(tree: WorkTree) -> list[str]:

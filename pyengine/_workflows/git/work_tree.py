@@ -8,11 +8,12 @@ import hashlib
 import os
 from collections.abc import Iterable
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
 from typing import Final
 
-from pyengine._workflows.git import default_branch
-from pyengine._workflows.git.command import output, words
+from pyengine._workflows.git import default_branch, find_shared_branch, submodules
+from pyengine._workflows.git.command import failure, output, paths, words
 
 # These flags make `git diff` and `git log` print two fields for each edited file. The first starts
 # with a colon, and ends with the ID of the new blob and a status. The second is the path.
@@ -34,16 +35,34 @@ class WorkTree:
     is_shallow: bool
     # The files that differ from the commit, with the untracked ones that are not ignored.
     uncommitted: list[Path]
+    # The name of the branch into which its pull request will be merged.
+    target_name: str | None = None
 
-    def find_base(self) -> str | None:
-        """Return the last commit that the default branch also has, if that is known."""
-        default = default_branch(self.top)
-        found = words(self.top, "merge-base", default, self.commit) if default else []
+    @cached_property
+    def target(self) -> str | None:
+        """Return the ref of the pull request's target if git has it, or else the default branch."""
+        named = find_shared_branch(self.top, self.target_name) if self.target_name else None
+        return named or default_branch(self.top)
+
+    @property
+    def lacks_target(self) -> bool:
+        """Return whether the pull request's target branch has not been fetched."""
+        return bool(self.target_name) and not (self.target or "").endswith(f"/{self.target_name}")
+
+    @cached_property
+    def merge_base(self) -> str | None:
+        """Return the last commit that the target also has, if that is known."""
+        found = words(self.top, "merge-base", self.target, self.commit) if self.target else []
         return found[0] if found else None
 
-    def committed_edits(self, base: str) -> dict[Path, str] | None:
-        """Return the edits between an earlier commit and this one, or None if git fails."""
-        printed = output(self.top, "diff", *RAW, base, self.commit, "--")
+    @cached_property
+    def stale_submodules(self) -> list[Path]:
+        """Return the submodules that lack the commit which this one records for them."""
+        return list(submodules.find_stale(self.top))
+
+    def committed_edits(self, start: str, end: str | None = None) -> dict[Path, str] | None:
+        """Return the edits from one commit to another or to this one, or None if git fails."""
+        printed = output(self.top, "diff", *RAW, start, end or self.commit, "--")
         if printed is None:
             return None
         parts = printed.split(b"\0")[:-1]
@@ -52,9 +71,19 @@ class WorkTree:
             edits[self.top / os.fsdecode(name)] = hash_edit(new_blob(description), name)
         return edits
 
-    def uncommitted_edits(self, paths: Iterable[Path]) -> dict[Path, str] | None:
+    def touched_files(self, base: str) -> set[Path]:
+        """Return the files that any commit since an earlier one has edited."""
+        log = ("log", "--format=", "--no-show-signature", "--name-only", "-z", "--no-renames")
+        return set(paths(self.top, *log, f"{base}..{self.commit}", "--"))
+
+    def untracked_files(self, *, ignored: bool) -> list[Path]:
+        """Return the ignored files and directories, or else the other untracked files."""
+        kind = ("--ignored", "--directory") if ignored else ()
+        return paths(self.top, "ls-files", "-z", "--others", "--exclude-standard", *kind)
+
+    def uncommitted_edits(self, files: Iterable[Path]) -> dict[Path, str] | None:
         """Return the edits that committing some files would make, or None if git cannot tell."""
-        names = {path: os.fsencode(path.relative_to(self.top)) for path in paths}
+        names = {path: os.fsencode(path.relative_to(self.top)) for path in files}
         existing = [path for path in names if path.exists()]
         blobs = dict.fromkeys(names, "0" * len(self.commit))  # as git shows a deleted file
         if existing:
@@ -68,7 +97,7 @@ class WorkTree:
         return {path: hash_edit(blobs[path].encode(), names[path]) for path in names}
 
 
-def read_work_tree(directory: Path) -> WorkTree | None:
+def read_work_tree(directory: Path, target_name: str | None = None) -> WorkTree | None:
     """Return the checkout around a directory, or None if git finds no commit there."""
     questions = ("--show-toplevel", "--is-shallow-repository", "HEAD", "--abbrev-ref", "HEAD")
     printed = output(directory, "rev-parse", *questions)
@@ -87,7 +116,13 @@ def read_work_tree(directory: Path) -> WorkTree | None:
         branch if branch != "HEAD" and branch.isprintable() else None,
         is_shallow == "true",
         uncommitted,
+        target_name,
     )
+
+
+def find_refusal(directory: Path) -> str | None:
+    """Return why git cannot read a directory's checkout. A lack of commits is no reason."""
+    return failure(directory, *_STATUS)
 
 
 def new_blob(description: bytes) -> bytes:

@@ -10,7 +10,6 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import replace
-from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Any, Final
 
@@ -20,6 +19,7 @@ from pyengine._workflows.configuration.addresses import Node, node_of, show
 from pyengine._workflows.configuration.cut import Cut, Scope
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.items import FallbackError
+from pyengine._workflows.configuration.side_effects import runs_code
 from pyengine._workflows.planning.mirrored_module import MirroredModule, Overrides
 from pyengine._workflows.planning.provider_blocks import cut_with_flags
 from pyengine._workflows.planning.rounds import PlanFailedError
@@ -32,11 +32,6 @@ from pyengine.errors import KilolockError
 
 _MISSING_VARIABLE: Final = re.compile(r'input variable "([\w-]+)" is not set')
 _ERROR_PLACE: Final = re.compile(r" on (\S+) line (\d+)")
-# The types of data sources and ephemeral resources that run a program, or invoke a function.
-_RUNNING_CODE: Final = (
-    *("external", "*_external", "shell_*", "local_command", "command", "ssh_*", "*_invocation"),
-    "azapi_resource_action",
-)
 
 
 class PlannedObject(Struct, frozen=True):
@@ -135,8 +130,7 @@ def _refuse_programs(configuration: Configuration, kept: AbstractSet[Node]) -> N
     """Raise NoPlanError if a plan would run code. What a provider block needs gets credentials."""
     helpers = configuration.closure(node for node in kept if node.kind == "provider")
     for node in sorted(kept - helpers):
-        is_read = node.kind in ("data", "ephemeral")
-        if is_read and any(fnmatchcase(node.type, pattern) for pattern in _RUNNING_CODE):
+        if runs_code(node):
             raise NoPlanError(f"its plan would run {show(node)}", failed=[node])
 
 

@@ -15,14 +15,30 @@ from pyengine._workflows.conflicts.links import Link, warnings
 from pyengine._workflows.planning import state_reads
 from pyengine._workflows.planning.affected_states import reader_notices
 from pyengine._workflows.planning.changed.strategy import ChangedScope
+from pyengine._workflows.planning.concurrency.reverts.base.origins import Origins
 from pyengine._workflows.planning.concurrency.reverts.clean_plans import record_clean_plan
-from pyengine._workflows.planning.concurrency.reverts.messages import warn_of_reverts
-from pyengine._workflows.planning.concurrency.reverts.search import Revert, find_reverts
-from pyengine._workflows.planning.concurrency.reverts.source import Source, describe_source
+from pyengine._workflows.planning.concurrency.reverts.messages import (
+    warn_of_refusal,
+    warn_of_reverts,
+)
+from pyengine._workflows.planning.concurrency.reverts.search import (
+    Revert,
+    find_reverts,
+    with_superseded,
+)
+from pyengine._workflows.planning.concurrency.reverts.source import (
+    Source,
+    describe_source,
+    describe_work,
+)
+from pyengine._workflows.planning.concurrency.reverts.ways_out import (
+    name_ways_out,
+    repeat_variables,
+)
 from pyengine._workflows.planning.guards import policies
 from pyengine._workflows.planning.guards.judging import Case
 from pyengine._workflows.planning.guards.links import find_links, read_moves
-from pyengine._workflows.planning.guards.verdict import Objection
+from pyengine._workflows.planning.guards.verdict import ALLOW_REVERTS, Objection
 from pyengine._workflows.planning.hints import names
 from pyengine._workflows.planning.moves import settle_followed
 from pyengine._workflows.planning.named.strategy import NamedScope
@@ -32,7 +48,8 @@ from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.reverted_drift import warn_of_reverted_drift
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import PlanFailedError, Round, Workplace
-from pyengine._workflows.planning.skip_reverts.objections import find_objection
+from pyengine._workflows.planning.skip_reverts import report as skip_report
+from pyengine._workflows.planning.skip_reverts.objections import find_stop
 from pyengine._workflows.planning.skip_reverts.selection import SkippedReverts
 from pyengine._workflows.planning.unfinished_runs import (
     name_blocking_lock,
@@ -86,17 +103,12 @@ def plan_request(planner: Planner, request: Request) -> Planned:
         _ask_for_missing(root, variables)
     strategy, version_no = _choose_strategy(root, variables, request)
     seen_no = _version_before_plan(root, request, version_no)
-    skipped = SkippedReverts(root, variables, request) if request.skip_reverts else None
+    origins = Origins(root, variables, request.flags, planner.fallback)
+    skipped = SkippedReverts(root, variables, request, origins) if request.skip_reverts else None
     try:
         last = planner.plan(strategy, skipped)
     except PlanFailedError as exc:
-        root.reporter.output(exc.output)
-        root.report_locks()
-        if advice := name_blocking_lock(root.state, exc.output or exc.printed):
-            root.reporter.notice(advice)
-        left_out = skipped.failure_notices(exc.output) if skipped else []
-        for notice in strategy.failure_notices() + left_out:
-            root.reporter.notice(notice)
+        _report_failure(root, request, strategy, skipped, exc)
         raise
 
     last = state_reads.conclude(root, request, last)
@@ -108,15 +120,16 @@ def plan_request(planner: Planner, request: Request) -> Planned:
         moves = settle_followed(root, variables, last.plan, moves, version_no)
 
     links = find_links(root, last.plan, moves)
-    reverts = find_reverts(root, variables, last.plan, with_doubts=request.names_doubts)
-    objection = (skipped and find_objection(root, skipped, last, reverts)) or strategy.objection(
-        last
-    )
+    if skipped:
+        reverts, objection, notices = _conclude_skipping(root, variables, request, skipped, last)
+    else:
+        reverts, notices = _judge_reverts(root, variables, request, origins, last)
+        objection = None
     planned = Planned(
         strategy,
         last,
-        objection,
-        strategy.notices(last) + (skipped.notices() if skipped else []) + warn_of_reverts(reverts),
+        objection or strategy.objection(last, reverts),
+        strategy.notices(last) + warn_of_refusal(root, last.plan) + notices,
         links,
         moves,
         version_no,
@@ -141,6 +154,54 @@ def plan_request(planner: Planner, request: Request) -> Planned:
         root.state.call("record_destroyed", slice=last.run.name, blocks=addresses(blocks))
     _report_plan(root, request, planned)
     return planned
+
+
+def _report_failure(
+    root: RootModule,
+    request: Request,
+    strategy: Strategy,
+    skipped: SkippedReverts | None,
+    exc: PlanFailedError,
+) -> None:
+    root.reporter.output(exc.output)
+    root.report_locks()
+    if advice := name_blocking_lock(root.state, exc.output or exc.printed):
+        root.reporter.notice(advice)
+    left_out = skip_report.after_failure(root, request, skipped, exc.output) if skipped else []
+    for notice in strategy.failure_notices() + left_out:
+        root.reporter.notice(notice)
+
+
+def _judge_reverts(
+    root: RootModule, variables: Variables, request: Request, origins: Origins, last: Round
+) -> tuple[list[Revert], list[str]]:
+    """Return the reverts of a plan with their notices. Only a stop is worth a plan of the base."""
+    changes = last.plan.changes
+    reverts = find_reverts(root, variables, last.plan, with_doubts=request.names_doubts)
+    is_allowed = ALLOW_REVERTS in root.invocation.overrides
+    if is_allowed or request.is_destroy or not request.stops_at_reverts:
+        return reverts, warn_of_reverts(reverts)
+
+    origins.judge([revert for revert in reverts if revert.stops_apply], changes)
+    reverts = origins.without_own(reverts)
+    if reverts and describe_work(root).is_default_job:
+        reverts = with_superseded(origins.find_superseded(changes), reverts)
+    stopping = [revert for revert in reverts if revert.stops_apply]
+    ways_out = name_ways_out(root, repeat_variables(request.flags), stopping, changes)
+    return reverts, warn_of_reverts(reverts) + ways_out
+
+
+def _conclude_skipping(
+    root: RootModule, variables: Variables, request: Request, skipped: SkippedReverts, last: Round
+) -> tuple[list[Revert], Objection | None, list[str]]:
+    """Return the reverts that remain despite -skip-reverts, its objection, and its notices."""
+    reverts = find_reverts(root, variables, last.plan, with_doubts=True)
+    reverts = skipped.origins.without_own(reverts)
+    stop = find_stop(root, variables, skipped, last, reverts)
+    notices = skip_report.notices(skipped) + warn_of_reverts(reverts)
+    causes = stop.causes if stop else skip_report.find_unconfirmed(skipped)
+    notices += skip_report.ways_out(root, request, skipped, causes, last.plan.changes)
+    return reverts, stop.objection if stop else None, notices
 
 
 def _report_plan(root: RootModule, request: Request, planned: Planned) -> None:

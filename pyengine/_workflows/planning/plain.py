@@ -4,11 +4,13 @@ Terraform plans the real directory once, with the user's flags. Most methods the
 They exist so that plain and scoped plans share one planner, with its checks and records.
 """
 
+from collections.abc import Sequence
 from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.configuration.cut import Cut
 from pyengine._workflows.configuration.items import FallbackError
+from pyengine._workflows.planning.concurrency.reverts.search import Revert
 from pyengine._workflows.planning.guards.verdict import Objection
 from pyengine._workflows.planning.lock_access import explain_refused_lock
 from pyengine._workflows.planning.request import FULL_BY_CHOICE, Request
@@ -63,7 +65,7 @@ class PlainScope:
         """Explain a refused lock. Other errors are Terraform's own."""
         return explain_refused_lock(self._root, self.flags)
 
-    def objection(self, last: Round) -> Objection | None:  # noqa: ARG002
+    def objection(self, last: Round, reverts: Sequence[Revert]) -> Objection | None:  # noqa: ARG002
         """Return None: nothing is left out."""
         return None
 

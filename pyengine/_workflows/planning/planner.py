@@ -15,6 +15,7 @@ from typing import Final, Protocol
 from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.configuration.cut import Cut, find_encryption
 from pyengine._workflows.configuration.items import FallbackError
+from pyengine._workflows.planning.concurrency.reverts.search import Revert
 from pyengine._workflows.planning.guards.verdict import Objection
 from pyengine._workflows.planning.request import FULL_BY_CHOICE
 from pyengine._workflows.planning.root_module import RootModule
@@ -74,7 +75,7 @@ class Strategy(Protocol):
         """Return the notices that follow Terraform's errors."""
         ...
 
-    def objection(self, last: Round) -> Objection | None:
+    def objection(self, last: Round, reverts: Sequence[Revert]) -> Objection | None:
         """Return why the final plan must not be saved or applied as it is."""
         ...
 

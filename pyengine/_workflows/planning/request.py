@@ -89,6 +89,11 @@ class Request:
         return (self.changed and not self.full) or self.skip_reverts
 
     @property
+    def stops_at_reverts(self) -> bool:
+        """Return whether the request has a scope, and no review that has shown its reverts."""
+        return not (self.is_plain or self.full or self.has_review)
+
+    @property
     def is_destroy(self) -> bool:
         """Return whether the plan destroys the objects instead of applying the configuration."""
         return terraform_flags.is_on(self.flags, "-destroy")

@@ -4,19 +4,23 @@ Everything that depends on the directory comes from here, and not from the worki
 process. One process can therefore plan several root modules.
 """
 
+import os
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property, partial
 from pathlib import Path
 from typing import Self
 
+from pyengine._workflows.configuration.data_files import repository_of
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.reverse_graph import Dependents
 from pyengine._workflows.configuration.statements import Statements
-from pyengine._workflows.git.work_tree import WorkTree, read_work_tree
+from pyengine._workflows.git.replay import Replays
+from pyengine._workflows.git.work_tree import WorkTree, find_refusal, read_work_tree
 from pyengine._workflows.invocation import Invocation
 from pyengine._workflows.planning.credentials import check_credentials
 from pyengine._workflows.planning.runs import Runs
 from pyengine._workflows.planning.state_client import StateClient
+from pyengine._workflows.pull_requests import find_pull_request
 from pyengine._workflows.reporter import Reporter
 from pyengine._workflows.terraform import flags
 from pyengine._workflows.terraform.backend import RECORD, BackendRecord
@@ -46,6 +50,8 @@ class RootModule:
         self.state = StateClient(invocation, settings)
         self.backend = BackendRecord(binary.data)
         self.runs = Runs(binary.data, self.state)
+        self.pull_request = find_pull_request(os.environ)
+        self.replays = Replays()
         binary.variables.update(dict.fromkeys(flags.VARIABLES))  # flags.collect reads them
 
     @classmethod
@@ -80,7 +86,15 @@ class RootModule:
     @cached_property
     def work_tree(self) -> WorkTree | None:
         """Return the git checkout as it was at the first use, or None without one."""
-        return read_work_tree(self.directory)
+        target = self.pull_request.target if self.pull_request else None
+        return read_work_tree(self.directory, target)
+
+    @cached_property
+    def git_refusal(self) -> str | None:
+        """Return git's reason if the directory is in a checkout that git cannot read."""
+        if self.work_tree or not repository_of(self.directory):
+            return None
+        return find_refusal(self.directory)
 
     def path_for_terraform(self, path: Path) -> str:
         """Return a relative path if possible. A Terraform in a container has another root."""

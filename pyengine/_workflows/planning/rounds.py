@@ -95,6 +95,11 @@ class Round:
         """Return whether an apply would change a resource, an output or a stored setting."""
         return self.has_changes or bool(self.outdated)
 
+    @property
+    def defers_outputs(self) -> bool:
+        """Return whether -skip-reverts has left outputs for after the apply."""
+        return bool(self.cut and self.cut.skips_reverts and self.cut.skipped_outputs)
+
 
 @dataclass(frozen=True)
 class Coverage:

@@ -13,7 +13,8 @@ create or replace function kl.last_runs(
     p_blocks         text[] default '{}',
     p_clean_commits  text[] default '{}',
     p_ignored_runs   uuid[] default '{}',
-    p_slice          text default ''
+    p_slice          text default '',
+    p_work           json default null
 )
 returns table (
     run_id      uuid,
@@ -24,7 +25,8 @@ returns table (
     git_commit  text,
     git_branch  json,
     source      json,
-    addresses   text[]
+    addresses   text[],
+    only_warns  boolean
 )
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -76,9 +78,7 @@ begin
         group by change.run_id, change.is_certain
     )
     select
-        run.id, run.actor,
-        kl_internal.actor_key(run.actor, run.is_unnamed_job)
-            = kl_internal.actor_key(p_actor, p_is_unnamed_job),
+        run.id, run.actor, whose.is_own,
         by_run.is_certain, run.started_at, run.git_commit, (run.info -> 'git_branch')::json,
         -- A short secret of another slice could be guessed from the hash of its file.
         case
@@ -86,38 +86,30 @@ begin
             then run.source
             else run.source - 'uncommitted'
         end::json,
-        by_run.addresses
+        by_run.addresses, whose.only_warns
     from by_run
     join kl_internal.apply_runs as run on run.state_id = v_state_id and run.id = by_run.run_id
+    cross join lateral kl_internal.whose_run(run, p_actor, p_is_unnamed_job, p_work::jsonb) as whose
     where run.git_commit is not null
     order by by_run.version_no desc, by_run.is_certain desc;
 end;
 $$;
 
-comment on function kl.last_runs(text, json, text, boolean, text[], text[], uuid[], text) is
+comment on function kl.last_runs(text, json, text, boolean, text[], text[], uuid[], text, json) is
 'Find the runs of kl apply that last changed some objects, each with its commit and those objects.
 
 Creating, moving and destroying an object count as changes. Refreshes, bookkeeping, and drift that a
 run only stored do not. p_objects: [{"address", "deposed", "moved_from"}]. p_blocks: also all
 current objects of these blocks or modules. p_clean_commits: leave out an object that a plan of one
 of these commits has found unchanged since (kl.record_clean_plans). p_ignored_runs: find
-the runs before these.
-is_own: the run has the actor p_actor, apart from the host; all CI jobs without KL_ACTOR
-(p_is_unnamed_job) are one actor. is_certain: false if encrypted or pruned versions may hide a later
+the runs before these. p_work: the caller''s {"pull_request": {"number", "url"}, "job"}, as in the
+field work of a source.
+is_own: the run is from the same pull request or, unless both have one, has the actor p_actor. The
+host does not count, and all CI jobs without KL_ACTOR (p_is_unnamed_job) are one actor. only_warns:
+a revert of the run stops no apply, because the two have one actor or one pull request, or are CI
+jobs of the default branch. is_certain: false if encrypted or pruned versions may hide a later
 change. source: as given to kl.begin_scoped_apply. An encrypted state is searched only for p_blocks.
 Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
-
--- Each runner of a pipeline has another host, and so may each laptop of one person.
-create or replace function kl_internal.actor_key(p_actor text, p_is_unnamed_job boolean)
-returns text
-language sql immutable parallel safe
-set search_path = pg_catalog, pg_temp
-as $$
-    select case
-        when p_is_unnamed_job then 'job'
-        else 'name ' || regexp_replace(p_actor, '(.)@.*$', '\1')
-    end;
-$$;
 
 create or replace function kl_internal.has_run_with_commit(p_state_id uuid)
 returns boolean

@@ -8,7 +8,7 @@ skipped because of its receipt.
 -explain prints its lane as native-slice or full-trunk-fallback.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Protocol
 
 from pyengine._workflows.configuration.addresses import Node, addresses, is_root_output, show
@@ -16,7 +16,12 @@ from pyengine._workflows.notices import RoutineNotice
 from pyengine._workflows.planning.changed.instances import InstanceChoice
 from pyengine._workflows.planning.changed.outline import Outline
 from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
-from pyengine._workflows.planning.concurrency.reverts.messages import advise_update
+from pyengine._workflows.planning.concurrency.reverts.messages import advise_against
+from pyengine._workflows.planning.concurrency.reverts.search import (
+    Revert,
+    of_other_branches,
+    only_for,
+)
 from pyengine._workflows.planning.hints import names
 from pyengine._workflows.planning.orphans import Orphans
 from pyengine._workflows.planning.request import NOT_REFRESHED, Request
@@ -119,7 +124,7 @@ def _explain(changed: ChangedResult, kept: set[Node]) -> Iterator[str]:
         yield f"  {prefix}{', '.join(keys)}: {reason}"
 
 
-def find_objection(changed: ChangedResult, last: Round) -> str | None:
+def find_objection(changed: ChangedResult, last: Round, reverts: Sequence[Revert]) -> str | None:
     """Object if a plan destroys resources that have neither a `resource` nor a `removed` block."""
     configuration = changed.root.configuration
     removed: set[Node] = set()
@@ -129,7 +134,10 @@ def find_objection(changed: ChangedResult, last: Round) -> str | None:
             removed.add(change.node)
     if not removed:
         return None
-    update = advise_update(changed.root, changed.flags, blocks=removed)
+    objects = {change.address for change in last.plan.managed if change.node in removed}
+    objects.update(addresses(removed))  # the reverts of an encrypted state name blocks
+    others = of_other_branches(changed.root, only_for(objects, reverts))
+    update = advise_against(changed.root, changed.flags, others, last.plan.managed)
     advice = update or "add -allow-removed or a removed block"
     return (
         f"this plan destroys {count(len(removed), 'resource')} without a block (deleted here, or"

@@ -14,7 +14,7 @@ Without a refresh, the result has the same changes as `terraform plan -refresh=f
 planned objects and their dependents have the same changes as in `terraform plan`.
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -41,6 +41,7 @@ from pyengine._workflows.planning.changed.storing import (
 )
 from pyengine._workflows.planning.changed.surprises import find_surprise
 from pyengine._workflows.planning.concurrency.locking import Locking, Reservation, find_reservation
+from pyengine._workflows.planning.concurrency.reverts.search import Revert
 from pyengine._workflows.planning.guards import accounts
 from pyengine._workflows.planning.guards.verdict import Guard, Objection
 from pyengine._workflows.planning.orphans import Orphans
@@ -327,10 +328,10 @@ class ChangedScope:
         """Return none: the full plan would fail in the same way."""
         return []
 
-    def objection(self, last: Round) -> Objection | None:
+    def objection(self, last: Round, reverts: Sequence[Revert]) -> Objection | None:
         """Object to deleted blocks, an empty plan that omits locked ones, and the wrong account."""
         request = self._request
-        if not request.allow_removed and (objection := report.find_objection(self, last)):
+        if not request.allow_removed and (objection := report.find_objection(self, last, reverts)):
             return Objection(Guard.REMOVED_BLOCK, objection)
         if not last.needs_apply and (left_out := report.name_left_out(self, last)):
             # That run may be dead, and this plan meant to undo its change.

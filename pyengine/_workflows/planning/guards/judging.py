@@ -194,8 +194,7 @@ def _check_account(case: Case) -> str | None:
 
 
 def _check_reverts(case: Case) -> str | None:
-    # A plain -recursive has no scope, and the summary of a review has shown the warning.
-    if case.request.full or case.request.has_review:
+    if not case.request.stops_at_reverts:
         return None
     can_skip = not (case.request.is_recursive or case.request.targets)
     return name_stopping_reverts(case.root, case.reverts, can_skip=can_skip)

@@ -71,6 +71,9 @@ class Selection:
             self._require_named(name)
         chosen = self._nodes | self._instances
         removed = chosen & self._orphans.all
+        removed.update(
+            each for each in filter(is_root_output, chosen) if each not in self._configuration
+        )
         # A module can pass a value from its variables straight to its outputs.
         self.inputs.update(node for node in chosen if node.kind == "var")
         if not chosen and not self._targets:
@@ -91,6 +94,8 @@ class Selection:
 
     def _add_target(self, target: Target) -> None:
         found = self._below(target.node)
+        if not found and is_root_output(target.node):
+            found = self._orphans.outputs & {target.node}
         moves: set[Node] = set()
         for orphan in (node for node in self._orphans.all if covers(target.node, node)):
             # The old address of a `moved` block can be planned only with its destination.

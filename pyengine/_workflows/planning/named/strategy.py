@@ -15,7 +15,8 @@ orphans in the scope, and `scope.partial` the blocks of which only some instance
 `statements.connected` adds the addresses that `moved` blocks link to the given ones.
 """
 
-from collections.abc import Iterable
+import shlex
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Final, Self
 
@@ -34,11 +35,13 @@ from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.concurrency.locking import Locking, find_reservation
 from pyengine._workflows.planning.concurrency.reverts.messages import advise_update
+from pyengine._workflows.planning.concurrency.reverts.search import Revert
 from pyengine._workflows.planning.dependents import Impact, find_broken, find_impacts
 from pyengine._workflows.planning.guards.verdict import Objection
 from pyengine._workflows.planning.hints import as_targets, names
 from pyengine._workflows.planning.lock_access import explain_refused_lock
 from pyengine._workflows.planning.named import report
+from pyengine._workflows.planning.named.bystanders import Bystanders
 from pyengine._workflows.planning.named.selection import Selection
 from pyengine._workflows.planning.named.written_files import WrittenFiles
 from pyengine._workflows.planning.orphans import Orphans
@@ -85,6 +88,7 @@ class NamedScope:
         self._written_files = WrittenFiles(root.configuration)
         self._locking = Locking(root, self.flags)
         self._stale_plans = 0
+        self._bystanders = Bystanders(root, request)
 
         self._input_dependents: dict[Node, Impact] = {}
         for source in sorted(inputs):
@@ -119,6 +123,7 @@ class NamedScope:
         chosen = cut(configuration, self.root.statements, scope, self.held, outputs)
         reordered = (self._reordered & chosen.reads) - self.held
         chosen = replace(chosen, writes=chosen.writes | reordered, reads=chosen.reads - reordered)
+        chosen = self._bystanders.hide(chosen)
         return self._locking.decide(chosen) if self._locks_instances() else chosen
 
     def _locks_instances(self) -> bool:
@@ -130,7 +135,7 @@ class NamedScope:
         `native` means that Terraform plans a cut, which needs them only to select instances.
         """
         scope, configuration = self.scope, self.root.configuration
-        if native and not scope.partial:
+        if native and not (scope.partial or self._bystanders.targets):
             return []
         # Terraform updates an output if all that it reads is targeted.
         nodes = scope.nodes | configuration.closure(filter(is_root_output, scope.nodes))
@@ -141,6 +146,8 @@ class NamedScope:
                 "invalid_request",
                 "the scope has no resource that -target could name; plan without a scope",
             )
+        if native:
+            found |= self._bystanders.targets
         return [*(target.text for target in scope.targets), *sorted(found)]
 
     def _targetable(self, node: Node) -> str:
@@ -170,6 +177,8 @@ class NamedScope:
         """
         self.outside = [change for change in last.plan.managed if not self._may_change(change)]
         self._pending += self.outside
+        if last.cut and self._bystanders.spare(last.plan, self.outside):
+            return True
         self.dependents = self._find_dependents(last)
         pending = {change.node for change in self.outside}
         joining = set(self.dependents) if self._request.with_dependents else set()
@@ -224,15 +233,17 @@ class NamedScope:
 
     def notices(self, last: Round) -> list[str]:
         """Return the summary, and the blocks that the plan leaves out."""
-        return list(report.notices(self, last, of_files=bool(self._request.files)))
+        notices = report.notices(self, last, of_files=bool(self._request.files))
+        return [*notices, *self._bystanders.notices()]
 
     def failure_notices(self) -> list[str]:
         """Name a refused lock, or the held dependencies, whose old values may be the cause."""
-        if not self.held:
+        pinned = self.held | self._bystanders.uncreated
+        if not pinned:
             return explain_refused_lock(self.root, self.flags)
-        return [f"the plan fails without its dependencies' changes; {self.needs_change(self.held)}"]
+        return [f"the plan fails without its dependencies' changes; {self.needs_change(pinned)}"]
 
-    def objection(self, last: Round) -> Objection | None:
+    def objection(self, last: Round, reverts: Sequence[Revert]) -> Objection | None:  # noqa: ARG002
         """Object to changes outside the scope, and to leaving dependents broken."""
         return report.find_objection(self, last, allow_incomplete=self._request.allow_incomplete)
 
@@ -276,6 +287,8 @@ class NamedScope:
         changes = [change for change in self._pending if change.node in nodes]
         update = advise_update(self.root, self.flags, changes, wanted - nodes)
         advice = update or f"add {as_targets(wanted)}"
+        if self._bystanders.are_spared:  # a whole block would allow the reverts of all its objects
+            advice = f"add {shlex.join(sorted({f'-target={each.address}' for each in changes}))}"
         return f"the scope needs a change of {names(nodes)}, too; {advice}"
 
     def _updated_first(self) -> set[Node]:

@@ -1,5 +1,5 @@
 """-skip-reverts: plan everything except the reverts that concurrency/reverts finds.
 
 `selection` leaves them out of the planner's rounds. `objections` then decides whether the remaining
-plan can be applied without them.
+plan can be applied without them, and `report` names them.
 """

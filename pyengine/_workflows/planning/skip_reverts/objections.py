@@ -2,12 +2,23 @@
 
 import re
 from collections.abc import Iterable, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
+from pyengine._workflows import git
+from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of
 from pyengine._workflows.configuration.units import is_keyed, unit_instance, unit_of
-from pyengine._workflows.planning.concurrency.reverts.search import Revert
+from pyengine._workflows.configuration.variables import Variables
+from pyengine._workflows.planning.concurrency.reverts.base.origins import Origin
+from pyengine._workflows.planning.concurrency.reverts.messages import name_remedy
+from pyengine._workflows.planning.concurrency.reverts.search import (
+    Revert,
+    objects_of,
+    of_other_branches,
+    only_for,
+)
 from pyengine._workflows.planning.concurrency.reverts.values import find_unknown_arguments
 from pyengine._workflows.planning.guards.verdict import Guard, Objection
+from pyengine._workflows.planning.hints import names
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import Round
 from pyengine._workflows.planning.skip_reverts.selection import SkippedReverts
@@ -21,44 +32,98 @@ _RESIZING: Final = (("create",), ("delete",))
 _INDEXED: Final = re.compile(r"(.*?\[)\d+\]")
 
 
-def find_objection(
-    root: RootModule, skipped: SkippedReverts, last: Round, reverts: Sequence[Revert]
-) -> Objection | None:
-    """Object to the `reverts` that the final plan still has, and to a plan without a change."""
-    protected = [revert for revert in reverts if not skipped.is_rewritten(revert.run)]
-    reason = _name_remaining(skipped, last, protected) or _name_needed(root, skipped, last.plan)
-    if not reason and not last.has_changes and (skipped.changes or skipped.outputs):
-        reason = "nothing is left to apply without the reverts"
-    if not reason:
-        return None
-    return Objection(Guard.NOT_SKIPPED, f"{reason}; update the checkout, and plan again")
+class Stop(NamedTuple):
+    """An objection, and the reverts that cause it."""
+
+    objection: Objection
+    causes: list[Revert]
 
 
-def _name_remaining(skipped: SkippedReverts, last: Round, reverts: Sequence[Revert]) -> str | None:
-    if not reverts:
+def find_stop(
+    root: RootModule,
+    variables: Variables,
+    skipped: SkippedReverts,
+    last: Round,
+    reverts: Sequence[Revert],
+) -> Stop | None:
+    """Object to the `reverts` that the final plan still has, and to a doubtful empty plan."""
+    is_emptied = not last.has_changes and bool(skipped.changes or skipped.outputs)
+    if causes := of_other_branches(root, reverts):
+        reason = _name_remaining(skipped, last, causes)
+    elif need := _find_need(root, skipped, last.plan):
+        user, needed = need
+        causes = only_for({needed}, skipped.reverts)
+        reason = (
+            f"the change of {user} may need that of {needed}, which would revert the work of"
+            f" {skipped.actors[needed]}"
+        )
+    elif is_emptied and (doubt := _find_doubt(root, variables, skipped)):
+        causes = skipped.reverts
+        reason = f"nothing is left to apply without the reverts, and {doubt}"
+    else:
         return None
+    return Stop(Objection(Guard.NOT_SKIPPED, f"{reason}; {name_remedy(root, causes)}"), causes)
+
+
+def _find_doubt(root: RootModule, variables: Variables, skipped: SkippedReverts) -> str | None:
+    """Say why the user may have meant one of the changes that are left out."""
+    if root.work_tree and not skipped.origins.is_on_branch:
+        return "a commit of the default branch may be meant to undo that work"
+
+    objects = objects_of(skipped.reverts)
+    inputs = _find_inputs(root, skipped.changes)
+    for address in sorted(objects):
+        judgement = skipped.origins.of(address)
+        # An output that collects the entries of several branches lags until they are merged.
+        may_lag = is_root_output(node_of(address)) and not judgement.is_edited
+        lags = may_lag and not inputs.isdisjoint(_find_inputs(root, [address]))
+        if judgement.origin is not Origin.INHERITED and not lags:
+            return f"the change of {address} may be this branch's own"
+
+    if given := _find_given_variables(root, variables) & _find_inputs(root, objects):
+        return f"the value of {names(given)} from outside git may be meant to undo that work"
+    return None
+
+
+def _find_inputs(root: RootModule, objects: Iterable[str]) -> set[Node]:
+    """Return the items that give values to some objects. A provider's credentials give none."""
+    configuration = root.configuration
+    blocks = {node for node in map(node_of, objects) if node in configuration}
+    providers = set(configuration.nodes("provider", "required"))
+    found = set(providers)  # the search stops at these
+    configuration.add_needs(found, blocks)
+    return found - providers
+
+
+def _find_given_variables(root: RootModule, variables: Variables) -> set[Node]:
+    """Return the variables whose values the base has taken from this command."""
+    environment = root.binary.environment()  # with the values from prompts
+    given = {name.removeprefix("TF_VAR_") for name in environment if name.startswith("TF_VAR_")}
+    for path, assigned in variables.files.items():
+        if not git.tracks(root.directory, path):
+            given.update(assigned)
+    return {Node("", f"var.{name}") for name in given | variables.flagged}
+
+
+def _name_remaining(skipped: SkippedReverts, last: Round, reverts: Sequence[Revert]) -> str:
     objects = shorten([f"{shorten(each.run.addresses)} of {each.run.actor}" for each in reverts])
     if last.cut is None:
         return f"only a scoped plan can leave out the changes to {objects}"
     if any(address in skipped.changes for each in reverts for address in each.run.addresses):
         return f"the rest of the plan needs the changes to {objects}"
     return (
-        f"cannot leave out the changes to {objects}: this checkout has edited them too, or kl"
-        " cannot rule that out"
+        f"cannot leave out the changes to {objects}: this branch or a merged commit has edited"
+        " them too, or kl cannot rule that out"
     )
 
 
-def _name_needed(root: RootModule, skipped: SkippedReverts, plan: Plan) -> str | None:
-    """Name a change that is left out, although one that remains may need it."""
+def _find_need(root: RootModule, skipped: SkippedReverts, plan: Plan) -> tuple[str, str] | None:
+    """Return the address of a remaining change, and of a left-out one that it may need."""
     for change in plan.managed:
         needed = [*_find_uncreated(root, skipped, plan, change), *_find_shifted(skipped, change)]
         needed += _find_users(root, skipped, change) if change.destroys else []
         if needed:
-            address = min(needed)
-            return (
-                f"the change of {change.address} may need that of {address}, which would revert"
-                f" the work of {skipped.actors[address]}"
-            )
+            return change.address, min(needed)
     return None
 
 

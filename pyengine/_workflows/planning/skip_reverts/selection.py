@@ -14,7 +14,6 @@ An output that may have a colleague's change is computed after the apply, when i
 and is written only if it keeps that change.
 """
 
-from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from functools import partial
@@ -23,39 +22,46 @@ from pyengine._workflows.configuration.addresses import Node, is_root_output, no
 from pyengine._workflows.configuration.cut import Cut
 from pyengine._workflows.configuration.units import unit_instance, unit_of
 from pyengine._workflows.configuration.variables import Variables
+from pyengine._workflows.planning.concurrency.reverts.base.origins import Origin, Origins
+from pyengine._workflows.planning.concurrency.reverts.last_runs import read_last_runs
 from pyengine._workflows.planning.concurrency.reverts.search import (
-    LastRun,
     Revert,
     find_missing_runs,
+    objects_of,
+    of_other_branches,
+    only_for,
 )
 from pyengine._workflows.planning.concurrency.reverts.values import (
     find_mere_reverts,
     find_unknown_arguments,
 )
-from pyengine._workflows.planning.hints import names
 from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import Round
 from pyengine._workflows.terraform import flags as terraform_flags
-from pyengine._workflows.terraform.errors import read_errors
 from pyengine._workflows.terraform.plan import Plan, PlannedChange
-from pyengine._workflows.text import shorten
 from pyengine.errors import KilolockError
 
 
 class SkippedReverts:
     """The changes that the rounds of one plan leave out."""
 
-    def __init__(self, root: RootModule, variables: Variables, request: Request) -> None:
+    def __init__(
+        self, root: RootModule, variables: Variables, request: Request, origins: Origins
+    ) -> None:
         """Start without any. Raises KilolockError where no revert could be found."""
-        if root.work_tree is None:
+        if root.work_tree is None and not root.git_refusal:
             raise KilolockError("invalid_request", "-skip-reverts needs a git checkout")
         if root.state.read_version_no():
             root.state.call("clean_commits", slice=root.state.slice_name)  # an old server refuses
-        self._root, self._variables = root, variables
+        self._root, self._variables, self.origins = root, variables, origins
         self._replaced = set(terraform_flags.values(request.flags, "-replace"))
         # The runs that the checkout lacks, and whose changes are left alone.
         self.run_ids: set[str] = set()
+        # The last of those runs, with the objects and outputs that are left out.
+        self.reverts: list[Revert] = []
+        # The objects that the last round destroys, and whose last write has no commit.
+        self.unrecorded: list[str] = []
         # The changes that are left out, by address, and the actor of each.
         self.changes: dict[str, PlannedChange] = {}
         self.actors: dict[str, str] = {}
@@ -135,19 +141,21 @@ class SkippedReverts:
 
     def revise(self, last: Round) -> bool:
         """Leave out the mere reverts of a round. Return whether Terraform must plan again."""
+        plan = last.plan
+        changes = [change for change in plan.changes if change.address not in self.changes]
+        reverts = self._find_reverts(changes)
         if last.cut is None:
             return False
-        plan = last.plan
         lacks_targets = bool(self._excluded) and not last.cut.targets
         if not last.cut.targets:
             self._list_instances(last.cut, plan)
 
-        changes = [change for change in plan.changes if change.address not in self.changes]
-        reverts = self._find_reverts(change for change in changes if change.is_managed)
-        found = self._find_mere_reverts(plan, reverts)
+        managed = only_for({change.address for change in plan.managed}, reverts)
+        found = self._find_mere_reverts(plan, managed)
         self._add(plan, found, reverts)
         self._allows_destroy = False
-        return self._defer_outputs(plan) or bool(found) or lacks_targets or last.cut.allows_destroy
+        has_deferred = self._defer_outputs(plan, reverts)
+        return has_deferred or bool(found) or lacks_targets or last.cut.allows_destroy
 
     def _list_instances(self, cut: Cut, plan: Plan) -> None:
         self._listed = cut.keep
@@ -157,16 +165,28 @@ class SkippedReverts:
             if node.kind == "data":
                 self._instances.update(address for address, _ in plan.state.instances(node))
 
-    def _find_reverts(self, changes: Iterable[PlannedChange]) -> list[Revert]:
+    def _find_reverts(self, changes: Sequence[PlannedChange]) -> list[Revert]:
+        """Return the reverts of other branches. One plan of the base also judges `unrecorded`."""
+        root = self._root
+        changes = [change for change in changes if change.is_managed or is_root_output(change.node)]
         found = find_missing_runs(
-            self._root, self._variables, list(changes), with_doubts=True, trusts_own_files=False
+            root, self._variables, changes, with_doubts=True, trusts_own_files=False
         )
-        return [revert for revert in found if not self.is_rewritten(revert.run)]
+        suspects = of_other_branches(root, found)
+        self.unrecorded = self._find_unrecorded(changes, objects_of(found))
+        self.origins.judge(suspects, changes, self.unrecorded)
+        return self.origins.without_own(suspects)
 
-    def is_rewritten(self, run: LastRun) -> bool:
-        """Return whether the actor has applied this branch before an amend or a rebase."""
-        branch = self._root.work_tree.branch if self._root.work_tree else None
-        return bool(run.is_own and branch and run.source and run.source.branch == branch)
+    def _find_unrecorded(self, changes: Iterable[PlannedChange], recorded: set[str]) -> list[str]:
+        removals = [
+            change
+            for change in changes
+            if change.is_managed and change.actions == ("delete",) and not change.deposed
+            if change.address not in recorded
+        ]
+        runs = read_last_runs(self._root, removals)
+        with_commit = {address for run in runs for address in run.addresses}
+        return [change.address for change in removals if change.address not in with_commit]
 
     def _find_mere_reverts(self, plan: Plan, reverts: Sequence[Revert]) -> list[PlannedChange]:
         """Return the changes that surely only undo missing runs."""
@@ -175,7 +195,12 @@ class SkippedReverts:
         changing = {change.node for change in plan.changes}
         suspects = [change for change in plan.managed if change.address in reverted]
         recreated = {change.node for change in suspects if change.actions == ("create",)}
-        candidates = [each for each in suspects if self._is_comparable(each, changing, recreated)]
+        candidates = [
+            change
+            for change in suspects
+            if self.origins.of(change.address).origin is not Origin.MIXED
+            and self._is_comparable(change, changing, recreated)
+        ]
         if not candidates:
             return []
         found, run_ids = find_mere_reverts(
@@ -207,6 +232,7 @@ class SkippedReverts:
     def _add(self, plan: Plan, found: Sequence[PlannedChange], reverts: Sequence[Revert]) -> None:
         """Choose how each change is left out."""
         actors = {address: each.run.actor for each in reverts for address in each.run.addresses}
+        self.reverts += only_for({change.address for change in found}, reverts)
         for change in found:
             self.changes[change.address] = change
             self.actors[change.address] = actors[change.address]
@@ -228,13 +254,14 @@ class SkippedReverts:
             else:
                 self._frozen.add(change.node)
 
-    def _defer_outputs(self, plan: Plan) -> bool:
+    def _defer_outputs(self, plan: Plan, reverts: Sequence[Revert]) -> bool:
         """Leave for after the apply the outputs that this plan could get wrong. Return if any."""
         configuration = self._root.configuration
         changes = [change for change in plan.changes if is_root_output(change.node)]
-        reverts = self._find_reverts(changes)
+        reverts = only_for({change.address for change in changes}, reverts)
+        self.reverts += reverts
         self.run_ids.update(revert.run.run_id for revert in reverts)
-        found = {node_of(address) for revert in reverts for address in revert.run.addresses}
+        found = set(map(node_of, objects_of(reverts)))
 
         reverted = {change.node for change in self.changes.values()}
         for change in changes:
@@ -246,28 +273,3 @@ class SkippedReverts:
         is_new = not found <= self.outputs
         self.outputs |= found
         return is_new
-
-    def notices(self) -> list[str]:
-        """Name what is left out."""
-        by_actor = defaultdict(list)
-        for address, actor in sorted(self.actors.items()):
-            by_actor[actor].append(address)
-        lines = [
-            f"left out: {shorten(addresses)}, which would revert the work of {actor}"
-            for actor, addresses in sorted(by_actor.items())
-        ]
-        if self.outputs:
-            lines.append(
-                f"left for after the apply: {names(self.outputs)}; each is written only if it"
-                " keeps the changes that this checkout lacks"
-            )
-        return lines
-
-    def failure_notices(self, output: bytes) -> list[str]:
-        """Name what was left out of a plan that has failed, perhaps for that reason."""
-        if not self.actors or any(error.is_lock_failure for error in read_errors(output)):
-            return []
-        objects = shorten(
-            [f"{address} of {actor}" for address, actor in sorted(self.actors.items())]
-        )
-        return [f"the plan fails without the changes to {objects}; update the checkout"]

@@ -2,12 +2,15 @@
 
 Locks keep applies apart, but engineers who work at the same time lack one another's commits. A
 planned change is a *revert* if its object was last changed by a run whose edits this checkout
-lacks. SQL finds that run (sql/functions/plans/last_runs.sql), and git looks for its edits.
+lacks. SQL finds that run, and git looks for its edits. If git does not find them, the change is a
+*suspect*, until a plan of the branch's base shows whether it is the branch's own.
 
 - `source` describes the commit and the edits from which a plan is made. An apply records that.
-- `search` finds the reverts of a plan.
-- `clean_plans` records that a commit without further edits agrees with the state. That is the
-  evidence where git has none, as for a branch that was amended before its merge.
+- `last_runs` reads those records.
+- `search` finds the suspects of a plan, with the evidence of `merges` and `stale_submodules`.
+- `clean_plans` records that a commit without further edits agrees with the state. That is evidence
+  where git has none, as for a branch that was amended before its merge.
+- The package `base` plans the base.
 - `values` decides which reverts -skip-reverts may leave out.
-- `messages` has the warning, the guard's objection, and the advice that replaces a hint.
+- `messages` has the warnings and the objection, and `ways_out` the commands that end a stop.
 """

@@ -8,7 +8,7 @@ sql/functions/plans/record_clean_plans.sql stores this evidence.
 from pyengine._workflows.configuration.addresses import addresses
 from pyengine._workflows.configuration.input_files import find_inputs
 from pyengine._workflows.configuration.variables import Variables
-from pyengine._workflows.planning.concurrency.reverts.search import is_encrypted
+from pyengine._workflows.planning.concurrency.reverts.last_runs import is_encrypted
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import Coverage, Round
 from pyengine._workflows.planning.state_client import bookkeeping, if_supported

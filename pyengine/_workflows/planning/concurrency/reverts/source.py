@@ -4,6 +4,7 @@ git/work_tree.py defines an edit. The description is made with the plan, because
 saved plan may run in another checkout.
 """
 
+import os
 from collections.abc import Container
 from pathlib import Path
 from typing import Final
@@ -14,22 +15,39 @@ from pyengine._workflows import git
 from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.configuration.input_files import find_inputs
 from pyengine._workflows.configuration.variables import Variables
-from pyengine._workflows.git.history import first_commits
+from pyengine._workflows.git.history import first_commits, first_parents
 from pyengine._workflows.git.work_tree import WorkTree
+from pyengine._workflows.invocation import is_ci_job
 from pyengine._workflows.planning.inventory import repository_name
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import Round
+from pyengine._workflows.pull_requests import PullRequest
 
 # More edited files than this are not recorded.
 _MOST_EDITS: Final = 200
+_MAX_ANCESTORS: Final = 50
+
+
+class Work(Struct, frozen=True):
+    """What a command runs for. sql/functions/plans/whose_run.sql compares two of these."""
+
+    pull_request: PullRequest | None = None
+    # For a CI job outside a pull request: whether its commit is on the default branch ("default"),
+    # on another one ("branch"), or in a clone without a default branch ("unknown").
+    job: str | None = None
+
+    @property
+    def is_default_job(self) -> bool:
+        """Return whether this is a CI job on a commit of the default branch."""
+        return self.job == "default"
 
 
 class Source(Struct, frozen=True):
     """What a run records beside its commit. The field names are stored, also in saved plans."""
 
-    # The name of the branch, for messages.
+    # The name of the branch. In a pull request, the local name does not count.
     branch: str | None = None
-    # The last commit that the default branch also had, and the committed edits since. An edit is
+    # The last commit that the target branch also had, and the committed edits since. An edit is
     # left out if its file has an uncommitted one. None: they could not be recorded.
     base: str | None = None
     committed: list[str] = []
@@ -39,27 +57,54 @@ class Source(Struct, frozen=True):
     # These tell an unrelated history apart. A shallow clone has only the name of its repository.
     first_commits: list[str] = []
     repository: str | None = None
+    # The run's commit and its last first parents, newest first.
+    ancestors: list[str] = []
+    # The edits with which the branch has given files the base's content again. Only a checkout that
+    # shares earlier commits of the branch needs them.
+    restored: list[str] = []
+    # None for a run of a release before 0.13.
+    work: Work | None = None
+
+
+def describe_work(root: RootModule) -> Work:
+    """Return what this command runs for."""
+    tree = root.work_tree
+    if root.pull_request or tree is None or not is_ci_job(os.environ):
+        return Work(root.pull_request)
+    if tree.target is None:
+        return Work(job="unknown")
+    return Work(job="default" if tree.merge_base == tree.commit else "branch")
+
+
+def name_branch(root: RootModule) -> str | None:
+    """Return the branch that the command plans."""
+    if root.pull_request:
+        return root.pull_request.branch
+    return root.work_tree.branch if root.work_tree else None
 
 
 def describe_source(root: RootModule, variables: Variables, last: Round) -> Source | None:
     """Return the source of a plan, or None if it has no commit or no changes."""
     tree = root.work_tree
-    if tree is None or not last.has_changes:
+    if tree is None or not (last.has_changes or last.defers_outputs):
         return None
 
     nodes = _items_read(root, last)
     edited = find_inputs(root.configuration, variables, tree.uncommitted, nodes)
     uncommitted = tree.uncommitted_edits(edited) if len(edited) <= _MOST_EDITS else None
 
-    base = tree.find_base()
+    base = tree.merge_base
     committed = _find_committed(root, variables, tree, base, nodes) if base else None
     return Source(
-        branch=tree.branch,
+        branch=name_branch(root),
         base=None if committed is None else base,
         committed=sorted(edit for path, edit in (committed or {}).items() if path not in edited),
         uncommitted=None if uncommitted is None else sorted(uncommitted.values()),
         first_commits=first_commits(tree),
         repository=name_repository(tree),
+        ancestors=first_parents(tree, _MAX_ANCESTORS),
+        restored=_find_restored(root, variables, tree, committed, nodes),
+        work=describe_work(root),
     )
 
 
@@ -88,3 +133,19 @@ def _find_committed(
         return edits
     inputs = find_inputs(root.configuration, variables, edits, nodes) or edits
     return {path: edits[path] for path in inputs} if len(inputs) <= _MOST_EDITS else None
+
+
+def _find_restored(
+    root: RootModule,
+    variables: Variables,
+    tree: WorkTree,
+    committed: dict[Path, str] | None,
+    nodes: Container[Node] | None,
+) -> list[str]:
+    """Return the edits of the input files that the branch has changed, and then changed back."""
+    if committed is None or tree.merge_base is None or tree.merge_base == tree.commit:
+        return []
+    files = tree.touched_files(tree.merge_base).difference(committed, tree.uncommitted)
+    inputs = find_inputs(root.configuration, variables, files, nodes)
+    edits = tree.uncommitted_edits(path for path in inputs if not path.is_dir())
+    return sorted(edits.values()) if edits else []

@@ -1,0 +1,62 @@
+"""Choose the base for each suspect: the newest commit of the checkout that is not its own work.
+
+The merge base alone may be too old. Suppose that Ann reverts a release of a long-lived branch. The
+default branch never had that release, and so agrees with her run. Bob's plan brings it back, which
+would look like his own edit. So the commits on which her run has built count, too.
+"""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import cache
+
+from pyengine._workflows.configuration.input_files import find_inputs
+from pyengine._workflows.configuration.variables import Variables
+from pyengine._workflows.git import history
+from pyengine._workflows.git.work_tree import WorkTree
+from pyengine._workflows.planning.concurrency.reverts.last_runs import LastRun, read_last_runs
+from pyengine._workflows.planning.concurrency.reverts.merges import find_shared_commits
+from pyengine._workflows.planning.concurrency.reverts.source import describe_work
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.terraform.plan import PlannedChange
+
+
+def is_on_branch(root: RootModule, variables: Variables, tree: WorkTree) -> bool:
+    """Return whether the checkout is more than a commit of the default branch."""
+    if root.pull_request or tree.merge_base != tree.commit:
+        return True
+    if describe_work(root).is_default_job:
+        return False  # its uncommitted files are generated
+    return bool(find_inputs(root.configuration, variables, tree.uncommitted))
+
+
+def find_start(tree: WorkTree, *, is_branch: bool) -> str | None:
+    """Return the merge base or, on the default branch, the previous commit."""
+    if is_branch:
+        return None if tree.lacks_target else tree.merge_base
+    return history.first_parents(tree, 2)[-1]
+
+
+def choose_bases(
+    root: RootModule,
+    tree: WorkTree,
+    start: str,
+    runs: Sequence[LastRun],
+    changes: Sequence[PlannedChange],
+) -> dict[str, str | None]:
+    """Return the base for each object of some runs, or None if no one commit is the newest."""
+    if not runs:
+        return {}
+    earlier_runs = read_last_runs(root, changes, ignored_runs=[run.run_id for run in runs])
+    earlier_commits = {address: run.git_commit for run in earlier_runs for address in run.addresses}
+    shared = find_shared_commits(tree, [*runs, *earlier_runs])
+    newer = shared - history.find_contained(replace(tree, commit=start), shared)
+
+    @cache
+    def find_newest(*candidates: str | None) -> str | None:
+        return history.find_newest(tree, {start, *newer.intersection(candidates)})
+
+    return {
+        address: find_newest(earlier_commits.get(address), run.base, *run.ancestors)
+        for run in runs
+        for address in run.addresses
+    }

@@ -1,0 +1,135 @@
+"""Read the runs that last changed some objects. See sql/functions/plans/last_runs.sql."""
+
+from collections.abc import Iterable, Sequence
+from functools import partial
+from typing import Any
+
+import msgspec
+from msgspec import Struct
+
+from pyengine._workflows.actors import actor_of, is_unnamed_job
+from pyengine._workflows.configuration.addresses import Node, addresses
+from pyengine._workflows.configuration.cut import find_encryption
+from pyengine._workflows.planning.concurrency.changes import describe_objects
+from pyengine._workflows.planning.concurrency.reverts.source import (
+    Source,
+    Work,
+    describe_work,
+    name_branch,
+)
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.state_client import if_supported
+from pyengine._workflows.pull_requests import PullRequest
+from pyengine._workflows.terraform.plan import PlannedChange
+from pyengine.errors import KilolockError
+
+
+class _RecordedBranch(Struct, frozen=True):
+    """The committed edits of a run, as earlier releases recorded them."""
+
+    base: str
+    edits: list[str]
+
+
+class LastRun(Struct, frozen=True):
+    """A row of kl.last_runs."""
+
+    run_id: str
+    actor: str
+    # The command is for the same pull request or, unless both have one, has the same actor.
+    is_own: bool
+    # False if encrypted or pruned versions may have changed the objects since.
+    is_certain: bool
+    applied_at: str
+    git_commit: str
+    git_branch: _RecordedBranch | None
+    # None for a run of an earlier release, or for a plan that Terraform has saved by itself.
+    source: Source | None
+    addresses: list[str]
+    # Without -skip-reverts, this command may undo the run.
+    only_warns: bool = False
+
+    @property
+    def base(self) -> str | None:
+        """Return the last commit that the run's target branch also had."""
+        if self.source:
+            return self.source.base
+        return self.git_branch.base if self.git_branch else None
+
+    @property
+    def branch(self) -> str | None:
+        """Return the name of the run's branch."""
+        return self.source.branch if self.source else None
+
+    @property
+    def pull_request(self) -> PullRequest | None:
+        """Return the pull request that the run has applied."""
+        return self.source.work.pull_request if self.source and self.source.work else None
+
+    @property
+    def ancestors(self) -> list[str]:
+        """Return the run's commit and its recorded first parents, newest first."""
+        return self.source.ancestors if self.source and self.source.ancestors else [self.git_commit]
+
+
+def read_last_runs(
+    root: RootModule,
+    changes: Sequence[PlannedChange],
+    blocks: Iterable[Node] = (),
+    *,
+    ignored_runs: Iterable[str] = (),
+    clean_commits: Iterable[str] = (),
+    work: Work | None = None,
+) -> list[LastRun]:
+    """Return the last runs of some changes' objects, and of all stored objects of some blocks.
+
+    The newest comes first. `work` is that of a saved plan, and replaces the command's.
+    """
+    if is_encrypted(root):
+        blocks = {*blocks, *(change.node for change in changes)}
+        changes = []
+    objects, block_addresses = describe_objects(changes), addresses(blocks)
+    if not (objects or block_addresses):
+        return []
+
+    read = partial(
+        root.state.call,
+        "last_runs",
+        objects=objects,
+        blocks=block_addresses,
+        actor=actor_of(root.settings),
+        is_unnamed_job=is_unnamed_job(root.settings),
+        clean_commits=sorted(clean_commits),
+        ignored_runs=sorted(ignored_runs),
+        slice=root.state.slice_name,
+    )
+    try:
+        with if_supported():
+            return _decode(read(work=msgspec.to_builtins(work or describe_work(root))))
+        return _decode(read())  # a server before 0.13 compares only the actors
+    except KilolockError as exc:
+        if exc.code == "server_too_old":
+            root.reporter.notice(
+                "the server is too old to check whether this plan reverts an apply"
+            )
+        elif exc.code != "state_not_found":
+            raise
+        return []
+
+
+def is_same_branch(root: RootModule, run: LastRun) -> bool:
+    """Return whether a run has applied this pull request or branch, as before an amend."""
+    if root.work_tree is None:
+        return False
+    if root.pull_request and run.pull_request:
+        return run.is_own and run.pull_request.number == root.pull_request.number
+    return run.is_own and run.branch is not None and run.branch == name_branch(root)
+
+
+def is_encrypted(root: RootModule) -> bool:
+    """Return whether the server must learn no instance key of the state."""
+    return root.binary.is_tofu and find_encryption(root.configuration) is not None
+
+
+def _decode(rows: list[dict[str, Any]]) -> list[LastRun]:
+    return msgspec.convert(rows, list[LastRun])

@@ -1,0 +1,74 @@
+"""Find the runs whose edits have reached the checkout under other commits, as after a squash."""
+
+from collections.abc import Sequence
+from functools import partial
+
+from pyengine._workflows.configuration.input_files import find_inputs
+from pyengine._workflows.configuration.variables import Variables
+from pyengine._workflows.git import history
+from pyengine._workflows.git.history import Branch
+from pyengine._workflows.git.work_tree import WorkTree
+from pyengine._workflows.planning.concurrency.reverts.last_runs import LastRun
+from pyengine._workflows.planning.root_module import RootModule
+
+
+def find_merged_runs(
+    root: RootModule, variables: Variables, tree: WorkTree, runs: Sequence[LastRun]
+) -> set[str]:
+    """Return the IDs of the runs whose edits are in later commits, or in the uncommitted files."""
+    contained = find_shared_commits(tree, runs)
+    branches = {}
+    for run in runs:
+        branch = _branch_of(tree, run, contained)
+        # A branch without edits proves nothing: it may undo commits that the base lacks.
+        if branch and branch.edits:
+            branches[run.run_id] = branch
+    if not branches:
+        return set()
+
+    # Each job of a pipeline may generate the same file, and never commit it.
+    select_inputs = partial(find_inputs, root.configuration, variables)
+    own_edits = set((tree.uncommitted_edits(select_inputs(tree.uncommitted)) or {}).values())
+    for run_id, branch in branches.items():
+        branches[run_id] = Branch(branch.base, branch.edits - own_edits)
+
+    unseen = history.find_unmerged(tree, branches.values())
+    rests = {
+        run_id: Branch(branch.base, frozenset(unseen[branch]))
+        for run_id, branch in branches.items()
+        if branch in unseen
+    }
+    replayed = root.replays.find_merged(tree, list(rests.values()), select_inputs)
+    return {run_id for run_id in branches if run_id not in rests or rests[run_id] in replayed}
+
+
+def find_shared_commits(tree: WorkTree, runs: Sequence[LastRun]) -> set[str]:
+    """Return the commits of this checkout on which some runs have built."""
+    commits = {commit for run in runs for commit in (*run.ancestors, run.base) if commit}
+    return history.find_contained(tree, commits)
+
+
+def _branch_of(tree: WorkTree, run: LastRun, contained: set[str]) -> Branch | None:
+    """Return the edits that the history needs beyond a commit that it contains, if known."""
+    source, earlier = run.source, run.git_branch
+    if source is None:
+        is_known = earlier and earlier.base in contained
+        return Branch(earlier.base, frozenset(earlier.edits)) if earlier and is_known else None
+    if source.uncommitted is None:
+        return None
+    if run.git_commit in contained:
+        return Branch(run.git_commit, frozenset(source.uncommitted))
+    if source.base is None or source.base not in contained:
+        return None
+
+    edits = frozenset(source.committed + source.uncommitted)
+    shared = next((commit for commit in source.ancestors if commit in contained), source.base)
+    newest = history.find_newest(tree, {shared, source.base})
+    if newest == source.base:
+        return Branch(source.base, edits)
+
+    # Both have commits that the target lacks, as on a stacked or a long-lived branch.
+    present = tree.committed_edits(source.base, shared) or {}
+    undoing = tree.committed_edits(shared, source.base) or {}
+    restored = set(source.restored).intersection(undoing.values())
+    return Branch(shared, edits.difference(present.values()) | restored)

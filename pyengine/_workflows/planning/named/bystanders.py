@@ -1,0 +1,67 @@
+"""Let `-target` with `-allow-reverts` take back one branch, while other branches stay applied.
+
+Terraform plans all instances of a target's dependencies, and all keys that a targeted module has
+lost. Another branch may have added or removed such an instance, which is then a *bystander*: the
+plan would destroy or create it, and `ignore_changes` prevents neither. So the slice hides the
+first kind, and targets on the siblings exclude the second.
+"""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from pyengine._workflows.configuration.addresses import Node, node_of
+from pyengine._workflows.configuration.cut import Cut
+from pyengine._workflows.configuration.units import unit_of
+from pyengine._workflows.planning.guards.verdict import ALLOW_REVERTS
+from pyengine._workflows.planning.request import Request
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.terraform.plan import Plan, PlannedChange
+from pyengine._workflows.text import shorten
+
+
+class Bystanders:
+    """The instances outside the scope that a plan neither destroys nor creates."""
+
+    def __init__(self, root: RootModule, request: Request) -> None:
+        self._configuration = root.configuration
+        is_allowed = ALLOW_REVERTS in root.invocation.overrides
+        self.are_spared = is_allowed and bool(request.targets) and not request.with_dependents
+        self._hidden: set[str] = set()
+        self._excluded: set[str] = set()
+        # The stored siblings of the excluded instances.
+        self.targets: set[str] = set()
+
+    @property
+    def uncreated(self) -> set[Node]:
+        """Return the blocks with an excluded instance."""
+        return set(map(node_of, self._excluded))
+
+    def hide(self, cut: Cut) -> Cut:
+        """Return a cut whose slice lacks the instances that the plan would destroy."""
+        return replace(cut, hidden=sorted(self._hidden))
+
+    def spare(self, plan: Plan, outside: Sequence[PlannedChange]) -> bool:
+        """Find the bystanders among the changes outside the scope. Return whether any is new."""
+        if not self.are_spared:
+            return False
+        known = self._hidden | self._excluded
+        for change in outside:
+            if change.actions == ("delete",) and not (change.deposed or change.moved_from):
+                self._hidden.add(change.address)
+            elif change.actions == ("create",) and self._can_exclude(plan, change.node):
+                self._excluded.add(change.address)
+
+        spared, blocks = self._hidden | self._excluded, self.uncreated
+        self.targets.update(each for each in plan.instances - spared if node_of(each) in blocks)
+        return spared != known
+
+    def notices(self) -> list[str]:
+        """Name the bystanders."""
+        spared = sorted(self._hidden | self._excluded)
+        return [f"left alone, although a change is pending: {shorten(spared)}"] if spared else []
+
+    def _can_exclude(self, plan: Plan, node: Node) -> bool:
+        """Return whether Terraform would refuse a use of the missing key, instead of guessing."""
+        is_own_unit = unit_of(self._configuration, node) == node
+        has_names = self._configuration.repetition(node) == "for_each"
+        return is_own_unit and has_names and plan.state.has(node)

@@ -1,0 +1,111 @@
+"""The notices of -skip-reverts: what it has left out, and what it could not confirm."""
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+
+from pyengine._workflows.notices import as_warning
+from pyengine._workflows.planning.concurrency.reverts.base.origins import Origin
+from pyengine._workflows.planning.concurrency.reverts.messages import name_remedy
+from pyengine._workflows.planning.concurrency.reverts.search import Revert, only_for
+from pyengine._workflows.planning.concurrency.reverts.ways_out import (
+    name_ways_out,
+    name_work,
+    repeat_variables,
+)
+from pyengine._workflows.planning.hints import names
+from pyengine._workflows.planning.request import Request
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.skip_reverts.selection import SkippedReverts
+from pyengine._workflows.terraform.errors import read_errors
+from pyengine._workflows.terraform.plan import PlannedChange
+from pyengine._workflows.text import shorten
+
+
+def notices(skipped: SkippedReverts) -> list[str]:
+    """Return the notices that follow the final plan."""
+    return [*_name_left_out(skipped), *_name_unconfirmed(skipped), *_name_unrecorded(skipped)]
+
+
+def after_failure(
+    root: RootModule, request: Request, skipped: SkippedReverts, output: bytes
+) -> list[str]:
+    """Name what was left out of a plan that has failed, perhaps for that reason."""
+    if not skipped.actors or any(error.is_lock_failure for error in read_errors(output)):
+        return []
+    objects = shorten(
+        [f"{address} of {actor}" for address, actor in sorted(skipped.actors.items())]
+    )
+    return [
+        *ways_out(root, request, skipped, skipped.reverts),
+        f"the plan fails without the changes to {objects}; {name_remedy(root, skipped.reverts)}",
+    ]
+
+
+def find_unconfirmed(skipped: SkippedReverts) -> list[Revert]:
+    """Return the reverts that are left out on the evidence of the history alone."""
+    origins = skipped.origins
+    objects = {each for each in skipped.changes if origins.of(each).origin is Origin.UNKNOWN}
+    return only_for(objects, skipped.reverts)
+
+
+def ways_out(
+    root: RootModule,
+    request: Request,
+    skipped: SkippedReverts,
+    causes: Sequence[Revert],
+    remaining: Sequence[PlannedChange] = (),
+) -> list[str]:
+    """Return the commands for some reverts, with all else that is left out of the same branches."""
+    branches = {name_work(revert.run) for revert in causes}
+    related = [revert for revert in skipped.reverts if name_work(revert.run) in branches]
+    changes = [*skipped.changes.values(), *remaining]
+    return name_ways_out(root, repeat_variables(request.flags), [*causes, *related], changes)
+
+
+def _name_left_out(skipped: SkippedReverts) -> Iterator[str]:
+    by_author = defaultdict(set)
+    for revert in only_for(skipped.changes, skipped.reverts):
+        run = revert.run
+        author = f"{run.actor} in {name_work(run)}" if run.pull_request else run.actor
+        by_author[author].update(run.addresses)
+    for author, objects in sorted(by_author.items()):
+        yield f"left out: {shorten(sorted(objects))}, which would revert the work of {author}"
+    if skipped.outputs:
+        yield (
+            f"left for after the apply: {names(skipped.outputs)}; each is written only if it"
+            " keeps the changes that this checkout lacks"
+        )
+
+
+def _name_unconfirmed(skipped: SkippedReverts) -> Iterator[str]:
+    for obstacle, objects in _by_obstacle(skipped, skipped.changes).items():
+        yield as_warning(
+            f"what is left out could not be confirmed, so check that this branch has not edited"
+            f" {shorten(objects)}; the base cannot be planned, because {obstacle}"
+        )
+
+
+def _name_unrecorded(skipped: SkippedReverts) -> Iterator[str]:
+    """Name the destroyed objects that plain Terraform may have created from another branch."""
+    origins = skipped.origins
+    inherited = [each for each in skipped.unrecorded if origins.of(each).origin is Origin.INHERITED]
+    if inherited:
+        yield as_warning(
+            f"this plan destroys {shorten(inherited)}, which the branch's base lacks, too. The last"
+            " write has no commit, so it may be a colleague's apply with plain Terraform"
+        )
+    for obstacle, objects in _by_obstacle(skipped, skipped.unrecorded).items():
+        yield (
+            f"kl has not checked that this branch has removed {shorten(objects)}; the base cannot"
+            f" be planned, because {obstacle}"
+        )
+
+
+def _by_obstacle(skipped: SkippedReverts, objects: Iterable[str]) -> dict[str | None, list[str]]:
+    """Return the objects of unknown origin, by the reason why their base has no plan."""
+    groups = defaultdict(list)
+    for address in sorted(objects):
+        judgement = skipped.origins.of(address)
+        if judgement.origin is Origin.UNKNOWN:
+            groups[judgement.obstacle].append(address)
+    return groups

@@ -1,0 +1,55 @@
+"""Read the pull request of a job from the variables of Atlantis, GitHub Actions or GitLab.
+
+The checkout cannot tell: Atlantis merges every pull request into a local branch with the target's
+name, and the others detach HEAD.
+"""
+
+import re
+from collections.abc import Mapping
+from functools import partial
+from typing import Final
+
+from msgspec import Struct
+
+from pyengine._variables import read_trimmed
+from pyengine._workflows.invocation import as_web_url
+
+# Atlantis gives a number below 1 to a command without a pull request.
+_NUMBER: Final = re.compile(r"[1-9][0-9]{0,8}")
+_GITHUB_REF: Final = re.compile(r"refs/pull/(\d+)/\w+")
+
+
+class PullRequest(Struct, frozen=True):
+    """A pull request or a merge request. The field names are stored."""
+
+    number: int
+    url: str | None = None
+    # The branch with its commits, and the one into which it will be merged.
+    branch: str | None = None
+    target: str | None = None
+
+
+def find_pull_request(env: Mapping[str, str]) -> PullRequest | None:
+    """Return the pull request for which the command runs, if any."""
+    read = partial(read_trimmed, env)
+    if number := read("PULL_NUM"):
+        url = read("PULL_URL")
+        branch, target = read("HEAD_BRANCH_NAME"), read("BASE_BRANCH_NAME")
+    elif number := read("CI_MERGE_REQUEST_IID"):
+        url = f"{read('CI_MERGE_REQUEST_PROJECT_URL')}/-/merge_requests/{number}"
+        branch = read("CI_MERGE_REQUEST_SOURCE_BRANCH_NAME")
+        target = read("CI_MERGE_REQUEST_TARGET_BRANCH_NAME")
+    elif ref := _GITHUB_REF.fullmatch(read("GITHUB_REF")):
+        number = ref[1]
+        url = f"{read('GITHUB_SERVER_URL')}/{read('GITHUB_REPOSITORY')}/pull/{number}"
+        branch, target = read("GITHUB_HEAD_REF"), read("GITHUB_BASE_REF")
+    else:
+        return None
+
+    if not _NUMBER.fullmatch(number):
+        return None
+    return PullRequest(int(number), as_web_url(url), _as_branch(branch), _as_branch(target))
+
+
+def _as_branch(name: str) -> str | None:
+    return name if name and name.isprintable() else None

@@ -1,0 +1,40 @@
+"""The pull request of a job comes from its platform's variables."""
+
+import pytest
+
+from pyengine._workflows.pull_requests import PullRequest, find_pull_request
+
+ATLANTIS = {
+    "PULL_NUM": "7",
+    "PULL_URL": "https://bot:secret@example.com/a/b/pulls/7",
+    "HEAD_BRANCH_NAME": "topic",
+    "BASE_BRANCH_NAME": "staging",
+}
+GITHUB = {
+    "GITHUB_REF": "refs/pull/7/merge",
+    "GITHUB_SERVER_URL": "https://example.com",
+    "GITHUB_REPOSITORY": "a/b",
+    "GITHUB_HEAD_REF": "topic",
+    "GITHUB_BASE_REF": "staging",
+}
+GITLAB = {
+    "CI_MERGE_REQUEST_IID": "7",
+    "CI_MERGE_REQUEST_PROJECT_URL": "https://example.com/a/b",
+    "CI_MERGE_REQUEST_SOURCE_BRANCH_NAME": "topic",
+    "CI_MERGE_REQUEST_TARGET_BRANCH_NAME": "staging",
+}
+
+
+@pytest.mark.parametrize(
+    ("variables", "path"), [(ATLANTIS, "pulls"), (GITHUB, "pull"), (GITLAB, "-/merge_requests")]
+)
+def test_each_platform_names_it(variables, path):
+    url = f"https://example.com/a/b/{path}/7"
+    assert find_pull_request(variables) == PullRequest(7, url, "topic", "staging")
+
+
+@pytest.mark.parametrize(
+    "variables", [{}, ATLANTIS | {"PULL_NUM": "0"}, GITHUB | {"GITHUB_REF": "refs/heads/main"}]
+)
+def test_other_jobs_have_none(variables):
+    assert find_pull_request(variables) is None
