@@ -118,9 +118,8 @@ class WithheldOutputs:
         last = None
         try:
             removed = wanted.difference(root.configuration.root("output"))
-            strategy = NamedScope(
-                root, Orphans(root), Scope(wanted - removed, removed), Request("apply", flags)
-            )
+            request = Request("apply", flags, skip_reverts=manifest.skipped_runs is not None)
+            strategy = NamedScope(root, Orphans(root), Scope(wanted - removed, removed), request)
             last = Planner(root, quiet=True).plan(strategy)
         except (KilolockError, PlanFailedError):
             if strategy:

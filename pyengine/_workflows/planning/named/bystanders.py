@@ -1,4 +1,7 @@
-"""Let `-target` with `-allow-reverts` take back one branch, while other branches stay applied.
+"""Plan a scope although other branches have added or removed instances of its dependencies.
+
+This lets `-target` with `-allow-reverts` take back one branch while the others stay applied. It
+also lets `-skip-reverts` compute outputs after its apply.
 
 Terraform plans all instances of a target's dependencies, and all keys that a targeted module has
 lost. Another branch may have added or removed such an instance, which is then a *bystander*: the
@@ -9,8 +12,8 @@ first kind, and targets on the siblings exclude the second.
 from collections.abc import Sequence
 from dataclasses import replace
 
-from pyengine._workflows.configuration.addresses import Node, node_of
-from pyengine._workflows.configuration.cut import Cut
+from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of
+from pyengine._workflows.configuration.cut import Cut, Scope
 from pyengine._workflows.configuration.units import unit_of
 from pyengine._workflows.planning.guards.verdict import ALLOW_REVERTS
 from pyengine._workflows.planning.request import Request
@@ -22,10 +25,15 @@ from pyengine._workflows.text import shorten
 class Bystanders:
     """The instances outside the scope that a plan neither destroys nor creates."""
 
-    def __init__(self, root: RootModule, request: Request) -> None:
+    def __init__(self, root: RootModule, request: Request, scope: Scope) -> None:
         self._configuration = root.configuration
         is_allowed = ALLOW_REVERTS in root.invocation.overrides
         self.are_spared = is_allowed and bool(request.targets) and not request.with_dependents
+        # Targets can drop an output from the plan, so a scope of outputs only hides instances.
+        has_only_outputs = all(map(is_root_output, scope.nodes | scope.removed))
+        computes_outputs = request.skip_reverts and has_only_outputs and not request.files
+        self._hides = self.are_spared or computes_outputs
+        self._excludes = self.are_spared and not has_only_outputs
         self._hidden: set[str] = set()
         self._excluded: set[str] = set()
         # The stored siblings of the excluded instances.
@@ -42,7 +50,7 @@ class Bystanders:
 
     def spare(self, plan: Plan, outside: Sequence[PlannedChange]) -> bool:
         """Find the bystanders among the changes outside the scope. Return whether any is new."""
-        if not self.are_spared:
+        if not self._hides:
             return False
         known = self._hidden | self._excluded
         for change in outside:
@@ -64,4 +72,4 @@ class Bystanders:
         """Return whether Terraform would refuse a use of the missing key, instead of guessing."""
         is_own_unit = unit_of(self._configuration, node) == node
         has_names = self._configuration.repetition(node) == "for_each"
-        return is_own_unit and has_names and plan.state.has(node)
+        return self._excludes and is_own_unit and has_names and plan.state.has(node)

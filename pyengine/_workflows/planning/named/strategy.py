@@ -88,7 +88,7 @@ class NamedScope:
         self._written_files = WrittenFiles(root.configuration)
         self._locking = Locking(root, self.flags)
         self._stale_plans = 0
-        self._bystanders = Bystanders(root, request)
+        self._bystanders = Bystanders(root, request, scope)
 
         self._input_dependents: dict[Node, Impact] = {}
         for source in sorted(inputs):

@@ -78,6 +78,9 @@ class SkippedReverts:
         # out when one last did.
         self._allows_destroy = False
         self._left_out_when_allowed: int | None = None
+        # The addresses of all changes so far, and whether a module without any loses its targets.
+        self._changing: set[str] = set()
+        self._drops_idle_modules = False
 
     def leave_out(self, cut: Cut) -> Cut:
         """Return a strategy's cut without the reverts."""
@@ -125,10 +128,34 @@ class SkippedReverts:
                 and {show(unit(node_of(address))), part} & split & targets
             ):
                 targets.add(address if part in mixed else part)
+        if self._drops_idle_modules:
+            idle = self._find_idle_modules()
+            targets = {target for target in targets if unit(node_of(target)) not in idle}
         # Without any target, Terraform would plan everything.
         return sorted(targets - split) or ["terraform_data.kl_nothing"]
 
+    def _find_idle_modules(self) -> set[Node]:
+        """Return the keyed modules in which all changes are left out, some by exclusion."""
+        unit = partial(unit_of, self._root.configuration)
+        reverted = {unit(node_of(address)) for address in self._excluded}
+        busy = {unit(node_of(address)) for address in self._changing - self.changes.keys()}
+        return {module for module in reverted - busy if not module.key}
+
     def retry(self, output: bytes) -> bool:
+        """Return whether a failed round may succeed in another way, and prepare for that."""
+        return self._retry_unprotected(output) or self._retry_without_idle_modules(output)
+
+    def _retry_without_idle_modules(self, output: bytes) -> bool:
+        """Return whether an excluded module instance may have read an excluded object.
+
+        Terraform evaluates the arguments of all instances of a module if any of them is a target.
+        """
+        if self._drops_idle_modules or b"Invalid index" not in output:
+            return False
+        self._drops_idle_modules = bool(self._find_idle_modules())
+        return self._drops_idle_modules
+
+    def _retry_unprotected(self, output: bytes) -> bool:
         """Return whether a failed round may have destroyed a protected object only as a revert.
 
         The next round then ignores the protection to find that revert, and is never the final one.
@@ -146,6 +173,7 @@ class SkippedReverts:
         reverts = self._find_reverts(changes)
         if last.cut is None:
             return False
+        self._changing.update(change.address for change in plan.managed)
         lacks_targets = bool(self._excluded) and not last.cut.targets
         if not last.cut.targets:
             self._list_instances(last.cut, plan)
