@@ -8,7 +8,6 @@ changes to that copy.
 """
 
 import os
-import re
 import time
 import uuid
 from collections.abc import Mapping, Sequence
@@ -17,9 +16,13 @@ from dataclasses import dataclass
 from types import TracebackType
 from typing import Any, Final, Self
 
+import msgspec
+
 from pyengine._variables import read_trimmed
 from pyengine._workflows.client.connections import Connections
+from pyengine._workflows.pull_requests import find_pull_request
 from pyengine._workflows.reporter import Reporter
+from pyengine._workflows.text import as_web_url
 
 FAILED: Final = "failed"
 STOPPED: Final = "stopped"
@@ -29,8 +32,6 @@ NOT_RUN: Final = "not run"
 _JOB_VARIABLES: Final = ("CI_JOB_URL", "BUILD_URL", "BUILDKITE_BUILD_URL", "CIRCLE_BUILD_URL")
 # Azure Pipelines, AWS CodeBuild and TeamCity set no variable CI.
 _CI_VARIABLES: Final = ("CI", "TF_BUILD", "CODEBUILD_BUILD_ID", "TEAMCITY_VERSION")
-# The two groups are the parts before and after any credentials.
-_WEB_URL: Final = re.compile(r"(?i)(https?://)(?:[^/]*@)?([^\s<>]+)")
 
 
 @dataclass(frozen=True)
@@ -91,6 +92,7 @@ class Invocation:
             "root": root_name or self.root_name,
             "ci_run": os.environ.get("GITHUB_RUN_ID") or os.environ.get("CI_JOB_ID"),
             "job_url": find_job_url(os.environ),
+            "pull_request": msgspec.to_builtins(find_pull_request(os.environ)),
             "review": self.review,
             "overrides": self.overrides,
         }
@@ -116,9 +118,3 @@ def find_job_url(env: Mapping[str, str]) -> str | None:
         urls.append(url if attempt == "1" else f"{url}/attempts/{attempt}")
 
     return next(filter(None, map(as_web_url, urls)), None)
-
-
-def as_web_url(text: str) -> str | None:
-    """Return an http or https URL without its user name and password, or None for other text."""
-    parts = _WEB_URL.fullmatch(text) if text.isprintable() else None
-    return parts[1] + parts[2] if parts else None

@@ -12,7 +12,7 @@ from typing import Final
 from msgspec import Struct
 
 from pyengine._variables import read_trimmed
-from pyengine._workflows.invocation import as_web_url
+from pyengine._workflows.text import as_web_url
 
 # Atlantis gives a number below 1 to a command without a pull request.
 _NUMBER: Final = re.compile(r"[1-9][0-9]{0,8}")

@@ -20,6 +20,8 @@ TERRAGRUNT_HINT: Final = (
     "this is a Terragrunt unit; run: terragrunt exec --in-download-dir -- kl ..."
 )
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)")
+# The two groups are the parts before and after any credentials.
+_WEB_URL: Final = re.compile(r"(?i)(https?://)(?:[^/]*@)?([^\s<>]+)")
 _MOST_SHOWN: Final = 10  # in a sentence
 
 
@@ -62,3 +64,9 @@ def escaped(text: str) -> str:
     return "".join(
         char if char.isprintable() else char.encode("unicode_escape").decode() for char in text
     )
+
+
+def as_web_url(text: str) -> str | None:
+    """Return an http or https URL without its user name and password, or None for other text."""
+    parts = _WEB_URL.fullmatch(text) if text.isprintable() else None
+    return parts[1] + parts[2] if parts else None

@@ -113,6 +113,7 @@ def estate(cluster: Cluster) -> Iterator[Database]:
 
 # For each query some columns, and how the answer begins.
 ANSWERS: dict[str, tuple[tuple[str, ...], list[tuple[Any, ...]]]] = {
+    "applied_branches": (("pull_request",), []),  # tests/server/test_run_sources.py has its rows
     "blast_radius_of_hubs": (
         ("address", "depth"),
         [(f"module.net.aws_subnet.this[{key}]", 1) for key in range(3)],

@@ -23,6 +23,7 @@ from pyengine._workflows.applying import apply_run, found_drift
 from pyengine._workflows.applying.diagnosis import Diagnosis
 from pyengine._workflows.applying.missing_version import is_state_current
 from pyengine._workflows.applying.saved_plan import Manifest
+from pyengine._workflows.applying.staleness import refuse_new_dependents, report_causes
 from pyengine._workflows.applying.terraform_output import run_reading
 from pyengine._workflows.applying.withheld_outputs import WithheldOutputs
 from pyengine._workflows.invocation import FAILED, STOPPED, Failure
@@ -37,7 +38,6 @@ from pyengine._workflows.planning.unfinished_runs import (
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.backend import RETRIES
 from pyengine._workflows.terraform.plan import Plan
-from pyengine._workflows.text import shorten
 from pyengine.errors import KilolockError
 
 _NOT_SAVED: Final = "the apply succeeded, but the server received no new version of the state"
@@ -78,9 +78,13 @@ def apply_plan(
     locks = terraform_flags.is_on(flags, "-lock", default=True)
     try:
         if manifest.destroys:
-            _refuse_new_dependents(root, manifest.slice)
+            refuse_new_dependents(root, manifest.slice)
         apply_id = apply_run.begin(
-            root, manifest, content, locks=locks and bool(root.backend.address("lock_address"))
+            root,
+            manifest,
+            content,
+            locks=locks and bool(root.backend.address("lock_address")),
+            is_saved_plan=is_saved_plan,
         )
     except KilolockError:
         root.runs.end(run, keep_slice=is_saved_plan)
@@ -95,6 +99,8 @@ def apply_plan(
     )
 
     if diagnosis.is_stale:
+        if manifest.lane == NATIVE:
+            report_causes(root, manifest.slice)
         reason = _STALE_FILE if is_saved_plan else _STALE
         apply_run.finish(root, apply_id, "aborted", reason)
         _clean_up(root, run, has_failed=False, keep_slice=is_saved_plan)
@@ -243,16 +249,6 @@ def require_no_errored_state(root: RootModule) -> None:
             "invalid_request",
             f"{ERRORED} contains changes that an earlier apply could not save; first run:"
             f" {root.command('recover')}",
-        )
-
-
-def _refuse_new_dependents(root: RootModule, slice_name: str) -> None:
-    """Raise if new dependents make a plan stale. The server checks again when Terraform locks."""
-    if found := root.state.call("new_dependents", slice=slice_name):
-        raise KilolockError(
-            "changed_meanwhile",
-            f"the plan is stale: it replaces or destroys a resource that has new dependents:"
-            f" {shorten(found)}; update the checkout, and plan again",
         )
 
 

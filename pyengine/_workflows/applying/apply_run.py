@@ -25,18 +25,29 @@ from pyengine._workflows.client.connections import Connections
 from pyengine._workflows.configuration.addresses import is_root_output
 from pyengine._workflows.planning.concurrency.changes import describe_objects
 from pyengine._workflows.planning.concurrency.reverts.last_runs import is_encrypted
+from pyengine._workflows.planning.concurrency.reverts.source import name_branch
 from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.rounds import NATIVE
+from pyengine._workflows.planning.state_client import if_supported
 from pyengine._workflows.terraform.plan import Plan
 from pyengine.errors import KilolockError
 
 _POLL_SECONDS: Final = 1
 
 
-def begin(root: RootModule, manifest: Manifest, plan: Plan | None, *, locks: bool = True) -> str:
+def begin(
+    root: RootModule,
+    manifest: Manifest,
+    plan: Plan | None,
+    *,
+    locks: bool = True,
+    is_saved_plan: bool = False,
+) -> str:
     """Record an apply, and return its ID. `locks` says whether Terraform will lock the state."""
     apply_id = str(uuid.uuid4())
     info = root.invocation.describe() | {
         "fallback_reason": manifest.reason or None,
+        "branch": None if manifest.source else name_branch(root),
         "git_branch": _describe_branch(manifest),
         "empty_plan": manifest.is_empty or None,
     }
@@ -53,16 +64,21 @@ def begin(root: RootModule, manifest: Manifest, plan: Plan | None, *, locks: boo
         git_commit=manifest.commit,
         info={name: value for name, value in info.items() if value is not None},
     )
-    try:
-        record(
-            objects=_describe_changes(plan) if plan and not is_encrypted(root) else None,
-            source=msgspec.to_builtins(manifest.source),
-            is_unnamed_job=is_unnamed_job(root.settings),
-        )
-    except KilolockError as exc:
-        if exc.code != "server_too_old":
-            raise
-        record()
+    record_with_source = partial(
+        record,
+        objects=_describe_changes(plan) if plan and not is_encrypted(root) else None,
+        source=msgspec.to_builtins(manifest.source),
+        is_unnamed_job=is_unnamed_job(root.settings),
+    )
+    with if_supported():  # since 0.13
+        record_with_source(block_texts=manifest.block_texts, is_saved_plan=is_saved_plan)
+        return apply_id
+    if is_saved_plan and manifest.lane == NATIVE:
+        root.reporter.notice("the server is too old to check for later edits of the planned blocks")
+    with if_supported():  # since 0.12
+        record_with_source()
+        return apply_id
+    record()
     return apply_id
 
 

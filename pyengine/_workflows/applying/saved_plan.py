@@ -18,10 +18,12 @@ import msgspec
 from msgspec import Raw, Struct
 
 from pyengine._workflows import git
-from pyengine._workflows.configuration.addresses import Node, addresses, is_root_output
+from pyengine._workflows.configuration.addresses import Node, addresses, is_root_output, node_of
+from pyengine._workflows.configuration.block_texts import hash_texts
 from pyengine._workflows.configuration.fingerprints import Fingerprints, Surroundings, with_values
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning import inventory
+from pyengine._workflows.planning.concurrency.reverts.last_runs import is_encrypted
 from pyengine._workflows.planning.concurrency.reverts.source import Source
 from pyengine._workflows.planning.concurrency.reverts.ways_out import repeat_variables
 from pyengine._workflows.planning.entry import Planned
@@ -90,6 +92,8 @@ class Manifest(Struct, frozen=True):
     skipped_runs: list[str] | None = None
     # kl has narrowed the plan with -target, of which Terraform's apply would warn.
     has_own_targets: bool = False
+    # The result of `hash_texts` for the changed blocks. None: they are unknown.
+    block_texts: dict[str, str] | None = None
 
 
 def describe(
@@ -115,6 +119,7 @@ def describe(
         is_empty=not last.needs_apply,
         deletes_objects=deletes_objects(last.plan),
         source=planned.source,
+        block_texts=_hash_block_texts(root, last.plan),
         skipped_runs=planned.skipped_runs,
         has_own_targets=bool(last.cut and last.cut.targets),
         reverted_runs={revert.run.run_id: revert.is_missing for revert in planned.reverts},
@@ -130,6 +135,14 @@ def _changed_blocks(plan: Plan) -> set[Node]:
     return {
         change.node for change in plan.changes if change.is_managed or is_root_output(change.node)
     }
+
+
+def _hash_block_texts(root: RootModule, plan: Plan) -> dict[str, str] | None:
+    if not plan.managed or root.configuration.unreadable or is_encrypted(root):
+        return None
+    blocks = {change.node for change in plan.managed}
+    blocks.update(node_of(change.moved_from) for change in plan.managed if change.moved_from)
+    return hash_texts(root.configuration, blocks)
 
 
 def _needs_variables(root: RootModule) -> bool:
@@ -216,6 +229,7 @@ def save(
             reads=None,
             inventory=None,
             reverted_objects=None,
+            block_texts=None,
         )
         if public.source and public.source.uncommitted:  # a secret could be guessed from a hash
             source = msgspec.structs.replace(public.source, uncommitted=None)

@@ -5,6 +5,7 @@ the right line.
 """
 
 import re
+import textwrap
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
@@ -116,6 +117,20 @@ class NativeElement:
         if b"\n" in text:
             text = b"\n".join(filter(None, map(bytes.strip, text.split(b"\n"))))
         return _ALIGNED.sub(lambda match: match[1] + b"=", text)
+
+    def tokens(self) -> Iterator[bytes]:
+        """Yield the tokens that no formatter changes: all but comments and commas."""
+        todo = self._children[::-1]
+        while todo:
+            node = todo.pop()
+            if node.type == "heredoc_template":
+                opening, *lines, _ = self._text_of(node).splitlines()
+                body = "\n".join(lines)
+                yield (textwrap.dedent(body) if opening.startswith("<<-") else body).encode()
+            elif node.children and node.type not in ("string_lit", "quoted_template"):
+                todo += node.children[::-1]
+            elif node.type not in ("comment", ","):
+                yield self._file.text[node.start_byte : node.end_byte].strip()
 
     def references(self) -> list[Reference]:
         return self._references_at(self._file.starts)

@@ -16,12 +16,17 @@ select
         when r.info ->> 'empty_plan' = 'true' then 'unchanged'
         else 'applied'
     end as result,
-    case when r.info ->> 'job_url' ~* '^https?://[^[:space:][:cntrl:]]+$'
-        then r.info ->> 'job_url'
-    end as job_url,
+    kl_internal.web_url_or_null(r.info ->> 'job_url') as job_url,
     r.info ->> 'review' is not null as reviewed,
     kl_internal.strings_in(r.info -> 'overrides') as overrides,
-    kl_internal.strings_in(r.info -> 'failed_addresses') as failed_addresses
+    kl_internal.strings_in(r.info -> 'failed_addresses') as failed_addresses,
+    coalesce(r.source ->> 'branch', r.info ->> 'branch', r.info #>> '{pull_request,branch}')
+        as branch,
+    kl_internal.pull_request_number(r.source, r.info) as pull_request,
+    kl_internal.web_url_or_null(
+        coalesce(r.source #>> '{work,pull_request,url}', r.info #>> '{pull_request,url}')
+    ) as pull_request_url,
+    nullif(r.source -> 'uncommitted', 'null') <> '[]' as has_uncommitted_edits
 from kl_internal.run_results as r
 join kl_internal.permitted_states as s on s.id = r.state_id
 where not r.is_edit and case
@@ -48,6 +53,33 @@ comment on column kl.apply_runs.overrides is
 'The given flags that switch off a guard, such as -ignore-other-states.';
 comment on column kl.apply_runs.failed_addresses is
 'Up to 100 addresses at which Terraform failed. A key that may be secret is masked.';
+comment on column kl.apply_runs.branch is
+'The branch that was planned. For a pull request, it is the source branch.';
+comment on column kl.apply_runs.pull_request is
+'The number of the pull request or merge request, under Atlantis, GitHub Actions or GitLab.';
+comment on column kl.apply_runs.pull_request_url is 'The http or https URL of the pull request.';
+comment on column kl.apply_runs.has_uncommitted_edits is
+'Whether the plan read files that differed from the commit. Null if that was not recorded, as for a
+plan without changes.';
+
+-- The pull request in which a run was planned, or else the one in which it ran. Inlined.
+create or replace function kl_internal.pull_request_number(p_source jsonb, p_info jsonb)
+returns integer
+language sql immutable parallel safe
+as $$
+    select pg_catalog.substring(
+        coalesce(p_source #>> '{work,pull_request,number}', p_info #>> '{pull_request,number}'),
+        '^[0-9]{1,9}$'
+    )::integer;
+$$;
+
+-- The web UI links to these, so no other scheme may pass. Inlined.
+create or replace function kl_internal.web_url_or_null(p_text text)
+returns text
+language sql immutable parallel safe
+as $$
+    select case when p_text ~* '^https?://[^[:space:][:cntrl:]]+$' then p_text end;
+$$;
 
 -- The strings in a JSON array. Any other value has none.
 create or replace function kl_internal.strings_in(p_value jsonb)

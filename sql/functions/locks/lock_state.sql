@@ -61,12 +61,8 @@ begin
         return kl_internal.conflict_info(v_conflict, p_slice);
     end if;
     if v_info ->> 'Operation' = 'OperationTypeApply' and p_slice <> '' then
-        -- A dependent that has appeared since the plan makes that plan stale, through a new serial.
         -- From here on, the reservation blocks new dependents.
-        update kl_internal.slices as slice
-        set serial = slice.serial + 1
-        where slice.state_id = v_state.id and slice.name = p_slice
-            and exists (select from kl_internal.dependents_since_plan(v_state.id, p_slice));
+        perform kl_internal.outdate_plan(v_state.id, p_slice);
     end if;
     perform set_config('kl.actor', v_info ->> 'Who', true)
     where coalesce(current_setting('kl.actor', true), '') = '';

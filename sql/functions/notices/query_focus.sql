@@ -20,7 +20,7 @@ declare
     v_by_state constant text[] := '{
         states, state_versions, state_sizes, state_sources, state_locks, freshness, outputs,
         check_results, resource_dependencies, apply_runs, failed_applies, refresh_runs,
-        root_modules, module_calls, provider_versions
+        root_modules, module_calls, provider_versions, resource_runs
     }';
 begin
     if not p_reads @? '$.scans[*] ? (@.types.type() == "array" || @.states.type() == "array")' then

@@ -28,7 +28,7 @@ declare
             or 'created_at' = any (v_columns) and v_sources && '{states, resources, outputs}'
             or v_has_rows and v_sources && '{states, resources, inventory, inventory_at}'
     end;
-    v_has_runs  constant boolean := v_read && '{kl.apply_runs, kl.failed_applies}'
+    v_has_runs  constant boolean := v_read && '{kl.apply_runs, kl.failed_applies, kl.resource_runs}'
         or v_columns && '{run_id, create_run_id}' and v_sources && '{
             state_versions, state_history, resource_history, resource_changes, resource_timeline
         }';
@@ -196,7 +196,7 @@ declare
         state_versions, state_sizes, state_sources, state_locks, state_id, version_no,
         version_author, version_tags, freshness, last_refreshes, apply_runs, failed_applies,
         refresh_runs, events, root_modules, module_calls, provider_versions, unmanaged, listings,
-        listing_gaps, type_attributes
+        listing_gaps, type_attributes, resource_runs
     }';
 begin
     if p_reads @> '{"whole_documents": true}' or p_columns && '{changes, raw_state}'

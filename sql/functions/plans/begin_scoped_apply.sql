@@ -11,7 +11,9 @@ create or replace function kl.begin_scoped_apply(
     p_info              json default '{}',
     p_objects           json default null,
     p_source            json default null,
-    p_is_unnamed_job    boolean default false
+    p_is_unnamed_job    boolean default false,
+    p_block_texts       json default null,
+    p_is_saved_plan     boolean default false
 )
 returns void
 language plpgsql volatile security definer
@@ -33,15 +35,19 @@ begin
     end if;
     insert into kl_internal.apply_runs (
         state_id, id, from_no, actor, principal, source_serial, info, resources_planned, lane,
-        slice, who, git_commit, blocks, has_objects, source, is_unnamed_job
+        slice, who, git_commit, blocks, has_objects, source, is_unnamed_job, block_texts,
+        is_saved_plan
     )
     values (
         v_state.id, p_apply_id, v_state.version_no, p_actor, (kl_internal.caller()).principal,
         (kl_internal.current_version(v_state.id)).serial, coalesce(p_info, '{}'),
         p_resources_planned, p_lane, p_slice, p_who, p_git_commit, p_blocks, p_objects is not null,
-        p_source, p_is_unnamed_job
+        p_source, p_is_unnamed_job, p_block_texts, p_is_saved_plan
     )
     on conflict (state_id, id) do nothing;  -- the first response was lost
+    if p_is_saved_plan and p_who is null then  -- otherwise kl.lock_state does this
+        perform kl_internal.outdate_plan(v_state.id, p_slice);
+    end if;
     v_changed := kl_internal.record_run_objects(v_state.id, p_apply_id, p_objects);
     perform kl_internal.forget_readings(
         v_state.id, case when p_objects is null then p_blocks else v_changed end
@@ -50,7 +56,8 @@ end;
 $$;
 
 comment on function kl.begin_scoped_apply(
-    text, uuid, text, text, text, text, text[], integer, text, json, json, json, boolean
+    text, uuid, text, text, text, text, text[], integer, text, json, json, json, boolean, json,
+    boolean
 ) is
 'Record that kl apply is about to start Terraform for a scope.
 
@@ -58,8 +65,9 @@ p_slice: the slice in Terraform''s backend address. p_who: the Who of Terraform'
 Terraform does not lock. That lock and its versions then belong to this run. p_blocks: the blocks
 that the plan changes. p_objects: their objects, as [{"address", "deposed", "moved_from"}], or null
 if they are unknown. p_source: the client''s description of its branch and its uncommitted edits,
-which no view shows. p_is_unnamed_job: the run is a CI job without KL_ACTOR. The last three are for
-kl.last_runs.
+whose hashes no view shows. p_is_unnamed_job: the run is a CI job without KL_ACTOR. These three are
+for kl.last_runs. p_block_texts: {address: hash} for the changed blocks and the module calls around
+them. With p_is_saved_plan, another text of one makes the plan stale; see kl.stale_causes.
 Locks: state row. Raises: KL001, KL101, KL102, KL206, KL309.';
 
 create or replace function kl.continue_scoped_apply(
@@ -76,7 +84,7 @@ declare
     v_run kl_internal.apply_runs%rowtype := kl_internal.lock_run(p_apply_id, p_state);
 begin
     update kl_internal.apply_runs as a
-    set slice = p_slice, lock_id = null
+    set slice = p_slice, lock_id = null, is_saved_plan = false
     where a.state_id = v_run.state_id and a.id = v_run.id and a.slice is not null;
     perform kl_internal.record_run_objects(v_run.state_id, v_run.id, p_objects);
 end;

@@ -7,7 +7,7 @@ declare
     v_state_id uuid := (kl_internal.find_state(p_state, 'state:read')).id;
 begin
     return query
-    select d.address
+    select distinct d.address
     from kl_internal.dependents_since_plan(v_state_id, p_slice) as d
     order by d.address;
 end;
@@ -48,11 +48,11 @@ Terraform refuses the plan as stale.
 Locks: state row. Raises: KL001, KL101, KL102, KL205, KL206.';
 
 create or replace function kl_internal.dependents_since_plan(p_state_id uuid, p_slice text)
-returns table (address text)
+returns table (address text, version_no bigint)
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
-    select distinct o.address
+    select distinct o.address, o.opened_no
     from kl_internal.slices as s
     join kl_internal.objects as o
         on o.state_id = s.state_id and o.opened_no > s.base_no and o.closed_no is null

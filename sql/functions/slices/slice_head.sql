@@ -28,14 +28,28 @@ begin
     lineage := v_slice.lineage;
     -- The serial of the last write, and one more for each version since that changed something.
     select v_slice.serial + count(distinct c.version_no) into serial
-    from kl_internal.changes_between(p_state_id, v_slice.serial_no, p_version_no) as c
-    where v_paths.writes @> c.path
-        or (
-            v_paths.reads @> c.path
-            and kl_internal.object_values(c.old_body)
-                is distinct from kl_internal.object_values(c.new_body)
-        );
+    from kl_internal.slice_changes(p_state_id, v_paths, v_slice.serial_no, p_version_no) as c;
 end;
+$$;
+
+-- The changes that raise the serial of a slice. Inlined.
+create or replace function kl_internal.slice_changes(
+    p_state_id uuid,
+    p_paths    kl_internal.slice_paths,
+    p_after_no bigint,
+    p_until_no bigint
+)
+returns table (version_no bigint, path text)
+language sql stable
+as $$
+    select change.version_no, change.path
+    from kl_internal.changes_between(p_state_id, p_after_no, p_until_no) as change
+    where p_paths.writes @> change.path
+        or (
+            p_paths.reads @> change.path
+            and kl_internal.object_values(change.old_body)
+                is distinct from kl_internal.object_values(change.new_body)
+        );
 $$;
 
 -- The managed objects that changed, appeared or disappeared after one version, up to another.

@@ -12,7 +12,8 @@ Nine mechanisms ask whether another run has changed something. A result in capit
 | 3 Reverts        | Does this checkout lack the  | The run's commit and      | REVERT, or the    |
 |                  | last run of a planned object?| edits, git, other plans   | change is skipped |
 | 4 Slice serial   | Did an object that the apply | Versions that wrote the   | The plan is stale |
-|                  | locks change after the plan? | plan's slice              |                   |
+|                  | locks change after the plan, | plan's slice, and the     |                   |
+|                  | or the text of its block?    | texts that runs recorded  |                   |
 | 5 New dependents | Does a new object use one    | Stored dependencies       | The plan is stale |
 |                  | that the plan destroys?      |                           |                   |
 | 6 Locked blocks  | Is a running apply writing   | Reservations              | kl waits, or omits|
@@ -29,8 +30,8 @@ Their Python, and their files below sql/functions:
 1. `changes`; plans/overlapping_changes.sql
 2. roots/reviewing/later_changes.py; plans/changes_since_review.sql
 3. `reverts` and the package skip_reverts; plans/last_runs.sql
-4. `locking`; slices/slice_head.sql
-5. applying/apply.py; plans/new_dependents.sql
+4. `locking`; slices/slice_head.sql and plans/stale_causes.sql
+5. applying/staleness.py; plans/new_dependents.sql
 6. `locking` and changed/locked.py; plans/is_locked.sql
 7. applying/withheld_outputs.py; slices/withhold_outputs.sql
 8. reverts/values.py; plans/mere_reverts.sql

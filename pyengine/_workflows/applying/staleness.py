@@ -1,0 +1,44 @@
+"""Say why a scoped plan is stale. The rules are in sql/functions/plans/stale_causes.sql."""
+
+from collections import defaultdict
+from typing import Any, Final
+
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.state_client import bookkeeping, if_supported
+from pyengine._workflows.text import shorten
+from pyengine.errors import KilolockError
+
+_VERBS: Final = {
+    "object": "has changed",
+    "dependent": "has added the dependent",
+    "text": "has applied another text of",
+}
+_MAX_NOTICES: Final = 10
+
+
+def refuse_new_dependents(root: RootModule, slice_name: str) -> None:
+    """Raise if new dependents make a plan stale. The server checks again when Terraform locks."""
+    if found := root.state.call("new_dependents", slice=slice_name):
+        report_causes(root, slice_name)
+        raise KilolockError(
+            "changed_meanwhile",
+            f"the plan is stale: it replaces or destroys a resource that has new dependents:"
+            f" {shorten(found)}; update the checkout, and plan again",
+        )
+
+
+def report_causes(root: RootModule, slice_name: str) -> None:
+    """Name the runs and objects that have made the plan over a slice stale."""
+    groups = defaultdict(set)
+    with bookkeeping(root.reporter, "tell why the plan is stale"), if_supported():
+        for row in root.state.call("stale_causes", slice=slice_name):
+            groups[_name_author(row), _VERBS[row["cause"]]].add(row["address"])
+    for (author, verb), addresses in list(groups.items())[:_MAX_NOTICES]:
+        root.reporter.notice(f"since the plan, {author} {verb} {shorten(sorted(addresses))}")
+
+
+def _name_author(row: dict[str, Any]) -> str:
+    if row["apply_id"] is None:
+        return f"{row['actor']} (v{row['version_no']}, {row['source']})"
+    pull = f"pull request {row['pull_request']}, " if row["pull_request"] else ""
+    return f"{row['actor']} ({pull}run {row['apply_id']})"

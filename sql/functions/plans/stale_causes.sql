@@ -1,0 +1,117 @@
+-- Terraform refuses a plan if the serial of its slice has risen. That has three causes:
+--
+-- 1. An object that the apply locks has changed (slices/slice_head.sql).
+-- 2. An object that the plan destroys has a new dependent (new_dependents.sql).
+-- 3. The plan was saved, and a later run has applied another text of a block that it writes.
+--
+-- For example, Ann saves a plan that adds a bucket to a block of public ones. Bob then makes that
+-- block private. He changes no object that her apply locks, but her bucket would be public.
+
+create or replace function kl.stale_causes(p_state text, p_slice text)
+returns table (
+    cause        text,
+    address      text,
+    actor        text,
+    version_no   bigint,
+    source       text,
+    apply_id     uuid,
+    pull_request integer
+)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_state kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:read');
+    v_slice kl_internal.slices%rowtype := kl_internal.require_slice(v_state.id, p_slice);
+    v_paths constant kl_internal.slice_paths := kl_internal.find_slice(v_state.id, p_slice);
+begin
+    return query
+    with causes (cause, address, version_no, run_id) as (
+        select 'object', kl_internal.path_address(change.path), change.version_no, null::uuid
+        from kl_internal.slice_changes(v_state.id, v_paths, v_slice.serial_no, v_state.version_no)
+            as change
+        union all
+        select 'dependent', dependent.address, dependent.version_no, null
+        from kl_internal.dependents_since_plan(v_state.id, p_slice) as dependent
+        union all
+        select 'text', block.address, null, block.run_id
+        from kl_internal.texts_since_plan(v_state.id, p_slice) as block
+    )
+    select
+        causes.cause, causes.address collate "default", coalesce(run.actor, version.actor),
+        version.version_no, version.source, run.id,
+        kl_internal.pull_request_number(run.source, run.info)
+    from causes
+    left join kl_internal.state_versions as version
+        on version.state_id = v_state.id and version.version_no = causes.version_no
+    left join lateral kl_internal.run_of(
+        v_state.id, coalesce(causes.run_id, kl_internal.uuid_or_null(version.run_id))
+    ) as run on true
+    order by causes.version_no, causes.address;
+end;
+$$;
+
+comment on function kl.stale_causes(text, text) is
+'List the changes that have made the plan over a slice stale, each with its version or its run.
+
+cause is object if an object that the apply locks has changed, and dependent as in
+kl.new_dependents. During the apply of a saved plan, it is text if a later run has applied another
+text of a block that the plan writes, or of a module call around it.
+Raises: KL001, KL101, KL102, KL201, KL206.';
+
+-- Raise the serial of a plan's slice for the causes that are no change of the slice's own objects.
+create or replace function kl_internal.outdate_plan(p_state_id uuid, p_slice text)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    update kl_internal.slices as slice
+    set serial = slice.serial + 1
+    where slice.state_id = p_state_id and slice.name = p_slice
+        and (
+            exists (select from kl_internal.dependents_since_plan(p_state_id, p_slice))
+            or exists (select from kl_internal.texts_since_plan(p_state_id, p_slice))
+        );
+end;
+$$;
+
+-- The blocks for which a later run has another text than the saved plan that is being applied to a
+-- slice. A run that holds its lock counts before it has saved: two applies may start at once.
+create or replace function kl_internal.texts_since_plan(p_state_id uuid, p_slice text)
+returns table (address text, run_id uuid)
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_texts   jsonb;
+    v_base_no bigint;
+begin
+    select run.block_texts, slice.base_no into v_texts, v_base_no
+    from kl_internal.apply_runs as run
+    join kl_internal.slices as slice on slice.state_id = run.state_id and slice.name = run.slice
+    where run.state_id = p_state_id and run.slice = p_slice and run.is_saved_plan
+        and not slice.permanent and jsonb_typeof(run.block_texts) = 'object';
+    if not found then
+        return;
+    end if;
+
+    return query
+    with later (run_id) as (
+        select kl_internal.uuid_or_null(version.run_id)
+        from kl_internal.state_versions as version
+        where version.state_id = p_state_id and version.version_no > v_base_no
+        union
+        select running.id
+        from kl_internal.apply_runs as running
+        join kl_internal.reservations as held
+            on held.state_id = running.state_id and held.holder = running.lock_id
+        where running.state_id = p_state_id and running.slice is not null and not held.waits
+    )
+    select block.key, run.id
+    from later
+    cross join lateral kl_internal.run_of(p_state_id, later.run_id) as run
+    cross join jsonb_each(v_texts) as block
+    where run.block_texts -> block.key <> block.value;
+end;
+$$;

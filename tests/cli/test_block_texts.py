@@ -1,0 +1,48 @@
+"""The hash of a block changes only with the text that its instances share."""
+
+import pytest
+
+from pyengine._workflows.configuration.addresses import Node
+from pyengine._workflows.configuration.block_texts import hash_texts
+from pyengine._workflows.configuration.checkout import Checkout
+
+CALL = """
+module "m" {
+  source   = "./m"
+  for_each = toset(["a"])
+  ports    = [1, 2]
+  name     = "${join(",", var.names)} x"
+  script   = <<-END
+    run it
+  END
+}
+"""
+BLOCK = '{"resource": {"terraform_data": {"a": {"count": 7, "input": "old"}}}}'
+
+
+def hashes(directory, old="", new=""):
+    (directory / "m").mkdir(exist_ok=True)
+    (directory / "main.tf").write_bytes(CALL.replace(old, new).encode())
+    (directory / "m/main.tf.json").write_text(BLOCK.replace(old, new))
+    return hash_texts(Checkout(directory), [Node("m", "terraform_data.a")])
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "differing"),
+    [
+        ('["a"]', '["a", "b"]', []),
+        ("7", "8", []),
+        ("[1, 2]", "[\n1, # first\n2,\n]", []),
+        ("\n", "\r\n", []),
+        ("\n ", "\n   ", []),
+        ("[1, 2]", "[12]", ["module.m"]),
+        ("[1, 2]", "[1, -2]", ["module.m"]),
+        ('","', '" "', ["module.m"]),
+        ("run it", "run, it", ["module.m"]),
+        ("old", "new", ["module.m.terraform_data.a"]),
+        ('{"a"', '{"b"', ["module.m.terraform_data.a"]),
+    ],
+)
+def test_what_counts(tmp_path, old, new, differing):
+    before, after = hashes(tmp_path), hashes(tmp_path, old, new)
+    assert [address for address in before if before[address] != after[address]] == differing
