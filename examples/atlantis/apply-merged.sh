@@ -1,0 +1,33 @@
+#!/usr/bin/env bash
+# Apply the default branch after a merge, and spare the pull requests that are applied but not merged.
+# Run it in an initialized root module of a full clone. Its arguments, such as -var-file, go to kl.
+set -u
+
+if [ "$(git rev-parse --is-shallow-repository)" != false ]; then
+    echo 'This needs a git checkout with its full history, and no shallow clone.' >&2
+    exit 1
+fi
+# With an actor for each commit, a late job spares the work of a newer one, too.
+KL_ACTOR=merge-$(git rev-parse --short=12 HEAD)
+export KL_ACTOR
+# As in repos.yaml.
+[ ! -f env/default.tfvars ] || set -- -var-file=env/default.tfvars "$@"
+
+notices=$(mktemp)
+trap 'rm -f "$notices"' EXIT
+# The expected stop below must not be announced as a failure.
+KL_WEBHOOK='' kl apply -changed -skip-reverts -allow-removed -auto-approve -input=false -lock-timeout=10m "$@" 2>"$notices" &
+kl=$!
+# A cancelled job signals only this shell. Terraform must get the signal, and time to save the state.
+trap 'kill -TERM $kl; wait $kl; cat "$notices" >&2; exit 1' INT TERM
+wait $kl
+status=$?
+
+only_reverts='^kl: invalid_request: nothing is left to apply without the reverts'
+if [ $status = 1 ] && grep -q "$only_reverts" "$notices"; then
+    echo 'The default branch is applied, except where it would undo this unmerged work:'
+    grep -E '^kl: (left out:|only if|warning:|another run)' "$notices"
+    exit 0
+fi
+cat "$notices" >&2
+exit $status

@@ -1,0 +1,91 @@
+"""Pull requests on one root module apply side by side with the commands of examples/atlantis."""
+
+import os
+
+import pytest
+
+from tests.support.atlantis import Pull, apply_merged
+from tests.support.branches import Team
+
+pytestmark = pytest.mark.slow
+
+MONOLITH = """
+R "repo" {
+  for_each = yamldecode(file("repos.yml"))
+  input    = [each.value, "public"]
+}
+output "repos" { value = keys(T.repo) }
+-- repos.yml --
+a: old-a
+b: old-b
+"""
+FIRST_KEY = ("repos.yml", "a: old-a", "first: x\na: old-a")
+LAST_KEY = ("repos.yml", "", "last: x")
+
+
+@pytest.fixture
+def team(folder, backend):
+    return Team(folder, backend, MONOLITH)
+
+
+@pytest.mark.quick
+def test_two_pull_requests_are_planned_and_then_applied(team):
+    pulls = Pull(team, 1, *FIRST_KEY), Pull(team, 2, *LAST_KEY)
+    for pull in pulls:
+        pull.plan()
+    for pull in pulls:
+        assert "1 added, 0 changed, 0 destroyed" in pull.apply(USER_NAME="dan")
+        assert not pull.plan_file.exists()
+        pull.merge()
+    apply_merged(team)
+    assert "No changes" in team.main.terraform("plan")
+
+    query = """
+        select distinct version.actor, run.branch, run.pull_request_url, run.has_uncommitted_edits
+        from kl.apply_runs as run
+        join kl.state_versions as version on version.run_id = run.apply_id::text
+        where run.state_name = %(name)s and run.pull_request = 2
+    """
+    assert team.backend.rows(query) == [("dan", "topic-2", pulls[1].variables["PULL_URL"], False)]
+
+
+@pytest.mark.costly
+def test_the_default_branch_spares_a_pull_request_until_it_is_taken_back(team):
+    closed, merged = Pull(team, 1, *FIRST_KEY), Pull(team, 2, *LAST_KEY)
+    closed.deliver()
+    merged.deliver()
+    assert "No changes. Your infrastructure matches" in merged.deliver()
+    merged.merge()
+    printed = apply_merged(team)
+    assert '["first"], which would revert the work of carol in pull request 1' in printed
+    team.main.follow(printed, "pull request 1")
+    apply_merged(team)
+    assert "No changes" in team.main.terraform("plan")
+
+    team.main.commit("main.tf", "each.value", "each.typo")
+    assert "Error" in apply_merged(team, 1)
+
+
+def test_it_names_the_setting_that_it_needs(team):
+    pull = Pull(team, 1, *FIRST_KEY)
+    assert "repos.yaml" in pull.plan(1, COMMENT_ARGS=r"\-\d\e\s\t\r\o\y")
+    assert "repos.yaml" in pull.apply(1, COMMENT_ARGS=r"\-\x")
+    assert "workspace" in pull.plan(1, WORKSPACE="prod")
+    assert "--checkout-strategy=merge" in Pull(team, 2, *LAST_KEY, depth=1).plan(1)
+
+
+@pytest.mark.costly
+def test_it_uses_the_projects_version_and_variable_file(team, tmp_path):
+    team.main.shell("""mkdir env; echo 'size = "large"' >env/default.tfvars; commit variables""")
+    text = 'variable "size" { default = "small" }\nR "web" { input = var.size }'
+    pull = Pull(team, 1, "web.tf", "", text)
+    binary = tmp_path / f"{pull.variables['ATLANTIS_TERRAFORM_DISTRIBUTION']}1.0.0"
+    real = pull.clone.terraform.program[0]
+    binary.write_text(f'#!/bin/sh\necho "$@" >>{tmp_path}/calls\nexec {real} "$@"\n')
+    binary.chmod(0o755)
+    pull.variables["PATH"] = f"{os.environ['PATH']}:{tmp_path}"
+    pull.deliver()
+    assert {"plan", "apply"} <= set((tmp_path / "calls").read_text().split())
+    pull.merge()
+    apply_merged(team)
+    assert team.has("large")
