@@ -126,6 +126,13 @@ def split_instance(address: str) -> tuple[str, int | str | None]:
     return "".join(step[0] for step in modules)[1:], key
 
 
+def module_instance(address: str, module: str) -> str:
+    """Return the start of an object's address that names the instance of a module around it."""
+    steps = [step[0] for step in _STEP.finditer(f".{address}")]
+    depth = len(module.split("."))
+    return "".join(steps[: 2 * depth])[1:]  # each call has two steps: "module" and its name
+
+
 def _key(text: str | None) -> int | str | None:
     """Decode the text between the brackets of an instance key."""
     if text is None:

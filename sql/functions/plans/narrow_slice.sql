@@ -48,7 +48,8 @@ comment on function kl.narrow_slice(text, text, text[], text[]) is
 'Narrow the slice of a finished plan, so that it reserves only the plan''s changes and their
 dependencies.
 
-p_writes may have instances of its blocks. Its other objects stay visible to Terraform. Returns
-false if the objects that it reserves, or did before, have changed since it was created, or if the
-request is repeated: the plan must then be discarded.
+p_writes may have instances of its blocks. p_reads may have a block in one module instance: the
+objects in that instance then need no lock on the rest of the block. The slice''s other objects stay
+visible to Terraform. Returns false if the objects that it reserves, or did before, have changed
+since it was created, or if the request is repeated: the plan must then be discarded.
 Locks: state row. Raises: KL001, KL101, KL102, KL205, KL206.';

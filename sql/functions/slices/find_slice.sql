@@ -73,18 +73,8 @@ declare
     v_needed text[];  -- configuration paths
 begin
     if p_slice <> '' and not (kl_internal.require_slice(p_state_id, p_slice)).permanent then
-        v_needed := array(
-            select distinct unnest(d.config_paths)
-            from (
-                select distinct o.dependencies as digest
-                from kl_internal.open_objects(p_state_id, v_paths.writes) as o
-            ) as o
-            cross join lateral (
-                select d.config_paths
-                from kl_internal.dependency_sets as d
-                where d.state_id = p_state_id and d.digest = o.digest
-                offset 0  -- forces an index lookup, whatever the row estimates
-            ) as d
+        v_needed := kl_internal.whole_dependencies(
+            p_state_id, v_paths.writes, (kl_internal.require_slice(p_state_id, p_slice)).reads
         );
         v_paths.reads := v_paths.reads + kl_internal.config_instances(p_state_id, v_needed)
             - v_paths.writes;
@@ -92,6 +82,50 @@ begin
         v_paths.writes := v_paths.writes - kl_internal.paths_below('{output}');
     end if;
     return v_paths;
+end;
+$$;
+
+-- The configuration paths of the stored dependencies that a lock reserves with all their instances.
+--
+-- Terraform stores dependencies without keys, so only the configuration shows that one stays inside
+-- a module instance. A slice says so by reading module.m["a"].x.y. That address then stands for the
+-- dependency module.m.x.y, but only for the objects in module.m["a"].
+create or replace function kl_internal.whole_dependencies(
+    p_state_id uuid,
+    p_writes   kl_internal.paths,
+    p_reads    text[]
+)
+returns text[]
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    return array(
+        with narrowed as materialized (
+            select
+                kl_internal.config_path(given.address) as config_path,
+                kl_internal.paths_below(array_agg(module.address)) as module_instances
+            from unnest(p_reads) as given (address)
+            -- The address up to its last key, unless that is the resource's own.
+            cross join lateral substring(given.address from '^(.*\])\.[^\]]+$') as module (address)
+            where module.address is not null
+            group by 1
+        )
+        select distinct dependency.config_path
+        from (
+            select stored.dependencies as digest, array_agg(stored.path) as paths
+            from kl_internal.open_objects(p_state_id, p_writes) as stored
+            group by stored.dependencies
+        ) as written
+        cross join lateral (
+            select unnest(list.config_paths)
+            from kl_internal.dependency_sets as list
+            where list.state_id = p_state_id and list.digest = written.digest
+            offset 0  -- forces an index lookup, whatever the row estimates
+        ) as dependency (config_path)
+        left join narrowed on narrowed.config_path = dependency.config_path
+        where narrowed.config_path is null or not narrowed.module_instances @> all (written.paths)
+    );
 end;
 $$;
 

@@ -3,7 +3,7 @@
 An apply locks the slice that its plan has seen. The plan needed every block of the cut
 configuration, but many of them turn out not to change. So the apply reserves for writing only the
 instances that it must store, and for reading only their dependencies. Dependencies have no keys,
-and are reserved as whole blocks.
+and are reserved as whole blocks, except inside the instance of a module (module_reads.py).
 
 A plan of keyed blocks cannot know beforehand which instances it needs, so it takes no lock. If it
 turns out to need one that another run holds, the strategy plans again with a lock, which waits or
@@ -12,12 +12,13 @@ fails as any other.
 
 import re
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Final, Self
 
 from pyengine._workflows.configuration.addresses import Node, addresses, is_root_output, node_of
 from pyengine._workflows.configuration.cut import Cut
 from pyengine._workflows.configuration.units import is_keyed, unit_of
+from pyengine._workflows.planning.concurrency.module_reads import find_module_reads
 from pyengine._workflows.planning.orphans import Orphans
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import Round
@@ -41,6 +42,8 @@ class Reservation:
     # For some of those blocks, the only instances that it writes.
     instances: dict[Node, set[str]]
     reads: set[Node]
+    # For some of those blocks, their addresses in the only module instances that read them.
+    module_reads: dict[Node, set[str]] = field(default_factory=dict)
 
     @classmethod
     def whole(cls, cut: Cut) -> Self:
@@ -51,6 +54,16 @@ class Reservation:
         """Return the instances, and the other blocks."""
         keyed = [address for block in self.instances.values() for address in block]
         return sorted([*addresses(self.writes - self.instances.keys()), *keyed])
+
+    def read_addresses(self) -> list[str]:
+        """Return the dependencies in single module instances, and the other blocks.
+
+        The former may be written, too. The server locks a stored dependency whole if it is missing.
+        """
+        keyed = [address for block in self.module_reads.values() for address in block]
+        if len(keyed) > _MOST_INSTANCES:
+            return addresses(self.reads)
+        return sorted([*addresses(self.reads - self.module_reads.keys()), *keyed])
 
 
 def find_reservation(
@@ -98,7 +111,10 @@ def find_reservation(
     in_slice = cut.writes | cut.reads | cut.seen
     writes &= in_slice
     keyed = {node: instances[node] for node in (instances.keys() & writes) - unkeyed}
-    return Reservation(writes, keyed, (reads & in_slice) - (writes - keyed.keys()))
+    reads = (reads & in_slice) - (writes - keyed.keys())
+    written_blocks = [node for node in writes if node in configuration and not is_root_output(node)]
+    module_reads = find_module_reads(configuration, reads, written_blocks, keyed, needed)
+    return Reservation(writes, keyed, reads, module_reads)
 
 
 def find_keyed_data(root: RootModule, readers: set[Node]) -> set[Node]:
@@ -152,7 +168,7 @@ class Locking:
         """Find out whether a plan that took no lock needs something that another run is writing."""
         if cut.takes_lock:
             return Availability(must_wait=False, knows_instances=self._knows_instances)
-        needed = [*reservation.written_addresses(), *addresses(reservation.reads)]
+        needed = [*reservation.written_addresses(), *reservation.read_addresses()]
         with if_supported():
             is_locked = self._root.state.call(
                 "is_locked",
@@ -175,13 +191,12 @@ class Locking:
 
     def narrow(self, last: Round, reservation: Reservation) -> bool:
         """Narrow the slice of a round. Return False if a colleague's write has made it stale."""
-        writes, reads = reservation.written_addresses(), reservation.reads
+        writes, reads = reservation.written_addresses(), reservation.read_addresses()
         if not self._knows_instances:
-            writes, reads = addresses(reservation.writes), reads - reservation.writes
+            writes = addresses(reservation.writes)
+            reads = addresses(reservation.reads - reservation.writes)
         if not writes:
             return True  # there is nothing to apply, and a slice needs an address
         return bool(
-            self._root.state.call(
-                "narrow_slice", slice=last.run.name, writes=writes, reads=addresses(reads)
-            )
+            self._root.state.call("narrow_slice", slice=last.run.name, writes=writes, reads=reads)
         )
