@@ -18,15 +18,18 @@ SEEDS = range(int(os.environ.get("KL_TEST_INSTANCE_SEEDS", "2")))
 BINARIES = programs() | dict(zip(["oldest"], OLD_BINARIES, strict=False))
 
 ESTATE = """
-locals { entries = jsondecode(file("entries.json")) }
+locals {
+  entries = jsondecode(file("entries.json"))
+  repos   = { for name in fileset("repos", "*") : name => jsondecode(file("repos/${name}")) }
+}
 resource "restapi_object" "repo" {
-  for_each  = local.entries.repos
+  for_each  = local.repos
   path      = "/repos"
   force_new = [each.value.generation]
   data      = jsonencode({ id = each.key, value = each.value.topic })
 }
 resource "restapi_object" "access" {
-  for_each = local.entries.repos
+  for_each = local.repos
   path     = "/access"
   data = jsonencode({
     id    = restapi_object.repo[each.key].id
@@ -46,7 +49,7 @@ module "service" {
 }
 output "first_node" { value = restapi_object.node[0].data }
 output "images" { value = { for name, service in module.service : name => service.data } }
-output "repos" { value = keys(local.entries.repos) }
+output "repos" { value = keys(local.repos) }
 -- service/main.tf --
 terraform {
   required_providers {
@@ -63,6 +66,10 @@ resource "restapi_object" "task" {
   path = "/tasks"
   data = jsonencode({ id = restapi_object.role.id, value = var.image })
 }
+resource "restapi_object" "route" {
+  path = "/routes"
+  data = jsonencode({ id = var.name, value = sha1(restapi_object.task.data) })
+}
 output "data" { value = restapi_object.task.data }
 """
 EDITS = ("topic", "team", "generation", "new repo", "old repo", "node", "new node", "image")
@@ -78,6 +85,16 @@ def new_entries(size):
         "nodes": ["old"] * size,
         "services": {f"s{number}": "old" for number in range(size)},
     }
+
+
+def write_entries(terraform, entries):
+    """Write a file for each repository, and one for all other entries."""
+    for path in list(terraform.folder.glob("repos/*")):
+        path.unlink()
+    for name, repo in entries["repos"].items():
+        terraform.write(json.dumps(repo), f"repos/{name}")
+    others = {kind: entries[kind] for kind in ("nodes", "services")}
+    terraform.write(json.dumps(others), "entries.json")
 
 
 def edit(entries, kind, value, chance):
@@ -123,7 +140,7 @@ def test_the_live_objects_and_outputs_equal_those_of_terraform(binary, seed, tmp
         for terraform, cloud in zip((ours, theirs), clouds, strict=True):
             install_providers(terraform, "restapi")
             terraform.write(PROVIDER % cloud.url, "provider.tf")
-            terraform.write(json.dumps(entries), "entries.json")
+            write_entries(terraform, entries)
             write_version(terraform, ESTATE, 1)
             terraform.apply()
         run(ours, "plan -changed -refresh")
@@ -138,7 +155,7 @@ def test_the_live_objects_and_outputs_equal_those_of_terraform(binary, seed, tmp
         for step, kind in enumerate(chance.sample(EDITS, len(EDITS))):
             path = edit(entries, kind, f"v{step}", chance)
             for terraform in (ours, theirs):
-                terraform.write(json.dumps(entries), "entries.json")
+                write_entries(terraform, entries)
             # The cloud refuses only writes, and the provider cannot read a half-replaced object.
             events = ["nothing", "drift", *["refusal"] * (kind not in ("old repo", "generation"))]
             event = chance.choice(events)

@@ -14,7 +14,8 @@ call. A node is an item's address.
 - Values: `evaluation` computes simple expressions, with `variables` and `conversion`. A cut never
   depends on them.
 - Changes: `fingerprints` hashes the inputs of each block. `computed_paths`, `named_files` and
-  `data_files` connect blocks to the files that they read.
+  `data_files` connect blocks to the files that they read. `file_sets` and `listed_values` do so for
+  `fileset`.
 - Reads: `value_flow` follows an argument to its inputs, with `value_leaves`, `value_parts` and
   `function_reads`. `secret_flow` follows secrets with it.
 - Other states: `remote_states` finds the outputs that are read, and `remote_state_urls` the states.

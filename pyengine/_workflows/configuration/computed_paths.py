@@ -7,19 +7,24 @@ text. This module replaces such a pattern by the real paths.
 The hash of a wrong file would let kl skip a block whose real file was edited. So a path counts only
 if its value is exact in every instance of the block and of its module. Any other path keeps `ANY`,
 and its block is always planned.
+
+In a loop over `fileset`, a path is evaluated for each file that may match (listed_values.py).
 """
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
-from typing import TYPE_CHECKING, Final
+from itertools import islice
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyengine import hcl
 from pyengine._workflows.configuration.addresses import Node, parent
 from pyengine._workflows.configuration.evaluation import UNKNOWN, Value, Values, arguments
 from pyengine._workflows.configuration.expressions import ANY, FILE_CALL, MODULE
+from pyengine._workflows.configuration.file_sets import MAX_FILES, Listing
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.items import Item, UnreadableError
+from pyengine._workflows.configuration.listed_values import ListedValues, Superset, children
 from pyengine._workflows.configuration.syntax import NativeFile
 from pyengine._workflows.configuration.value_flow import native_texts
 from pyengine._workflows.configuration.variables import Variables
@@ -48,44 +53,83 @@ _SHADOWING: Final = re.compile(
 )
 
 
+class _Loop(NamedTuple):
+    """The head of a `for` expression or directive."""
+
+    names: list[str]
+    collection: str
+
+
+class _Call(NamedTuple):
+    """The call of a file function."""
+
+    function: str
+    # The path, or for `fileset` the whole call.
+    expression: str
+    # The loops around it, outermost first.
+    loops: Sequence[_Loop]
+
+
 class ComputedPaths:
     """Finds the files that the items of a configuration read with the given variables."""
 
     def __init__(self, configuration: Configuration, variables: Variables) -> None:
         self._configuration = configuration
-        self._root_values = Values(configuration, variables)
+        self._exact_values = Values(configuration, variables)
+        self._listed_values = ListedValues(configuration, variables)
         self._module_instances = cache(self._list_module_instances)
 
     def of_calls(self, node: Node, item: Item) -> Sequence[FileRead]:
-        """Return the files that an item's functions read."""
+        """Return the files that an item's functions read, except those of `listings`."""
         is_computed = any(ANY in pattern for _, pattern in item.files)
         calls = self._parse_calls(node, item) if is_computed else None
         if not calls:
-            return item.files
+            return [(function, path) for function, path in item.files if function != "fileset"]
 
         reads = []
-        for function, expression in calls:
+        for function, expression, loops in calls:
+            if function == "fileset":
+                continue
             # A block that tests for a file usually passes the path on, to a provider or a
             # downloaded module, so the content counts too.
             effective_function = "file" if function == "fileexists" else function
-            reads += [(effective_function, path) for path in self._paths(node, expression)]
-        # `fileset("", "*")` lists a directory, although its empty path names no file.
-        return [*reads, *(read for read in item.files if read[0] == "fileset")]
+            paths = _paths(self._evaluate(node, expression, loops))
+            reads += [(effective_function, path) for path in paths]
+        return reads
+
+    def listings(self, node: Node, item: Item) -> list[Listing] | None:
+        """Return the results of an item's calls of `fileset`, or None if any is unknown."""
+        if all(function != "fileset" for function, _ in item.files):
+            return []
+        calls = self._parse_calls(node, item)
+        if not calls:
+            return None
+
+        found = {}
+        for function, expression, loops in calls:
+            if function != "fileset":
+                continue
+            for value in self._evaluate(node, expression, loops):
+                if not isinstance(value, Superset) or value.listing is None:
+                    return None
+                found[value.listing.file_set] = value.listing
+        return list(found.values())
 
     def of_argument(self, node: Node, name: str) -> Sequence[FileRead]:
         """Return the files that an optional argument of a resource names."""
         given = arguments(self._configuration.module(node.module), node.key)
-        return [("file", path) for path in self._paths(node, given.get(name, "null"))]
+        values = self._evaluate(node, given.get(name, "null"))
+        return [("file", path) for path in _paths(values)]
 
     def of_expression(self, node: Node, expression: str) -> list[str] | None:
         """Return the paths that an expression in an item has, or None if they are not certain."""
         texts = native_texts(self._configuration, node)
         if not texts or any(map(_SHADOWING.search, texts)):
             return None
-        paths = self._paths(node, f"({expression}\n)")
+        paths = _paths(self._evaluate(node, f"({expression}\n)", is_exact=True))
         return None if any(ANY in path for path in paths) else paths
 
-    def _parse_calls(self, node: Node, item: Item) -> list[tuple[str, str]] | None:
+    def _parse_calls(self, node: Node, item: Item) -> list[_Call] | None:
         """Return each file function in an item, with the expression of its path.
 
         Returns None if that list could be wrong or incomplete, as for an overridden block.
@@ -105,37 +149,64 @@ class ComputedPaths:
         agrees_with_plain_scan = len(calls) == len(FILE_CALL.findall(text))
         return calls if agrees_with_plain_scan and not _SHADOWING.search(text) else None
 
-    def _paths(self, node: Node, expression: str) -> list[str]:
-        """Return the paths that an expression has in all instances of an item."""
-        paths = set()
-        for value in self._evaluate(node, expression):
-            if value in (None, ""):  # an optional file that is not set
-                continue
-            if not isinstance(value, str) or MODULE in value:
-                return [ANY]
-            paths.add(value)
-        return sorted(paths)
+    def _evaluate(
+        self, node: Node, expression: str, loops: Sequence[_Loop] = (), *, is_exact: bool = False
+    ) -> Iterator[Value]:
+        """Yield the value of an expression in each instance of an item and of its module.
 
-    def _evaluate(self, node: Node, expression: str) -> Iterator[Value]:
-        """Yield the value of an expression in each instance of an item and of its module."""
-        for module in self._module_instances(node.module):
-            value = module.of(expression)
-            if value is not UNKNOWN:  # it depends on neither `each` nor `count`
-                yield value
+        With `is_exact`, the result of `fileset` is unknown, since a listing may have extra files.
+        """
+        for module in self._module_instances(node.module, is_exact=is_exact):
+            values = _in_loops(module, expression, loops)
+            if UNKNOWN not in values:  # they depend on neither `each` nor `count`
+                yield from values
                 continue
             # An argument of a module call gets `each` and `count` from that call.
             block = parent(node.called_module) if node.kind == "argument" else node
             given = arguments(self._configuration.module(node.module), block.key)
             # Terraform also validates a block without instances, and may then read the file.
             for instance in list(module.instances(given)) or [module]:
-                yield instance.of(expression)
+                yield from _in_loops(instance, expression, loops)
 
-    def _list_module_instances(self, module: str) -> list[Values]:
-        return list(self._root_values.in_module(module, with_disabled=True))
+    def _list_module_instances(self, module: str, *, is_exact: bool) -> list[Values]:
+        root_values = self._exact_values if is_exact else self._listed_values
+        return list(root_values.in_module(module, with_disabled=True))
 
 
-def _file_calls(root: "Syntax", text: bytes) -> Iterator[tuple[str, str]]:
-    """Yield the name and the first argument of each call of a file function."""
+def _paths(values: Iterable[Value]) -> list[str]:
+    """Return the distinct paths among some values, or `ANY` if one of them is not a path."""
+    paths = set()
+    for value in values:
+        if value in (None, ""):  # an optional file that is not set
+            continue
+        if not isinstance(value, str) or MODULE in value:
+            return [ANY]
+        paths.add(value)
+    return sorted(paths)
+
+
+def _in_loops(values: Values, expression: str, loops: Sequence[_Loop]) -> list[Value]:
+    """Return the values that an expression has in the iterations of the loops around it."""
+    value = values.of(expression)
+    if value is not UNKNOWN or not loops or not isinstance(values, ListedValues):
+        return [value]
+    iterations = list(islice(_iterations(values, loops), MAX_FILES + 1))
+    if len(iterations) > MAX_FILES:
+        return [UNKNOWN]
+    return [iteration.of(expression) for iteration in iterations]
+
+
+def _iterations(values: ListedValues, loops: Sequence[_Loop]) -> Iterator[ListedValues]:
+    if not loops:
+        yield values
+        return
+    outermost, *inner = loops
+    for iteration in values.iterations(outermost.names, values.of(outermost.collection)):
+        yield from _iterations(iteration, inner)
+
+
+def _file_calls(root: "Syntax", text: bytes) -> Iterator[_Call]:
+    """Yield each call of a file function."""
     todo = [root]
     while todo:
         syntax = todo.pop()
@@ -143,6 +214,28 @@ def _file_calls(root: "Syntax", text: bytes) -> Iterator[tuple[str, str]]:
         if syntax.type != "function_arguments" or syntax.parent is None:
             continue
         if call := FILE_CALL.match(text, syntax.parent.start_byte):
-            start, end = syntax.named_children[0].byte_range
-            # Only between parentheses may an expression have line breaks.
-            yield call[1].decode(), f"({text[start:end].decode(errors='replace')}\n)"
+            function = call[1].decode()
+            evaluated = syntax.parent if function == "fileset" else syntax.named_children[0]
+            yield _Call(function, _expression(evaluated, text), _loops_around(syntax, text))
+
+
+def _loops_around(syntax: "Syntax", text: bytes) -> list[_Loop]:
+    """Return the loops whose names are visible at a node, outermost first."""
+    loops: list[_Loop] = []
+    while syntax.parent is not None:
+        for head in children(syntax.parent, "for_intro", "template_for_start"):
+            if head == syntax:  # the collection is evaluated outside its loop
+                continue
+            names = [_source(name, text).strip() for name in children(head, "identifier")]
+            loops.insert(0, _Loop(names, _expression(children(head, "expression")[0], text)))
+        syntax = syntax.parent
+    return loops
+
+
+def _expression(syntax: "Syntax", text: bytes) -> str:
+    # Only between parentheses may an expression have line breaks.
+    return f"({_source(syntax, text)}\n)"
+
+
+def _source(syntax: "Syntax", text: bytes) -> str:
+    return text[syntax.start_byte : syntax.end_byte].decode(errors="replace")

@@ -12,7 +12,7 @@ values.
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Self
 
 import msgspec
 
@@ -114,7 +114,7 @@ class Values:
         assignment = _parts(body)[0]
         return self._value(_parts(assignment)[-1])
 
-    def instances(self, given: Mapping[str, str]) -> Iterator["Values"]:
+    def instances(self, given: Mapping[str, str]) -> Iterator[Self]:
         """Yield the values in each instance of the block whose `arguments` are given.
 
         If the instance keys are unknown, there is one instance, with UNKNOWN `each` and `count`.
@@ -132,7 +132,7 @@ class Values:
                 bindings = [{"count": {"index": index}} for index in range(count)]
         return (replace(self, bound=bound) for bound in bindings)
 
-    def in_module(self, module: str, *, with_disabled: bool = False) -> Iterator["Values"]:
+    def in_module(self, module: str, *, with_disabled: bool = False) -> Iterator[Self]:
         """Yield the values in each instance of a module. `self` must be the root module's values.
 
         Set `with_disabled` to count a call with no instances, such as `count = 0`, as one instance.
@@ -146,7 +146,7 @@ class Values:
             if with_disabled and not callers:
                 callers = [outer]
             for caller in callers:
-                yield Values(self.configuration, self.variables, module, caller)
+                yield replace(self, module=module, caller=caller, bound={}, known={})
 
     def source_of(self, module: str) -> tuple[Value, Value]:
         """Return `source` and `version` of a module's call, each a string or UNKNOWN.
@@ -206,7 +206,7 @@ class Values:
         return UNKNOWN
 
     def _call(self, function: str, values: Sequence[Value]) -> Value:
-        """Return the result of a function. `_Types` overrides this."""
+        """Return the result of a function. Subclasses know other functions."""
         return call(function, values)
 
     def _conditional(self, parts: Sequence["Syntax"]) -> Value:

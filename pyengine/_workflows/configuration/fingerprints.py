@@ -36,6 +36,7 @@ from pyengine._workflows.configuration.expressions import (
     LOCATION,
     literal_paths,
 )
+from pyengine._workflows.configuration.file_sets import Listing
 from pyengine._workflows.configuration.graph import ORDER, Configuration, Edge
 from pyengine._workflows.configuration.items import STATEMENTS, Item
 from pyengine._workflows.configuration.named_files import NamedFiles, content_digest
@@ -101,6 +102,8 @@ class Fingerprints:
         self._used: set[Node] = set()
         # For each hashed file, its `stamp` at that time and the items that read it.
         self._files: dict[Path, tuple[object, set[Node]]] = {}
+        # The hashed results of each item's calls of `fileset`.
+        self._listings: dict[Node, list[Listing]] = {}
         settings = [
             node for node in configuration.root("terraform") if node.key != "terraform.backend"
         ]
@@ -162,12 +165,21 @@ class Fingerprints:
         """Return the files that the fingerprints so far have read, or looked for."""
         return set(self._files)
 
+    @property
+    def patterns(self) -> set[Path]:
+        """Return the absolute patterns of `fileset` that the fingerprints so far have searched."""
+        listings = (listing for of_item in self._listings.values() for listing in of_item)
+        return {listing.file_set.absolute_pattern for listing in listings}
+
     def users_of_written_files(self) -> set[Node]:
-        """Return the items that read a file which was written since it was hashed."""
+        """Return the items that read a file which was written or added since they were hashed."""
         users: set[Node] = set()
         for path, (stamp_when_hashed, nodes) in self._files.items():
             if stamp(path) != stamp_when_hashed:
                 users.update(nodes)
+        for node, listings in self._listings.items():
+            if any(listing.is_outdated() for listing in listings):
+                users.add(node)
         return users
 
     def _waits_for_indirect_changes(self, node: Node) -> bool:
@@ -312,7 +324,22 @@ class Fingerprints:
                 return f"{show(node)} calls {function}()"
         if item.fact("location") is not None:
             inputs.append(self._surroundings.location)
-        return self._add_files(node, self._computed_paths.of_calls(node, item), inputs)
+        volatile = self._add_files(node, self._computed_paths.of_calls(node, item), inputs)
+        return volatile or self._add_listings(node, item, inputs)
+
+    def _add_listings(self, node: Node, item: Item, inputs: list[object]) -> str | None:
+        """Add the names that `fileset` returns, and the content, which a provider may read."""
+        listings = self._computed_paths.listings(node, item)
+        if listings is None:
+            return f"{show(node)} calls fileset() for files that kl cannot list"
+        for listing in listings:
+            paths = listing.paths
+            for path in paths:
+                self._watch_file(path, node)
+            inputs.append((listing.names, [self._digest_of(path) for path in paths]))
+        if listings:
+            self._listings[node] = listings
+        return None
 
     def _add_file_argument(self, node: Node, inputs: list[object]) -> str | None:
         """Add the file that the provider reads for a resource in `Surroundings.settled`."""
@@ -327,7 +354,7 @@ class Fingerprints:
     ) -> str | None:
         """Add the content of files. `reads` has pairs of a file function and a path pattern."""
         for function, pattern in reads:
-            if ANY in pattern or function == "fileset":
+            if ANY in pattern:
                 return f"{show(node)} reads a computed path that kl cannot evaluate"
             path = literal_path(self._configuration, node.module, pattern)
             try:

@@ -4,13 +4,15 @@ An edit of any other file, such as a README, cannot be the cause of a planned ch
 lock file count, because `init` edits it.
 """
 
-from collections.abc import Collection, Container
+from collections.abc import Collection, Container, Iterator
 from pathlib import Path
 from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node
+from pyengine._workflows.configuration.computed_paths import ComputedPaths
 from pyengine._workflows.configuration.data_files import find_named
 from pyengine._workflows.configuration.expressions import CONFIGURATION
+from pyengine._workflows.configuration.file_sets import Listing
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.variables import Variables
 
@@ -43,7 +45,26 @@ def find_inputs(
             others.append(path)
     if others:
         found |= find_named(configuration, variables, others, nodes)
+        for listing in _listings(configuration, variables, nodes):
+            # A listed file may be a symbolic link to the edited one.
+            found |= {path.resolve() for path in listing.paths}.intersection(others)
+            found.update(filter(listing.file_set.matches, others))
     return found
+
+
+def _listings(
+    configuration: Configuration, variables: Variables, nodes: Container[Node] | None
+) -> Iterator[Listing]:
+    """Yield the results of the items' calls of `fileset`, where kl can evaluate them."""
+    readers = set()
+    for module in configuration.modules:
+        for file in configuration.module(module).files:
+            readers |= {Node(module, key) for key, _ in file.read_files}
+    computed_paths = ComputedPaths(configuration, variables)
+    for node in readers:
+        if nodes is None or node in nodes:
+            for item in configuration.items(node):
+                yield from computed_paths.listings(node, item) or ()
 
 
 def _declaring_files(configuration: Configuration, nodes: Container[Node] | None) -> set[Path]:

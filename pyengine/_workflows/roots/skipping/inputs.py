@@ -77,6 +77,8 @@ class Inputs:
     versions: Mapping[str, str] = field(default_factory=dict)
     # The files that blocks read, as with `file()`.
     files: set[Path] = field(default_factory=set)
+    # The absolute patterns that blocks search with `fileset()`.
+    patterns: set[Path] = field(default_factory=set)
     # The types of the blocks that `find_lookups` returns.
     lookups: frozenset[str] = frozenset()
 
@@ -132,6 +134,7 @@ def read_inputs(
         lock_file=content_digest(root.directory / LOCK_FILE),
         versions={source: provider.version for source, provider in locked.items()},
         files=fingerprints.files,
+        patterns=fingerprints.patterns,
         lookups=frozenset(node.type for node in lookups),
     )
 
@@ -238,11 +241,8 @@ def find_hidden_input(
     if any(checkout.module(name).sources != configuration.module(name).sources for name in local):
         return f"{module.binary.name} reads different configuration files than kl expected"
 
-    for path in sorted(of_initialized.files - of_checkout.files):
-        if not path.is_relative_to(module.binary.data / "modules"):
-            # The name of a missing file may be a secret, as in `try(file(var.key), var.key)`.
-            name = os.path.relpath(path, module.directory) if stamp(path) else "a missing file"
-            return f"a downloaded module reads {name}"
+    if reason := _find_hidden_file(of_checkout, module, of_initialized):
+        return reason
 
     for node in configuration.nodes():
         if node.module in local:
@@ -255,6 +255,22 @@ def find_hidden_input(
     for node in configuration.nodes("data"):
         if node.type in of_initialized.lookups and _names_local_file(module.directory, node, plan):
             return f"{show(node)} may read a local file or a state"
+    return None
+
+
+def _find_hidden_file(
+    of_checkout: Inputs, module: RootModule, of_initialized: Inputs
+) -> str | None:
+    """Describe a file outside the downloaded modules that only they read, or search for."""
+    downloads = module.binary.data / "modules"
+    for path in sorted(of_initialized.files - of_checkout.files):
+        if not path.is_relative_to(downloads):
+            # The name of a missing file may be a secret, as in `try(file(var.key), var.key)`.
+            name = os.path.relpath(path, module.directory) if stamp(path) else "a missing file"
+            return f"a downloaded module reads {name}"
+    for pattern in of_initialized.patterns - of_checkout.patterns:
+        if not pattern.is_relative_to(downloads):
+            return "a downloaded module calls fileset() outside its own directory"
     return None
 
 
