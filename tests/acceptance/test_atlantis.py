@@ -89,3 +89,15 @@ def test_it_uses_the_projects_version_and_variable_file(team, tmp_path):
     pull.merge()
     apply_merged(team)
     assert team.has("large")
+
+
+@pytest.mark.costly
+def test_a_stacked_pull_request_does_not_restore_what_its_parent_has_removed(team):
+    parent, child = Pull(team, 1, *LAST_KEY), Pull(team, 2, "web.tf", "", 'R "web" {}')
+    parent.deliver()
+    child.clone.shell(f"git pull -q --rebase {parent.clone.folder} topic")
+    parent.clone.shell("git checkout -q topic")
+    parent.clone.commit("repos.yml", "last: x", "other: x")
+    parent.deliver()
+    child.deliver()
+    assert not team.has('"last"')

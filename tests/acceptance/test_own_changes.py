@@ -129,11 +129,12 @@ def test_a_plan_of_only_reverts_is_empty_on_a_branch(folder, backend):
 
 @pytest.mark.costly
 def test_an_emptied_plan_writes_the_branchs_own_output(folder, backend):
-    team, _ = with_guest(folder, backend, SEATS + 'output "port" { value = 1 }')
+    team, _ = with_guest(folder, backend, SEATS + 'output "port" { value = 1 }\n')
     bob, carol = team.clone("bob"), team.clone("carol")
     bob.edit("web.tf", "value = 1", "value = 2")
     bob.commit("web.tf", "", 'output "ann" { value = T.seat["ann"].input }')
     carol.commit("web.tf", "", 'output "cy" { value = T.seat["cy"].input }')
+    carol.kl("plan -changed -skip-reverts -detailed-exitcode", 2)
     carol.kl(SKIP)
     assert backend.get().json()["outputs"]["cy"]["value"] == "old-cy"
     bob.kl(SKIP)
@@ -206,3 +207,45 @@ def test_a_stale_submodule_lacks_the_edits_of_a_contained_commit(folder, backend
     bob.shell(f"{git} submodule -q update")
     bob.kl(APPLY)
     assert team.has("new_team")
+
+
+@pytest.mark.costly
+def test_the_default_branch_writes_an_output_beside_a_revert(folder, backend):
+    team, _ = with_guest(folder, backend)
+    team.main.commit("web.tf", "", 'output "cy" { value = T.seat["cy"].input }')
+    team.main.kl(SKIP)
+    assert backend.get().json()["outputs"]["cy"]["value"] == "old-cy"
+    assert team.has("guest")
+
+
+@pytest.mark.costly
+def test_an_own_edit_that_a_colleague_has_overwritten_is_not_left_out(folder, backend):
+    team, alice = with_guest(folder, backend)
+    team.main.commit("web.tf", "old-web", "new-web")
+    team.main.kl("apply -auto-approve")
+    assert "cannot leave out" in alice.kl(SKIP, 1)
+
+
+@pytest.mark.costly
+def test_a_removal_from_a_branch_that_was_applied_at_a_desk_is_not_left_out(folder, backend):
+    _, alice = with_guest(folder, backend)
+    alice.edit("seats.yml", GUEST, "# none")
+    alice.shell("commit amended --amend")
+    alice.terraform.variables.update(KL_ACTOR="bot", PULL_NUM="1", HEAD_BRANCH_NAME="alice")
+    assert "cannot leave out" in alice.kl(SKIP, 1)
+
+
+@pytest.mark.costly
+def test_the_base_of_a_declared_root_has_its_variables(folder, backend):
+    text = 'variable "stage" { default = "" }' + SEATS.replace("each.value", "var.stage")
+    team, _ = with_guest(folder, backend, text)
+    table = f'name = "prod"\naddress = "{backend.address}"\nvariables = {{ stage = "" }}'
+    team.main.commit(".kl.toml", "", f"[[root]]\n{table}")
+    bob = team.clone("bob")
+    bob.terraform.variables["KL_STATE_URL"] = backend.server.url
+    bob.commit("seats.yml", "ann: old-ann", "ann: unused")
+    assert "warning" not in bob.kl(f"{SKIP} -root=prod")
+    for line in (f"{APPLY} -root=prod", f"{APPLY} -recursive"):
+        printed = bob.kl(line, 1)
+        assert "run: kl apply -root=prod '-target=" in printed
+        assert "TF_VAR_" not in printed

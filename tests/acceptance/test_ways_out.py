@@ -91,3 +91,13 @@ def test_a_stop_in_a_shallow_clone_names_that_cause(team):
     bob.shell("git update-ref -d refs/remotes/origin/main")
     bob.commit("hook.tf", "alice-hook", "bob-hook")
     assert "this clone is shallow" in bob.kl(SKIP, 1)
+
+
+@pytest.mark.costly
+def test_a_checkout_that_lacks_a_fetched_merge_gets_no_command(team):
+    bob = team.clone("bob")
+    team.merge(applied(team, "alice", "hook.tf", "old-hook", "alice-hook"), squash=True)
+    bob.shell("git fetch -q")
+    printed = bob.kl(APPLY, 1)
+    assert "update the checkout" in printed
+    assert "-target" not in printed

@@ -71,7 +71,7 @@ class Engineer:
 
     def follow(self, printed, work):
         """Run the command that a stop has printed for some merged or abandoned work."""
-        (line,) = re.findall(rf"(?m)^kl: only if .*{work}.* abandoned, run: kl (.*)", printed)
+        (line,) = re.findall(rf"(?m)^kl: only if .*{work}.* checkout, run: kl (.*)", printed)
         return self.kl(f"{line} -auto-approve")
 
     def shell(self, script):

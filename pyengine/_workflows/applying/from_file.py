@@ -150,14 +150,14 @@ def _recall_reverts(root: RootModule, plan: Plan, manifest: Manifest) -> list[Re
     reverts = [Revert(run, saved[run.run_id]) for run in runs if run.run_id in saved]
     if objects is None:
         return reverts
-    return with_superseded(set(filter(objects.get, objects)), only_for(objects, reverts))
+    return with_superseded(set(manifest.superseded_objects), only_for(set(objects), reverts))
 
 
 def _report_ways_out(
     root: RootModule, plan: Plan, manifest: Manifest, reverts: Sequence[Revert]
 ) -> None:
     tree = root.work_tree
-    if tree is None or tree.commit != manifest.commit:
+    if tree is None or tree.commit != manifest.commit or manifest.variable_flags is None:
         notices = ["a saved plan keeps the reverts of the checkout that made it; plan again"]
     elif tree.stale_submodules:
         notices = ["a submodule is outdated; run git submodule update --recursive, and plan again"]

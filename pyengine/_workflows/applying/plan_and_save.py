@@ -69,7 +69,7 @@ def plan_and_save(
         root.reporter.notice(_predict(warning))
     if out:
         _save(root, planned, planner.fallback, request, out)
-    return CHANGES if planned.last.has_changes else 0
+    return CHANGES if planned.last.has_changes or planned.has_pending_outputs else 0
 
 
 def _predict(warning: Objection) -> str:

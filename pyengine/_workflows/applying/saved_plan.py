@@ -24,6 +24,7 @@ from pyengine._workflows.configuration.fingerprints import Fingerprints, Surroun
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning import inventory
 from pyengine._workflows.planning.concurrency.reverts.last_runs import is_encrypted
+from pyengine._workflows.planning.concurrency.reverts.search import objects_of
 from pyengine._workflows.planning.concurrency.reverts.source import Source
 from pyengine._workflows.planning.concurrency.reverts.ways_out import repeat_variables
 from pyengine._workflows.planning.entry import Planned
@@ -83,11 +84,14 @@ class Manifest(Struct, frozen=True):
     source: Source | None = None
     # `Revert.is_missing` for the ID of each run that the plan may undo. None: that is not known.
     reverted_runs: dict[str, bool] | None = None
-    # `Revert.is_superseded` for each object that the plan may revert. The other changes are the
-    # branch's own. None: all objects of those runs count.
-    reverted_objects: dict[str, bool] | None = None
+    # The objects that the plan may revert. None: all objects of those runs count.
+    reverted_objects: list[str] | None = None
+    # Those with `Revert.is_superseded`.
+    superseded_objects: list[str] = []
     # For a saved plan: its variable flags without their values, for the commands in notices.
-    variable_flags: list[str] = []
+    variable_flags: list[str] | None = None
+    # With -skip-reverts: the instances that the plan has not seen, and that its outputs must not.
+    hidden: list[str] = []
     # With -skip-reverts: the IDs of the runs whose changes the outputs must keep.
     skipped_runs: list[str] | None = None
     # kl has narrowed the plan with -target, of which Terraform's apply would warn.
@@ -123,11 +127,11 @@ def describe(
         skipped_runs=planned.skipped_runs,
         has_own_targets=bool(last.cut and last.cut.targets),
         reverted_runs={revert.run.run_id: revert.is_missing for revert in planned.reverts},
-        reverted_objects={
-            address: revert.is_superseded
-            for revert in planned.reverts
-            for address in revert.run.addresses
-        },
+        reverted_objects=sorted(objects_of(planned.reverts)),
+        superseded_objects=sorted(
+            objects_of(each for each in planned.reverts if each.is_superseded)
+        ),
+        hidden=list(last.cut.hidden) if last.cut and last.cut.skips_reverts else [],
     )
 
 
@@ -210,7 +214,7 @@ def save(
     names += manifest.outputs
     inputs = inputs_of_outputs(root, names, flags) if names else {}
     manifest = msgspec.structs.replace(
-        manifest, output_inputs=inputs, variable_flags=repeat_variables(flags)
+        manifest, output_inputs=inputs, variable_flags=repeat_variables(root, flags)
     )
 
     if zipfile.is_zipfile(plan):
@@ -229,6 +233,8 @@ def save(
             reads=None,
             inventory=None,
             reverted_objects=None,
+            superseded_objects=[],
+            hidden=[],
             block_texts=None,
         )
         if public.source and public.source.uncommitted:  # a secret could be guessed from a hash

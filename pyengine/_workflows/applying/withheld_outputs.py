@@ -118,8 +118,8 @@ class WithheldOutputs:
         last = None
         try:
             removed = wanted.difference(root.configuration.root("output"))
-            request = Request("apply", flags, skip_reverts=manifest.skipped_runs is not None)
-            strategy = NamedScope(root, Orphans(root), Scope(wanted - removed, removed), request)
+            scope, request = Scope(wanted - removed, removed), Request("apply", flags)
+            strategy = NamedScope(root, Orphans(root), scope, request, hidden=manifest.hidden)
             last = Planner(root, quiet=True).plan(strategy)
         except (KilolockError, PlanFailedError):
             if strategy:

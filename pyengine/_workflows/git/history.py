@@ -80,6 +80,18 @@ def find_unmerged(tree: WorkTree, branches: Collection[Branch]) -> dict[Branch, 
     return unseen
 
 
+def merged_commits(tree: WorkTree, limit: int) -> list[str]:
+    """Return the first-parent commits of the branch that the checked-out commit merges, if any."""
+    branch = f"{tree.commit}^1..{tree.commit}^2"
+    return words(tree.top, "rev-list", "--first-parent", f"--max-count={limit}", branch, "--")
+
+
+def find_newer_target(tree: WorkTree) -> str | None:
+    """Return the last commit of the target branch, unless the checkout contains it."""
+    found = words(tree.top, "rev-parse", "--verify", tree.target) if tree.target else []
+    return found[0] if found and found[0] != tree.merge_base else None
+
+
 def may_be_behind(tree: WorkTree, moment: datetime) -> bool:
     """Return whether a pull may bring commits: git has some, or has not fetched since a moment."""
     for ref in filter(None, (tree.target, "@{upstream}")):

@@ -84,6 +84,8 @@ class Planned:
     source: Source | None
     # With -skip-reverts: the IDs of the runs whose changes it has left alone.
     skipped_runs: list[str] | None
+    # With -skip-reverts: the apply changes an output that Terraform's plan does not show.
+    has_pending_outputs: bool
 
 
 class NewPlan(Case):
@@ -137,6 +139,7 @@ def plan_request(planner: Planner, request: Request) -> Planned:
         reverts,
         source=describe_source(root, variables, last) if request.will_apply else None,
         skipped_runs=sorted(skipped.run_ids) if skipped else None,
+        has_pending_outputs=bool(skipped and skipped.has_pending_outputs),
     )
     record_clean_plan(root, variables, last, strategy.coverage(last), seen_no)
     planned.notices.extend(warn_of_reverted_drift(root, last.plan))
@@ -187,7 +190,7 @@ def _judge_reverts(
     if reverts and describe_work(root).is_default_job:
         reverts = with_superseded(origins.find_superseded(changes), reverts)
     stopping = [revert for revert in reverts if revert.stops_apply]
-    ways_out = name_ways_out(root, repeat_variables(request.flags), stopping, changes)
+    ways_out = name_ways_out(root, repeat_variables(root, request.flags), stopping, changes)
     return reverts, warn_of_reverts(reverts) + ways_out
 
 

@@ -52,6 +52,8 @@ class RootModule:
         self.runs = Runs(binary.data, self.state)
         self.pull_request = find_pull_request(os.environ)
         self.replays = Replays()
+        # The variable flags that .kl.toml declares for this root module.
+        self.declared_flags = flags.of_selected_root()
         binary.variables.update(dict.fromkeys(flags.VARIABLES))  # flags.collect reads them
 
     @classmethod

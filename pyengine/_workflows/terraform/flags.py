@@ -1,5 +1,6 @@
 """Terraform's flags for a plan or an apply, from the command line and from TF_CLI_ARGS."""
 
+import json
 import os
 import shlex
 from collections.abc import Iterator, Sequence
@@ -64,6 +65,12 @@ def _explain_refusal(command: str, name: str, place: str) -> str:
 def from_environment(command: str) -> list[str]:
     """Return the flags that Terraform adds to a command from TF_CLI_ARGS."""
     return [*_read(f"TF_CLI_ARGS_{command}"), *_read("TF_CLI_ARGS")]
+
+
+def of_selected_root() -> list[str]:
+    """Return the flags that -root or `kl env` has taken from .kl.toml."""
+    added = json.loads(os.environ.get(ADDED) or "{}", parse_float=str)
+    return shlex.split(added.get("TF_CLI_ARGS_plan", ""))
 
 
 def of_init() -> list[str]:

@@ -29,7 +29,7 @@ def changes_state(plan: Plan) -> bool:
 def find_state_changes(plan: Plan) -> Iterator[PlannedChange]:
     """Yield the changes that the stored state does not have yet."""
     for change in plan.changes:
-        is_new_output = change.node.kind == "output" and _changes_output(change)
+        is_new_output = change.node.kind == "output" and changes_output(change)
         if is_new_output or (change.is_managed and _changes_object(plan, change)):
             yield change
 
@@ -56,7 +56,8 @@ def planned_values(change: PlannedChange) -> Json:
     return change.after
 
 
-def _changes_output(change: PlannedChange) -> bool:
+def changes_output(change: PlannedChange) -> bool:
+    """Return whether the known parts of a planned output differ from the stored one."""
     if change.actions == ("delete",):
         return change.before is not None
     planned = change.after[1] if isinstance(change.after, list) else change.after

@@ -25,16 +25,17 @@ from pyengine._workflows.text import shorten
 class Bystanders:
     """The instances outside the scope that a plan neither destroys nor creates."""
 
-    def __init__(self, root: RootModule, request: Request, scope: Scope) -> None:
+    def __init__(
+        self, root: RootModule, request: Request, scope: Scope, hidden: Sequence[str]
+    ) -> None:
+        """`hidden` has the instances that -skip-reverts has hidden from the preceding plan."""
         self._configuration = root.configuration
         is_allowed = ALLOW_REVERTS in root.invocation.overrides
         self.are_spared = is_allowed and bool(request.targets) and not request.with_dependents
         # Targets can drop an output from the plan, so a scope of outputs only hides instances.
         has_only_outputs = all(map(is_root_output, scope.nodes | scope.removed))
-        computes_outputs = request.skip_reverts and has_only_outputs and not request.files
-        self._hides = self.are_spared or computes_outputs
         self._excludes = self.are_spared and not has_only_outputs
-        self._hidden: set[str] = set()
+        self._hidden = set(hidden)
         self._excluded: set[str] = set()
         # The stored siblings of the excluded instances.
         self.targets: set[str] = set()
@@ -50,7 +51,7 @@ class Bystanders:
 
     def spare(self, plan: Plan, outside: Sequence[PlannedChange]) -> bool:
         """Find the bystanders among the changes outside the scope. Return whether any is new."""
-        if not self._hides:
+        if not self.are_spared:
             return False
         known = self._hidden | self._excluded
         for change in outside:

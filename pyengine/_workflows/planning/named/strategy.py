@@ -66,10 +66,12 @@ class NamedScope:
         scope: Scope,
         request: Request,
         inputs: Iterable[Node] = (),
+        hidden: Sequence[str] = (),
     ) -> None:
         """Start with a scope. Raises `invalid_request` if -replace names an object outside it.
 
         `inputs` has the local values, variables and the like that may have been edited, too.
+        `hidden` has the instances that the plan must not see.
         """
         self.root, self.orphans, self.scope = root, orphans, scope
         self._request, self.flags = request, list(request.flags)
@@ -88,7 +90,7 @@ class NamedScope:
         self._written_files = WrittenFiles(root.configuration)
         self._locking = Locking(root, self.flags)
         self._stale_plans = 0
-        self._bystanders = Bystanders(root, request, scope)
+        self._bystanders = Bystanders(root, request, scope, hidden)
 
         self._input_dependents: dict[Node, Impact] = {}
         for source in sorted(inputs):

@@ -68,7 +68,8 @@ def find_stop(
 def _find_doubt(root: RootModule, variables: Variables, skipped: SkippedReverts) -> str | None:
     """Say why the user may have meant one of the changes that are left out."""
     if root.work_tree and not skipped.origins.is_on_branch:
-        return "a commit of the default branch may be meant to undo that work"
+        doubt = "a commit of the default branch may be meant to undo that work"
+        return None if skipped.has_pending_outputs else doubt
 
     objects = objects_of(skipped.reverts)
     inputs = _find_inputs(root, skipped.changes)
@@ -100,9 +101,11 @@ def _find_given_variables(root: RootModule, variables: Variables) -> set[Node]:
     environment = root.binary.environment()  # with the values from prompts
     given = {name.removeprefix("TF_VAR_") for name in environment if name.startswith("TF_VAR_")}
     for path, assigned in variables.files.items():
-        if not git.tracks(root.directory, path):
+        is_declared = path.is_relative_to(root.binary.data)  # kl has generated it from .kl.toml
+        if not (is_declared or git.tracks(root.directory, path)):
             given.update(assigned)
-    return {Node("", f"var.{name}") for name in given | variables.flagged}
+    given |= variables.flagged - Variables(root.directory, root.declared_flags).flagged
+    return {Node("", f"var.{name}") for name in given}
 
 
 def _name_remaining(skipped: SkippedReverts, last: Round, reverts: Sequence[Revert]) -> str:

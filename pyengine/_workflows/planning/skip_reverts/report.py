@@ -59,7 +59,7 @@ def ways_out(
     branches = {name_work(revert.run) for revert in causes}
     related = [revert for revert in skipped.reverts if name_work(revert.run) in branches]
     changes = [*skipped.changes.values(), *remaining]
-    return name_ways_out(root, repeat_variables(request.flags), [*causes, *related], changes)
+    return name_ways_out(root, repeat_variables(root, request.flags), [*causes, *related], changes)
 
 
 def _name_left_out(skipped: SkippedReverts) -> Iterator[str]:

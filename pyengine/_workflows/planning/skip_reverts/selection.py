@@ -40,6 +40,7 @@ from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import Round
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.plan import Plan, PlannedChange
+from pyengine._workflows.terraform.state_changes import changes_output
 from pyengine.errors import KilolockError
 
 
@@ -71,6 +72,8 @@ class SkippedReverts:
         self._frozen: set[Node] = set()
         self._excluded: set[str] = set()
         self.outputs: set[Node] = set()
+        # One of those outputs surely changes, and that is no revert.
+        self.has_pending_outputs = False
         # The items of the last round without targets, and all their instances.
         self._listed: set[Node] = set()
         self._instances: set[str] = set()
@@ -297,6 +300,8 @@ class SkippedReverts:
             # Targets drop an output that reads no object.
             would_vanish = self._excluded and not any(node.is_object for node in needs)
             if would_vanish or not reverted.isdisjoint(needs):
+                is_certain = change.actions == ("create",) or changes_output(change)
+                self.has_pending_outputs |= is_certain and change.node not in found
                 found.add(change.node)
         is_new = not found <= self.outputs
         self.outputs |= found

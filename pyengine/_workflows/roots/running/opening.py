@@ -90,6 +90,7 @@ class _Module(RootModule):
     ) -> None:
         super().__init__(repository.invocation, binary, settings)
         self._root, self._shell = root, repository.started_in
+        self.declared_flags = list(root.flags)
 
     def command(self, *args: str) -> str:
         """Return a kl command line that selects this root, with -root or else with variables."""

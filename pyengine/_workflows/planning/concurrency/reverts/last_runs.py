@@ -57,6 +57,11 @@ class LastRun(Struct, frozen=True):
         return self.git_branch.base if self.git_branch else None
 
     @property
+    def is_clean(self) -> bool:
+        """Return whether the run's commit has all its edits, as far as they were recorded."""
+        return self.source is None or self.source.uncommitted == []
+
+    @property
     def branch(self) -> str | None:
         """Return the name of the run's branch."""
         return self.source.branch if self.source else None
@@ -68,7 +73,7 @@ class LastRun(Struct, frozen=True):
 
     @property
     def ancestors(self) -> list[str]:
-        """Return the run's commit and its recorded first parents, newest first."""
+        """Return the run's commit and its recorded ancestors, newest first."""
         return self.source.ancestors if self.source and self.source.ancestors else [self.git_commit]
 
 
@@ -121,9 +126,20 @@ def is_same_branch(root: RootModule, run: LastRun) -> bool:
     """Return whether a run has applied this pull request or branch, as before an amend."""
     if root.work_tree is None:
         return False
-    if root.pull_request and run.pull_request:
-        return run.is_own and run.pull_request.number == root.pull_request.number
+    if (ours := root.pull_request) and (theirs := run.pull_request):
+        # `is_own` says the same, but not if it comes from a server before 0.13.
+        return (ours.number, ours.url) == (theirs.number, theirs.url)
     return run.is_own and run.branch is not None and run.branch == name_branch(root)
+
+
+def may_be_same_branch(root: RootModule, run: LastRun) -> bool:
+    """Return whether a run and this command are a pull request and a checkout of its branch.
+
+    One person often has another name in each, but two people may also choose one name for a branch.
+    """
+    pulls = [pull for pull in (root.pull_request, run.pull_request) if pull]
+    has_same_name = run.branch is not None and run.branch == name_branch(root)
+    return len(pulls) == 1 and has_same_name and run.branch != pulls[0].target
 
 
 def is_encrypted(root: RootModule) -> bool:

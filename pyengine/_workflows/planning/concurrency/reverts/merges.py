@@ -1,12 +1,14 @@
 """Find the runs whose edits have reached the checkout under other commits, as after a squash."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 from functools import partial
 
 from pyengine._workflows.configuration.input_files import find_inputs
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.git import history
 from pyengine._workflows.git.history import Branch
+from pyengine._workflows.git.replay import Replays, SelectInputs
 from pyengine._workflows.git.work_tree import WorkTree
 from pyengine._workflows.planning.concurrency.reverts.last_runs import LastRun
 from pyengine._workflows.planning.root_module import RootModule
@@ -16,18 +18,33 @@ def find_merged_runs(
     root: RootModule, variables: Variables, tree: WorkTree, runs: Sequence[LastRun]
 ) -> set[str]:
     """Return the IDs of the runs whose edits are in later commits, or in the uncommitted files."""
+    if not runs:
+        return set()
+    select_inputs = partial(find_inputs, root.configuration, variables)
+    return _find_merged(tree, runs, root.replays, select_inputs)
+
+
+def find_fetched_runs(root: RootModule, runs: Sequence[LastRun]) -> set[str]:
+    """Return the IDs of those missing runs whose edits the target branch has."""
+    tree = root.work_tree
+    tip = history.find_newer_target(tree) if tree and runs else None
+    if tree is None or tip is None:
+        return set()
+    target = replace(tree, commit=tip, uncommitted=[])
+    contained = history.find_contained(target, {run.git_commit for run in runs})
+    found = {run.run_id for run in runs if run.is_clean and run.git_commit in contained}
+    return found | _find_merged(target, runs, Replays(), set)
+
+
+def _find_merged(
+    tree: WorkTree, runs: Sequence[LastRun], replays: Replays, select_inputs: SelectInputs
+) -> set[str]:
     contained = find_shared_commits(tree, runs)
-    branches = {}
-    for run in runs:
-        branch = _branch_of(tree, run, contained)
-        # A branch without edits proves nothing: it may undo commits that the base lacks.
-        if branch and branch.edits:
-            branches[run.run_id] = branch
+    branches = {run.run_id: branch for run in runs if (branch := _branch_of(tree, run, contained))}
     if not branches:
         return set()
 
     # Each job of a pipeline may generate the same file, and never commit it.
-    select_inputs = partial(find_inputs, root.configuration, variables)
     own_edits = set((tree.uncommitted_edits(select_inputs(tree.uncommitted)) or {}).values())
     for run_id, branch in branches.items():
         branches[run_id] = Branch(branch.base, branch.edits - own_edits)
@@ -38,7 +55,7 @@ def find_merged_runs(
         for run_id, branch in branches.items()
         if branch in unseen
     }
-    replayed = root.replays.find_merged(tree, list(rests.values()), select_inputs)
+    replayed = replays.find_merged(tree, list(rests.values()), select_inputs)
     return {run_id for run_id in branches if run_id not in rests or rests[run_id] in replayed}
 
 
@@ -65,10 +82,12 @@ def _branch_of(tree: WorkTree, run: LastRun, contained: set[str]) -> Branch | No
     shared = next((commit for commit in source.ancestors if commit in contained), source.base)
     newest = history.find_newest(tree, {shared, source.base})
     if newest == source.base:
-        return Branch(source.base, edits)
+        # A branch without edits proves nothing: it may undo commits that the base lacks.
+        return Branch(source.base, edits) if edits else None
 
     # Both have commits that the target lacks, as on a stacked or a long-lived branch.
     present = tree.committed_edits(source.base, shared) or {}
     undoing = tree.committed_edits(shared, source.base) or {}
     restored = set(source.restored).intersection(undoing.values())
-    return Branch(shared, edits.difference(present.values()) | restored)
+    needed = edits.difference(present.values()) | restored
+    return Branch(newest or source.base, needed) if edits or restored else None

@@ -78,8 +78,9 @@ def name_remedy(root: RootModule, reverts: Sequence[Revert]) -> str:
     times = [datetime.fromisoformat(revert.run.applied_at) for revert in reverts]
     if not (times and tree.target) or history.may_be_behind(tree, max(times)):
         return "update the checkout, and plan again"
-    _, kind, target = tree.target.split("/", 2)
-    known = f"{target} as last fetched" if kind == "remotes" else target
+    known = tree.target_name or "the default branch"
+    if tree.target.startswith("refs/remotes/"):
+        known += " as last fetched"
     return f"this checkout already has all of {known}, so wait for the merge if that work is open"
 
 
@@ -127,7 +128,7 @@ def advise_against(
     if not reverts or ALLOW_REVERTS in root.invocation.overrides:
         return None
     runs = [_describe(revert, revert.run.addresses) for revert in reverts]
-    way_out = name_ways_out(root, repeat_variables(flags), reverts, changes)[:1]
+    way_out = name_ways_out(root, repeat_variables(root, flags), reverts, changes)[:1]
     return "; ".join([shorten(runs, 3), name_remedy(root, reverts), *way_out])
 
 

@@ -141,8 +141,7 @@ def _read_clean_commits(root: RootModule) -> list[str]:
 
 def _is_contained(run: LastRun, contained: set[str], *, trusts_own_files: bool) -> bool:
     """Return whether the run's commit is in the history, and has all edits that count."""
-    is_clean = run.source is None or run.source.uncommitted == []
-    return run.git_commit in contained and (is_clean or (run.is_own and trusts_own_files))
+    return run.git_commit in contained and (run.is_clean or (run.is_own and trusts_own_files))
 
 
 def _has_recorded_edits(run: LastRun, contained: set[str]) -> bool:

@@ -15,7 +15,7 @@ from pyengine._workflows import git
 from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.configuration.input_files import find_inputs
 from pyengine._workflows.configuration.variables import Variables
-from pyengine._workflows.git.history import first_commits, first_parents
+from pyengine._workflows.git.history import first_commits, first_parents, merged_commits
 from pyengine._workflows.git.work_tree import WorkTree
 from pyengine._workflows.invocation import is_ci_job
 from pyengine._workflows.planning.inventory import repository_name
@@ -57,7 +57,7 @@ class Source(Struct, frozen=True):
     # These tell an unrelated history apart. A shallow clone has only the name of its repository.
     first_commits: list[str] = []
     repository: str | None = None
-    # The run's commit and its last first parents, newest first.
+    # The result of `_find_ancestors`.
     ancestors: list[str] = []
     # The edits with which the branch has given files the base's content again. Only a checkout that
     # shares earlier commits of the branch needs them.
@@ -102,7 +102,7 @@ def describe_source(root: RootModule, variables: Variables, last: Round) -> Sour
         uncommitted=None if uncommitted is None else sorted(uncommitted.values()),
         first_commits=first_commits(tree),
         repository=name_repository(tree),
-        ancestors=first_parents(tree, _MAX_ANCESTORS),
+        ancestors=_find_ancestors(root, tree),
         restored=_find_restored(root, variables, tree, committed, nodes),
         work=describe_work(root),
     )
@@ -112,6 +112,18 @@ def name_repository(tree: WorkTree) -> str | None:
     """Return the name of the repository that a checkout was cloned from, unless that is local."""
     name = repository_name(git.origin_url(tree.top) or "")
     return name if name[:1].isalnum() else None
+
+
+def _find_ancestors(root: RootModule, tree: WorkTree) -> list[str]:
+    """Return the commit and its last first parents, newest first.
+
+    A pull request is often planned in a temporary merge, whose first parents are only the target's.
+    The commits of its branch then come before those.
+    """
+    commits = first_parents(tree, _MAX_ANCESTORS)
+    if root.pull_request and commits[1:2] == [tree.merge_base]:
+        commits[1:1] = merged_commits(tree, _MAX_ANCESTORS)
+    return commits
 
 
 def _items_read(root: RootModule, last: Round) -> Container[Node] | None:

@@ -6,11 +6,12 @@ command that targets only its objects.
 
 import shlex
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of
 from pyengine._workflows.planning.concurrency.reverts.last_runs import LastRun
+from pyengine._workflows.planning.concurrency.reverts.merges import find_fetched_runs
 from pyengine._workflows.planning.concurrency.reverts.search import Revert
 from pyengine._workflows.planning.dependents import find_broken
 from pyengine._workflows.planning.guards.verdict import ALLOW_REVERTS
@@ -24,13 +25,15 @@ _MAX_COMMANDS: Final = 10
 def name_ways_out(
     root: RootModule,
     variable_flags: Sequence[str],
-    reverts: Iterable[Revert],
+    reverts: Sequence[Revert],
     changes: Sequence[PlannedChange] = (),
 ) -> list[str]:
     """Return a notice for each reverted branch. `variable_flags` is from `repeat_variables`."""
     by_work = defaultdict(set)
+    fetched = find_fetched_runs(root, [revert.run for revert in reverts])
     for revert in reverts:
-        if not revert.has_stale_submodule:  # that work is merged, and the command would undo it
+        # Such work is merged, but not here, so the command would undo it. An update ends the stop.
+        if not (revert.has_stale_submodule or revert.run.run_id in fetched):
             by_work[name_work(revert.run)].update(revert.run.addresses)
 
     notices = []
@@ -38,7 +41,8 @@ def name_ways_out(
         command = " ".join(
             [root.command("apply", *_select(root, objects, changes)), *variable_flags]
         )
-        notices.append(f"only if {work} is merged or abandoned, run: {command} {ALLOW_REVERTS}")
+        condition = f"{work} is abandoned, or merged into this checkout"
+        notices.append(f"only if {condition}, run: {command} {ALLOW_REVERTS}")
     return notices
 
 
@@ -50,13 +54,13 @@ def name_work(run: LastRun) -> str:
     return f"the work of {run.actor}{branch}"
 
 
-def repeat_variables(flags: Sequence[str]) -> list[str]:
+def repeat_variables(root: RootModule, flags: Sequence[str]) -> list[str]:
     """Return the variable flags for a shell, without any value, which may be a secret.
 
     The shell refuses the command until the user supplies the values, so no default is applied by
     mistake.
     """
-    inherited = terraform_flags.from_environment("apply")
+    inherited = [*terraform_flags.from_environment("apply"), *root.declared_flags]
     words = []
     for flag in flags:
         option, _, argument = flag.partition("=")

@@ -8,16 +8,31 @@ would look like his own edit. So the commits on which her run has built count, t
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import cache
+from typing import NamedTuple
 
 from pyengine._workflows.configuration.input_files import find_inputs
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.git import history
 from pyengine._workflows.git.work_tree import WorkTree
-from pyengine._workflows.planning.concurrency.reverts.last_runs import LastRun, read_last_runs
+from pyengine._workflows.planning.concurrency.reverts.last_runs import (
+    LastRun,
+    is_same_branch,
+    may_be_same_branch,
+    read_last_runs,
+)
 from pyengine._workflows.planning.concurrency.reverts.merges import find_shared_commits
 from pyengine._workflows.planning.concurrency.reverts.source import describe_work
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.terraform.plan import PlannedChange
+
+
+class Base(NamedTuple):
+    """The base for one object."""
+
+    # None if no one candidate contains all the others.
+    commit: str | None
+    # False if the change may be the branch's own although this commit plans it, too.
+    can_confirm: bool = True
 
 
 def is_on_branch(root: RootModule, variables: Variables, tree: WorkTree) -> bool:
@@ -42,12 +57,12 @@ def choose_bases(
     start: str,
     runs: Sequence[LastRun],
     changes: Sequence[PlannedChange],
-) -> dict[str, str | None]:
-    """Return the base for each object of some runs, or None if no one commit is the newest."""
+) -> dict[str, Base]:
+    """Return the base for each object of some runs."""
     if not runs:
         return {}
     earlier_runs = read_last_runs(root, changes, ignored_runs=[run.run_id for run in runs])
-    earlier_commits = {address: run.git_commit for run in earlier_runs for address in run.addresses}
+    earlier_by_object = {address: run for run in earlier_runs for address in run.addresses}
     shared = find_shared_commits(tree, [*runs, *earlier_runs])
     newer = shared - history.find_contained(replace(tree, commit=start), shared)
 
@@ -55,8 +70,14 @@ def choose_bases(
     def find_newest(*candidates: str | None) -> str | None:
         return history.find_newest(tree, {start, *newer.intersection(candidates)})
 
-    return {
-        address: find_newest(earlier_commits.get(address), run.base, *run.ancestors)
-        for run in runs
-        for address in run.addresses
-    }
+    bases = {}
+    for run in runs:
+        built_on = find_newest(run.base, *run.ancestors)
+        for address in run.addresses:
+            commit, may_be_own = built_on, may_be_same_branch(root, run)
+            if earlier := earlier_by_object.get(address):
+                commit = find_newest(earlier.git_commit, run.base, *run.ancestors)
+                # The run has overwritten an edit of this branch, which the base then contains.
+                may_be_own |= commit != built_on and is_same_branch(root, earlier)
+            bases[address] = Base(commit, can_confirm=not may_be_own)
+    return bases

@@ -97,6 +97,8 @@ def _link_data(real: Path, data: Path) -> None:
     for entry in real.iterdir():
         if entry.name != "kl":
             (data / entry.name).symlink_to(entry)
+    for anchor in real.glob("kl/*.tfvars.json"):  # -root and `kl env` pass these as -var-file
+        (data / "kl" / anchor.name).symlink_to(anchor)
     if (real / "kl" / "cache").is_dir():  # most files then need no parsing
         shutil.copytree(real / "kl" / "cache", data / "kl" / "cache")
 

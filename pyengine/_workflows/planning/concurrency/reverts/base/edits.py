@@ -15,6 +15,7 @@ from pyengine._workflows.configuration.side_effects import runs_code
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine.provider.lockfile import LOCK_FILE
+from pyengine.settings.project_file import PROJECT_FILE
 
 # The readers of each data file take a search of all items.
 _MAX_DATA_FILES: Final = 20
@@ -28,6 +29,7 @@ class Edits:
         self._data_files = [
             path for path in files if not path.name.endswith((*CONFIGURATION, LOCK_FILE))
         ]
+        self.has_project_file = any(path.name == PROJECT_FILE for path in files)
         # A block that is deleted from an override file leaves no trace in the checkout.
         has_override = any(path.name.partition(".")[0].endswith("override") for path in files)
         has_submodule = any(path.is_dir() for path in files)

@@ -116,13 +116,20 @@ class Origins:
 
         suspect_changes = [change for change in changes if change.address in suspects]
         bases = choice.choose_bases(self._root, tree, start, runs, suspect_changes)
-        bases.update(dict.fromkeys(others, start))
-        by_base = defaultdict(list)
+        self._judge_all(changes, bases | dict.fromkeys(others, choice.Base(start)))
+
+    def _judge_all(self, changes: Sequence[PlannedChange], bases: dict[str, choice.Base]) -> None:
+        by_commit = defaultdict(list)
         for change in changes:
-            if (base := bases.get(change.address)) and not change.deposed:
-                by_base[base].append(change)
-        for base, changes_of_base in by_base.items():
-            self._judge_by(base, changes_of_base)
+            base = bases.get(change.address)
+            if base and base.commit and not change.deposed:
+                by_commit[base.commit].append(change)
+        for commit, changes_of_commit in by_commit.items():
+            self._judge_by(commit, changes_of_commit)
+
+        for address, base in bases.items():
+            if not base.can_confirm and self.of(address).origin is not Origin.OWN:
+                self._judgements[address] = replace(self.of(address), origin=Origin.MIXED)
 
     def find_superseded(self, changes: Iterable[PlannedChange]) -> set[str]:
         """Return the objects in which the checkout edits every value that the base sets back."""
@@ -150,6 +157,11 @@ class Origins:
             if committed is None:
                 return
             self._edits[base] = Edits(root, self._variables, {*committed, *tree.uncommitted})
+
+        if root.declared_flags and self._edits[base].has_project_file:
+            unknown = Judgement(Origin.UNKNOWN, "its .kl.toml may declare other variables")
+            self._judgements.update({change.address: unknown for change in changes})
+            return
 
         blocks = self._blocks[base]
         stored = {node_of(change.stored_address) for change in changes}
