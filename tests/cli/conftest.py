@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.client import Kl, Place, Put
+from tests.support.cloud import running_cloud
 from tests.support.clusters import Database
 from tests.support.documents import Json
 from tests.support.service import Server
@@ -78,6 +79,13 @@ def put(at: Kl, name: str, tmp_path: Path) -> Put:
             assert done.exit_code == 0, done.err
 
     return put
+
+
+@pytest.fixture(scope="session")
+def cloud():
+    """The URL of a mock of AWS. Each test has buckets of its own."""
+    with running_cloud() as url:
+        yield url
 
 
 @pytest.fixture

@@ -6,18 +6,11 @@ from uuid import uuid4
 import pytest
 
 from tests.support.buckets import Bucket, aws_variables, use_cloud
-from tests.support.cloud import running_cloud
 from tests.support.terraform import Terraform, programs
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(not programs(), reason="no terraform")]
 
 OUTPUT = 'output "place" { value = terraform.workspace }'
-
-
-@pytest.fixture(scope="module")
-def cloud():
-    with running_cloud() as url:
-        yield url
 
 
 @pytest.fixture

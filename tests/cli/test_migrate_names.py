@@ -6,7 +6,6 @@ from pathlib import Path
 import pytest
 
 from tests.support.buckets import Bucket, use_cloud
-from tests.support.cloud import running_cloud
 from tests.support.documents import encoded, state
 from tests.support.switching import Repository, write
 
@@ -46,34 +45,32 @@ def test_another_data_directory_is_a_cache(repository):
 
 
 @pytest.mark.slow
-def test_workspace_prefixes(repository, monkeypatch):
+def test_workspace_prefixes(repository, monkeypatch, cloud):
     prefixes = [f"-workspace-key-prefix={name}" for name in ("net", "net/cluster", "old")]
-    with running_cloud() as url:
-        use_cloud(monkeypatch, url)
-        bucket, other = Bucket(url), Bucket(url)
-        bucket.put("old/live/terraform.tfstate", state())
-        with monkeypatch.context() as earlier:
-            earlier.setattr("pyengine._workflows.migration.sources.bucket._UNNAMED", {"", "old/"})
-            assert names(repository, "from", bucket.url, *prefixes) == ["default@live"]
-        for prefix in ("net", "net/cluster"):
-            bucket.put(f"{prefix}/live/terraform.tfstate", state())
-        expected = ["default@live", "net/cluster@live", "net@live"]
-        assert names(repository, "from", bucket.url, *prefixes) == expected
-        names(repository, "to", other.url, *prefixes, "-only=*net*")
-        assert {item["Key"] for item in other.versions()} == {
-            "net/live/terraform.tfstate",
-            "net/cluster/live/terraform.tfstate",
-        }
+    use_cloud(monkeypatch, cloud)
+    bucket, other = Bucket(cloud), Bucket(cloud)
+    bucket.put("old/live/terraform.tfstate", state())
+    with monkeypatch.context() as earlier:
+        earlier.setattr("pyengine._workflows.migration.sources.bucket._UNNAMED", {"", "old/"})
+        assert names(repository, "from", bucket.url, *prefixes) == ["default@live"]
+    for prefix in ("net", "net/cluster"):
+        bucket.put(f"{prefix}/live/terraform.tfstate", state())
+    expected = ["default@live", "net/cluster@live", "net@live"]
+    assert names(repository, "from", bucket.url, *prefixes) == expected
+    names(repository, "to", other.url, *prefixes, "-only=*net*")
+    assert {item["Key"] for item in other.versions()} == {
+        "net/live/terraform.tfstate",
+        "net/cluster/live/terraform.tfstate",
+    }
 
 
 @pytest.mark.costly
-def test_an_export_to_another_bucket_keeps_the_keys(repository, monkeypatch):
+def test_an_export_to_another_bucket_keeps_the_keys(repository, monkeypatch, cloud):
     keys = {"live/net.tfstate", "env:/prod/live/net.tfstate", "live/db/terraform.tfstate"}
-    with running_cloud() as url:
-        use_cloud(monkeypatch, url)
-        bucket, other = Bucket(url), Bucket(url)
-        for key in keys:
-            bucket.put(key, state())
-        names(repository, "from", f"{bucket.url}/live")
-        names(repository, "to", f"{other.url}/live")
-        assert {item["Key"] for item in other.versions()} == keys
+    use_cloud(monkeypatch, cloud)
+    bucket, other = Bucket(cloud), Bucket(cloud)
+    for key in keys:
+        bucket.put(key, state())
+    names(repository, "from", f"{bucket.url}/live")
+    names(repository, "to", f"{other.url}/live")
+    assert {item["Key"] for item in other.versions()} == keys

@@ -9,19 +9,12 @@ from botocore.exceptions import ClientError
 
 from pyengine._workflows.migration.sources.bucket import Bucket as Store
 from tests.support.buckets import Bucket, use_cloud
-from tests.support.cloud import running_cloud
 from tests.support.documents import OTHER_LINEAGE, lock_info, resource, state
 
 pytestmark = pytest.mark.slow
 
 KEY = "live/app.tfstate"
 HISTORY = [state(serial, resource(f"r{serial}")) for serial in range(1, 6)]
-
-
-@pytest.fixture(scope="module")
-def cloud():
-    with running_cloud() as url:
-        yield url
 
 
 @pytest.fixture

@@ -6,7 +6,6 @@ from pathlib import Path
 import pytest
 
 from tests.support.buckets import Bucket, use_cloud
-from tests.support.cloud import running_cloud
 from tests.support.documents import ENCRYPTED, encoded, instance, output, resource, state
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("here")]
@@ -33,12 +32,6 @@ def reader(backend, workspace=None, secret=SECRET, **config):
 def save(path, document):
     Path(path).parent.mkdir(parents=True, exist_ok=True)
     Path(path).write_bytes(encoded(document))
-
-
-@pytest.fixture(scope="module")
-def cloud():
-    with running_cloud() as url:
-        yield url
 
 
 @pytest.fixture

@@ -8,7 +8,6 @@ from uuid import uuid4
 import pytest
 
 from tests.support.buckets import Bucket, aws_variables, use_cloud
-from tests.support.cloud import running_cloud
 from tests.support.switching import tables, write
 from tests.support.terraform import Terraform, programs
 
@@ -19,12 +18,6 @@ USES_UP = """resource "terraform_data" "a" {
   triggers_replace = data.terraform_remote_state.up.outputs.id
 }
 """
-
-
-@pytest.fixture(scope="module")
-def cloud():
-    with running_cloud() as url:
-        yield url
 
 
 class Move:

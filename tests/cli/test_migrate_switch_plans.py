@@ -8,7 +8,6 @@ from uuid import uuid4
 import pytest
 
 from tests.support.buckets import Bucket, aws_variables, use_cloud
-from tests.support.cloud import running_cloud
 from tests.support.terraform import Terraform, programs
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(not programs(), reason="no terraform")]
@@ -72,23 +71,22 @@ def readers(bucket):
     return {"main.tf": "".join(main), "../module/main.tf": module + block("up", "${var.key}")}
 
 
-def test_a_repository_on_s3(migrate, kl, monkeypatch):
-    with running_cloud() as url:
-        use_cloud(monkeypatch, url)
-        bucket, aws = Bucket(url), aws_variables(url)
-        nets = []
-        for env in ("dev", "prod"):
-            text = bucket.backend_block(f"live/{env}/net.tfstate")
-            nets += [root(env, {"main.tf": f'{text}output "id" {{ value = "{env}" }}'}, aws)]
-            nets[-1].apply()
-        db = root("db", {"main.tf": bucket.backend_block("live/db") + NAMED}, aws)
-        db.apply(None, "-var=workspace=default")
-        db("workspace", "new", "prod")
-        db.apply(None, "-var=workspace=prod")
-        app = root("app", readers(bucket) | {"b.tf": bucket.backend_block("live/app")}, aws)
-        others = "-var=env=prod", "-var=db=prod"  # values that no file has
-        app.apply(None, *others)
-        migrate("from", f"{bucket.url}/live")
+def test_a_repository_on_s3(migrate, kl, monkeypatch, cloud):
+    use_cloud(monkeypatch, cloud)
+    bucket, aws = Bucket(cloud), aws_variables(cloud)
+    nets = []
+    for env in ("dev", "prod"):
+        text = bucket.backend_block(f"live/{env}/net.tfstate")
+        nets += [root(env, {"main.tf": f'{text}output "id" {{ value = "{env}" }}'}, aws)]
+        nets[-1].apply()
+    db = root("db", {"main.tf": bucket.backend_block("live/db") + NAMED}, aws)
+    db.apply(None, "-var=workspace=default")
+    db("workspace", "new", "prod")
+    db.apply(None, "-var=workspace=prod")
+    app = root("app", readers(bucket) | {"b.tf": bucket.backend_block("live/app")}, aws)
+    others = "-var=env=prod", "-var=db=prod"  # values that no file has
+    app.apply(None, *others)
+    migrate("from", f"{bucket.url}/live")
 
     assert "Switched 4 root modules and 6 readers" in migrate("switch", ".").lines
     for net in nets:

@@ -9,7 +9,6 @@ from botocore.exceptions import ClientError
 
 from tests.support.buckets import Bucket, use_cloud
 from tests.support.chat import running_chat
-from tests.support.cloud import running_cloud
 from tests.support.daemons import daemon_directory
 from tests.support.documents import instance, lock_info, resource, state
 from tests.support.mirroring import Mirror
@@ -25,12 +24,6 @@ FORMAT_3 = {"version": 3, "serial": 1, "modules": [{"resources": {"a.b": {}}}]}
 @pytest.fixture
 def mirror(kl, service):
     return Mirror(kl, service, uuid4().hex)
-
-
-@pytest.fixture(scope="module")
-def cloud():
-    with running_cloud() as url:
-        yield url
 
 
 @pytest.fixture

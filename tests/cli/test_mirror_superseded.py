@@ -12,7 +12,6 @@ import pytest
 from pyengine._workflows.migration import source_check
 from tests.support import emulators
 from tests.support.buckets import Bucket, use_cloud
-from tests.support.cloud import running_cloud
 from tests.support.documents import state
 from tests.support.mirroring import Mirror
 from tests.support.refreshing import Refreshing, thing, widget
@@ -30,12 +29,6 @@ def mirror(kl, service, tmp_path, monkeypatch):
     plugins.provider(reads_by_id={"a": {"new_state_json": thing("a", size=2)}})
     monkeypatch.setenv("KL_PROVIDER_PATH", str(tmp_path / ".plugins"))
     return Mirror(kl, service, uuid4().hex)
-
-
-@pytest.fixture(scope="module")
-def cloud():
-    with running_cloud() as url:
-        yield url
 
 
 @pytest.fixture

@@ -5,7 +5,6 @@ from uuid import uuid4
 import pytest
 
 from tests.support.buckets import Bucket, use_cloud
-from tests.support.cloud import running_cloud
 from tests.support.documents import resource, state
 from tests.support.mirroring import Mirror
 
@@ -13,12 +12,6 @@ from tests.support.mirroring import Mirror
 @pytest.fixture
 def mirror(kl, service):
     return Mirror(kl, service, uuid4().hex)
-
-
-@pytest.fixture(scope="module")
-def cloud():
-    with running_cloud() as url:
-        yield url
 
 
 @pytest.fixture
