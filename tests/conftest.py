@@ -77,10 +77,14 @@ def pytest_runtest_setup(item):
     forking.is_enabled = not any(item.get_closest_marker(name) for name in markers)
 
 
+def pytest_configure():
+    """Collect garbage less often. Most objects that imports create stay alive."""
+    gc.set_threshold(50_000)
+
+
 def pytest_collection_finish():
     """Keep the garbage collector from scanning all imported modules again and again."""
     gc.freeze()
-    gc.set_threshold(50_000)
 
 
 @pytest.hookimpl(wrapper=True)

@@ -12,6 +12,13 @@ from tests.support.clusters import Database
 _TOKEN = "select current_setting('kl.token', true)"
 
 
+@pytest.fixture(scope="module")
+def database(cluster):
+    """These tests end sessions, but store nothing, so they share one database."""
+    with cluster.clone() as clone:
+        yield clone
+
+
 def _fails_with(database: Database, statement: str, *, user: str = "postgres") -> KilolockError:
     async def run() -> None:
         async with db.Database(database.conninfo(user)) as pool, pool.transaction() as conn:

@@ -193,7 +193,7 @@ def test_a_query_has_its_answer(estate: Database, name: str) -> None:
 
 
 def _ask(database, name, *columns):
-    with database.connect("kl_query") as analyst:
+    with database.warm_connection("kl_query") as analyst:
         cursor = analyst.cursor(row_factory=dict_row).execute(QUERIES[name].read_bytes())
         return [tuple(row[column] for column in columns) for row in cursor]
 

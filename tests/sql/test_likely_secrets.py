@@ -28,7 +28,7 @@ def known(value="hunter2", *marked, **members):
 
 
 def shown(database, name):
-    with database.connect("kl_query") as conn:
+    with database.warm_connection("kl_query") as conn:
         query = "select attributes from kl.resources where name = %s"
         return conn.execute(query, (name,)).fetchone()[0]
 

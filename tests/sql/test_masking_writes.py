@@ -23,7 +23,7 @@ def thing(name, *marked, **attributes):
 
 
 def rows(database, query, *values, role="kl_server"):
-    with database.connect(role) as conn:
+    with database.warm_connection(role) as conn:
         return conn.execute(query, values).fetchall()
 
 

@@ -43,7 +43,7 @@ def login(*marked, **members):
 
 
 def rows(database, query, *values, role="postgres"):
-    with database.connect(role) as conn:
+    with database.warm_connection(role) as conn:
         return conn.execute(query, values).fetchall()
 
 

@@ -132,7 +132,9 @@ class Database:
         self.cluster = cluster
         self.name = name
         self._sessions: dict[str, Connection] = {}
-        self._warm: dict[str, list[db.SingleSession]] = {}  # those that are idle, by user
+        # Those that are idle, by user.
+        self._warm: dict[str, list[db.SingleSession]] = {}
+        self._warm_connections: dict[str, list[Connection]] = {}
 
     def conninfo(self, user: str = "kl_server") -> str:
         """Return how `user` connects."""
@@ -167,8 +169,24 @@ class Database:
         finally:
             idle.append(session)
 
+    @contextmanager
+    def warm_connection(self, user: str = "kl_server") -> Iterator[Connection]:
+        """Like `warm_session`, for synchronous code. The block must not change any setting."""
+        idle = self._warm_connections.setdefault(user, [])
+        try:
+            connection = idle.pop()
+        except IndexError:
+            connection = self.connect(user)
+        try:
+            yield connection
+        finally:
+            idle.append(connection)
+
     def close_warm_sessions(self) -> None:
-        """Close them, so that they report their statistics, or the database can be copied."""
+        """Close both kinds, so that they report their statistics, or the database can be copied."""
+        for connections in self._warm_connections.values():
+            while connections:
+                connections.pop().close()
         for idle in self._warm.values():
             while idle:
                 asyncio.run(idle.pop().close())

@@ -6,7 +6,7 @@ SECRET, MASK = "made-up-Passw0rd", "(sensitive value)"
 
 
 def rows(database, query, *values, role="postgres"):
-    with database.connect(role) as conn:
+    with database.warm_connection(role) as conn:
         return conn.execute(query, values).fetchall()
 
 

@@ -89,7 +89,7 @@ class Refreshing:
 
     def configure(self, provider: str, config: Json) -> None:
         """Store the configuration of a provider."""
-        with self.database.connect() as conn:
+        with self.database.warm_connection() as conn:
             conn.execute(
                 "select kl.configure_provider(%s, %s, %s)",
                 (self.name, provider, json.dumps(config)),
@@ -129,7 +129,7 @@ class Refreshing:
 
     def rows(self, query: str) -> list[dict[str, Any]]:
         """Return the rows of a query. `%(name)s` is the name of the state."""
-        with self.database.connect() as conn, conn.cursor(row_factory=dict_row) as cursor:
+        with self.database.warm_connection() as conn, conn.cursor(row_factory=dict_row) as cursor:
             return cursor.execute(query.encode(), {"name": self.name}).fetchall()
 
     def document(self) -> Json:
