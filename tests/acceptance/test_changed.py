@@ -181,6 +181,7 @@ def test_verify_drops_a_receipt_that_the_full_plan_contradicts(terraform, backen
     run(terraform, "plan -changed -verify")
 
 
+@pytest.mark.variant
 def test_unrelated_changes_apply_at_the_same_time(terraform, folder, backend):
     with_receipts(terraform, TEAM)
     colleague = folder(backend)

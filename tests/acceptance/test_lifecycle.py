@@ -36,12 +36,14 @@ def test_apply_change_and_destroy(backend: Backend, terraform: Terraform) -> Non
     assert [kind for kind, _ in backend.events()] == ["lock", "unlock"] * 4
 
 
+@pytest.mark.variant
 def test_without_a_lock_terraform_still_writes(backend: Backend, terraform: Terraform) -> None:
     terraform.apply(ONE, "-lock=false")
     terraform.apply(None, "-lock=false", "-var", "word=second")
     assert backend.rows(VERSIONS) == [(1, None), (2, None)]
 
 
+@pytest.mark.variant
 def test_unlock_by_post_for_proxies_that_refuse_the_method(
     backend: Backend, terraform: Terraform
 ) -> None:
@@ -67,6 +69,7 @@ def test_a_local_state_moves_in(backend: Backend, folder: Folders, *, exists: bo
     assert [kind for kind, _ in backend.events()].count("forced_write") == exists
 
 
+@pytest.mark.variant
 def test_history_survives_a_forced_push(backend: Backend, terraform: Terraform) -> None:
     terraform.apply(ONE)
     edited = json.loads(terraform("state", "pull")) | {"serial": 0, "resources": []}
@@ -110,6 +113,7 @@ def test_terraform_uses_a_state_that_a_move_created(
     assert target.versions() == 2
 
 
+@pytest.mark.variant
 def test_names_with_escapes_and_the_long_form_of_a_name(backend: Backend, folder: Folders) -> None:
     address = f"{backend.server.url}/v1/states/team%2Fweiß%20%25%3F%23/{backend.name}"
     terraform = folder()

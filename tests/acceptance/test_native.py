@@ -85,6 +85,7 @@ def test_a_part_is_applied_elsewhere_and_committed(
     assert terraform("output", "-raw", "word") == "base/new"
 
 
+@pytest.mark.variant
 @pytest.mark.opentofu
 def test_terraform_finds_nothing_to_do_after_each_operation(
     backend: Backend, terraform: Terraform

@@ -33,6 +33,7 @@ output "secret" {
 """
 
 
+@pytest.mark.variant
 def test_outputs_look_the_same(
     backend: Backend, terraform: Terraform, capfdbinary: pytest.CaptureFixture[bytes]
 ) -> None:

@@ -93,6 +93,7 @@ def _plain(attributes: Json) -> Json:
     }
 
 
+@pytest.mark.variant
 def test_rows_are_what_terraform_shows(backend: Backend, terraform: Terraform) -> None:
     terraform.write(MAIN)
     terraform.write(LEVEL, "level/main.tf")

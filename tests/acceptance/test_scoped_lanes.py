@@ -38,6 +38,7 @@ def _runs(backend, columns):
     return backend.rows(query)
 
 
+@pytest.mark.variant
 @pytest.mark.opentofu
 def test_an_apply_is_a_row(terraform, backend, lane):
     applied(terraform, TWO)

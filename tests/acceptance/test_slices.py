@@ -55,6 +55,7 @@ def test_two_teams_split_a_state(backend: Backend, terraform: Terraform, folder:
     assert count == {"a": 1, "app": 1, "b": 1, "vpc": 3}
 
 
+@pytest.mark.variant
 def test_a_state_of_its_own_moves_into_a_slice(
     backend: Backend, terraform: Terraform, folder: Folders
 ) -> None:

@@ -4,6 +4,8 @@ import pytest
 
 from tests.support.scoped_plans import kl
 
+pytestmark = pytest.mark.variant
+
 
 def test_terraform_plans_from_the_edit(terraform, backend, tmp_path):
     terraform.apply('resource "terraform_data" "a" { input = "old" }')

@@ -183,6 +183,7 @@ def test_routes_with_state_view(guarded):
     assert showing(responses, SECRET) == []
 
 
+@pytest.mark.variant
 @pytest.mark.usefixtures("backend")
 @pytest.mark.parametrize("limit", ["state_prefix", "environment"])
 def test_state_view_stays_within_its_limit(guarded, limit):
@@ -194,7 +195,15 @@ def test_state_view_stays_within_its_limit(guarded, limit):
 
 
 @pytest.mark.usefixtures("backend")
-@pytest.mark.parametrize("asked", ["mine", "rest", "", None])
+@pytest.mark.parametrize(
+    "asked",
+    [
+        "mine",
+        "rest",
+        pytest.param("", marks=pytest.mark.variant),
+        pytest.param(None, marks=pytest.mark.variant),
+    ],
+)
 def test_functions_with_a_slice_token(guarded, asked):
     token = guarded.token("state:read", "state:write", slice="mine")
     responses = walk_functions(guarded, token, asked)
@@ -252,6 +261,7 @@ def test_grants_for_other_states_add_nothing(guarded, permissions, slice_name, h
     assert showing(others, SECRET, THEIRS) == []
 
 
+@pytest.mark.variant
 @pytest.mark.usefixtures("backend")
 @pytest.mark.parametrize("more", [[], [{"permissions": ["outputs:read", "state:write"]}]])
 def test_views_have_no_rows_for_a_slice_token(guarded, more):

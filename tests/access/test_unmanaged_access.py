@@ -67,6 +67,7 @@ def test_a_narrower_token_is_refused(guarded, state, limit):
     assert page.is_success or "slice" in limit
 
 
+@pytest.mark.variant
 def test_each_permission_for_the_whole_environment(guarded, state):
     def call_with(*permissions):
         return call_all(guarded, guarded.token(*permissions, environment="default/listed"), state)
@@ -99,6 +100,7 @@ def test_an_analyst_sees_only_their_environments(guarded, environment, has_rows)
             assert bool(rows) == has_rows
 
 
+@pytest.mark.variant
 def test_a_refresh_says_that_its_token_may_not_list(guarded, state, kl, monkeypatch):
     monkeypatch.setenv("KL_STATE_URL", f"{guarded.server.url}/v1/states/{state}")
     monkeypatch.setenv("KL_TOKEN", guarded.token("state:read", "state:write", state_prefix="app"))

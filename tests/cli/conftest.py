@@ -20,9 +20,9 @@ def cli_database(service: Server) -> Database:
     return service.database
 
 
-@pytest.fixture(params=["sql", "http"])
+@pytest.fixture(params=[pytest.param("sql", marks=pytest.mark.variant), "http"])
 def place(request: pytest.FixtureRequest, service: Server) -> Place:
-    """Each way to reach states. A test that uses it runs over both."""
+    """Each way to reach states. Over SQL, each command pays for a new session."""
     env = {
         "sql": {
             "KL_DATABASE_URL": service.database.conninfo(),

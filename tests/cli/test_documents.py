@@ -12,6 +12,7 @@ from tests.support.client import Kl, Place, Put
 from tests.support.documents import ENCRYPTED, OTHER_LINEAGE, resource, state
 
 
+@pytest.mark.parametrize("place", ["sql", "http"], indirect=True)  # neither is a variant
 def test_pull_returns_what_was_pushed(
     at: Kl, name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -32,6 +33,7 @@ def test_pull_returns_what_was_pushed(
     assert again.out.decode() == f"{name}: unchanged, version v1, serial {2**64 - 1}\n"
 
 
+@pytest.mark.variant
 def test_a_pull_can_write_to_a_pipe_without_a_path(at, name, put):
     put(ENCRYPTED)
     read_end, write_end = os.pipe()
@@ -52,6 +54,7 @@ def test_a_failed_pull_leaves_the_file_alone(at: Kl, name: str, tmp_path: Path) 
     )
 
 
+@pytest.mark.variant
 def test_an_encrypted_document_comes_out_byte_for_byte(at: Kl, name: str, put: Put) -> None:
     put(ENCRYPTED)
     assert at("state", "pull", name).out == ENCRYPTED

@@ -84,6 +84,7 @@ def test_only_the_overview_describes_the_connection_options(kl):
     assert "  -refresh[=false]  " in kl("plan", "-help").out.decode()
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("example", EXAMPLES)
 def test_an_example_parses(kl, monkeypatch, example):
     reached = []

@@ -40,6 +40,7 @@ def test_history_and_tags(at: Kl, name: str, put: Put) -> None:
     assert at("tag", "unset", "-state", name, "good").code == "version_not_found"
 
 
+@pytest.mark.variant
 def test_a_printed_time_names_its_version(
     at: Kl, name: str, put: Put, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -88,6 +89,7 @@ def test_diff_shows_more_than_attributes(at: Kl, name: str, put: Put) -> None:
     ]
 
 
+@pytest.mark.variant
 def test_diff_takes_an_apply_with_several_saves_as_one_change(
     at: Kl, name: str, place: Place, put: Put
 ) -> None:

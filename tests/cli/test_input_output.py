@@ -59,6 +59,7 @@ def test_webhook_text_is_escaped_and_bounded():
     assert len(text.encode()) < 40_000
 
 
+@pytest.mark.variant
 def test_a_printed_command_can_be_pasted(at, put, name, monkeypatch, tmp_path):
     put(state(), state=f"{name} it's")
     Path("my dir").mkdir()
@@ -70,6 +71,7 @@ def test_a_printed_command_can_be_pasted(at, put, name, monkeypatch, tmp_path):
     assert at(*words).exit_code == 0
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 def test_files_saved_on_windows(at, put, name, encoding):
     document = state(1, resource(), outputs={"city": {"type": "string", "value": "Zürich"}})
@@ -82,6 +84,7 @@ def test_files_saved_on_windows(at, put, name, encoding):
     assert at("provider", "get", "acme/none", "-state", name).json == {"retries": 3}
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("command", ["show", "history", "rm"])
 def test_an_address_that_lost_its_quotes(at, put, name, command):
     put(state(1, resource("k", instance(index_key="eu"))))
@@ -109,6 +112,7 @@ def test_invalid_json_is_located_but_not_quoted(here):
     assert "s3cret" not in done.err
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("comment", ["-- note\n", "--a=b\r\n", "--\n"])
 def test_a_query_may_begin_with_a_comment(at, comment):
     assert at("query", f"{comment}select 1", "--json").json["rows"] == [[1]]
@@ -123,6 +127,7 @@ def _los_angeles():
     time.tzset()
 
 
+@pytest.mark.variant
 @pytest.mark.usefixtures("_los_angeles")
 def test_a_date_is_local_midnight(at, put, name, place):
     put(state(1), state(2), state(3))

@@ -115,6 +115,7 @@ def test_the_last_of_two_options_counts(here: Kl) -> None:
     assert here("--format", "json", "list", "--format=table").lines[0].startswith("NAME")
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("args", "needless"),
     [
@@ -190,6 +191,7 @@ def test_the_url_of_a_server_is_enough(
     assert "add -recursive" in kl("refresh").err
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("command", ["plan", "apply"])
 def test_a_directory_without_configuration_suggests_recursive(kl, monkeypatch, command):
     monkeypatch.setenv("KL_IAC_BIN", "false")

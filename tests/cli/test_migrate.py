@@ -200,6 +200,7 @@ def test_an_export_returns_to_the_file_that_was_imported(migrate):
     assert list(Path("old").iterdir()) == [path]
 
 
+@pytest.mark.variant
 def test_an_export_takes_every_prefix(here, service, name):
     for each in ("a/one", "b/two", "c/three"):
         service.backend(f"{name}/{each}").post(ONE).raise_for_status()
@@ -238,6 +239,7 @@ def test_a_differing_or_locked_destination_needs_force(migrate, service, name):
     assert (json.loads(path.read_bytes()), path.stat().st_mode & 0o777) == (TWO, 0o600)
 
 
+@pytest.mark.variant
 def test_the_report_says_what_to_do_next(kl, service, name):
     def read(label, backend, **config):
         values = instance({"backend": backend, "config": {"value": config}, "workspace": None})

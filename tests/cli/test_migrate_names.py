@@ -21,6 +21,7 @@ def names(repository, *words):
     return [row["state"].partition("/")[2] for row in json.loads(done.out)["states"]]
 
 
+@pytest.mark.variant
 def test_the_default_workspace_of_gcs(repository, monkeypatch):
     write({"old/default.tfstate": encoded(state())})
     with monkeypatch.context() as earlier:
@@ -38,6 +39,7 @@ def test_a_file_is_never_imported_under_a_second_name(repository):
     assert names(repository, "from", "live") == names(repository, "from", ".") == ["app"]
 
 
+@pytest.mark.variant
 def test_another_data_directory_is_a_cache(repository):
     record = '{"version": 3, "serial": 1, "backend": {"type": "s3"}}'
     write({"app.tfstate": encoded(state()), ".terraform-prod/terraform.tfstate": record})

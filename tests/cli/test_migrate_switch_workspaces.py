@@ -32,6 +32,7 @@ def test_uses_become_a_variable_without_a_default(repository):
     assert "variables" not in tables()["net:prod"]
 
 
+@pytest.mark.variant
 def test_a_variable_of_that_name_keeps_its_meaning(repository):
     write({"app/m.tf": USE + 'variable "workspace" { default = "analytics" }'})
     assert repository.switch() == {}
@@ -39,6 +40,7 @@ def test_a_variable_of_that_name_keeps_its_meaning(repository):
     assert tables()["app:prod"]["variables"] == {"terraform_workspace": "prod"}
 
 
+@pytest.mark.variant
 def test_the_default_workspace_alone_is_not_tied(repository):
     repository.imported("db")
     write({"db/b.tf": backend("db.tfstate"), "db/m.tf": USE})
@@ -52,6 +54,7 @@ def test_a_destroy_time_provisioner_cannot_use_a_variable(repository):
     assert "m.tf:4 uses terraform.workspace" in repository.switch()["app"]
 
 
+@pytest.mark.variant
 def test_a_linked_file_changes_for_all_or_for_none(repository):
     write({"app/m.tf": USE})
     Path("net/m.tf").symlink_to("../app/m.tf")
@@ -63,6 +66,7 @@ def test_a_linked_file_changes_for_all_or_for_none(repository):
     assert read("net/workspace.tf") == read("app/workspace.tf")
 
 
+@pytest.mark.variant
 def test_an_empty_workspace_gets_no_active_table(repository):
     repository.imported("app@review", "env:/review/app.tfstate", state())
     done = repository.run("switch", ".", "-json")
@@ -71,6 +75,7 @@ def test_an_empty_workspace_gets_no_active_table(repository):
     assert '# name = "review"' in read(".kl.toml")
 
 
+@pytest.mark.variant
 def test_scripts_that_select_a_workspace_are_listed(repository):
     write({".github/workflows/a.yml": "env: {TF_WORKSPACE: prod}", "b.sh": "terraform plan"})
     write({"Makefile": "\tterraform workspace select prod", "README.md": "workspace select"})
@@ -78,6 +83,7 @@ def test_scripts_that_select_a_workspace_are_listed(repository):
     assert done.json["scripts"] == ["Makefile", ".github/workflows/a.yml"]
 
 
+@pytest.mark.variant
 def test_the_variable_joins_a_file_that_has_a_reader(repository):
     write({"app/m.tf": USE, "app/workspace.tf": reader('"env:/prod/net.tfstate"')})
     assert repository.switch() == {}
@@ -85,6 +91,7 @@ def test_the_variable_joins_a_file_that_has_a_reader(repository):
     assert 'variable "workspace"' in read("app/workspace.tf")
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     "files",
     [
@@ -100,6 +107,7 @@ def test_names_that_do_not_mean_the_workspace(repository, files):
     assert "variables" not in tables()["app:prod"]
 
 
+@pytest.mark.variant
 def test_tests_and_atlantis_projects_are_listed(repository):
     write({"app/m.tf": USE, "app/tests/a.tftest.hcl": "", "net/a.tftest.hcl": ""})
     write({"atlantis.yaml": "projects:\n- dir: app\n  workspace: prod\n"})

@@ -73,7 +73,10 @@ def app(mirror):
 
 
 @pytest.mark.quick
-@pytest.mark.parametrize(("found", "kind"), [({"a": 2}, "changed"), ({}, "deleted")])
+@pytest.mark.parametrize(
+    ("found", "kind"),
+    [({"a": 2}, "changed"), pytest.param({}, "deleted", marks=pytest.mark.variant)],
+)
 def test_drift_outlasts_imports_and_is_announced_once(app, found, kind):
     assert app.refresh(b=1, **found) == {"a": kind}
     for size in (2, 3):

@@ -17,6 +17,7 @@ EXACT = (
 )
 
 
+@pytest.mark.parametrize("place", ["sql", "http"], indirect=True)  # neither is a variant
 def test_formats(at: Kl) -> None:
     done = at("query", EXACT, "--format", "json")
     assert b"12345678901234567890.10" in done.out

@@ -52,6 +52,7 @@ def test_an_open_port_comes_before_the_changes_of_any_state(team, service):
     assert message(other, team) == []
 
 
+@pytest.mark.variant
 def test_the_next_message_names_what_did_not_fit(team):
     def thing(value):
         return aws("x_thing.a", **{f"field_{no:02}": value for no in range(32)})
@@ -66,6 +67,7 @@ def test_the_next_message_names_what_did_not_fit(team):
     assert message(team)[1:] == [f"- s0: x_thing.a field_{no} 1 → 2" for no in (30, 31)]
 
 
+@pytest.mark.variant
 def test_the_page_has_a_section_for_tolerated_changes(team, service):
     def sections():
         page = service.client.get("/ui/drift", params={"state": team.backend.name}).text

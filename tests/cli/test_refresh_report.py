@@ -39,6 +39,7 @@ def test_drift_addresses_and_counters(here, stub):
         assert [(d["state"], d["acknowledged_reason"]) for d in found] == [(stub.name, None)] * 2
 
 
+@pytest.mark.variant
 def test_json_fields(here, stub):
     changed = {"new_state_json": thing("a", size=2)} | error("slow", "WARNING")
     stub.provider(reads_by_id={"a": changed, "b": error("denied")}, crash_on_read=3)
@@ -51,6 +52,7 @@ def test_json_fields(here, stub):
     assert found["warnings"][0]["diagnostic"]["summary"] == "slow"
 
 
+@pytest.mark.variant
 def test_a_pushed_refresh_is_drift(here, stub):
     assert here("drift", stub.name).code == "state_not_found"
     stub.put(resource("a"))

@@ -38,6 +38,7 @@ def test_prune_counts_first(admin: Kl, name: str) -> None:
     assert admin("prune", name, "-keep", "90").exit_code == 2  # of what?
 
 
+@pytest.mark.variant
 def test_prune_removes_deleted_states(admin: Kl, name: str) -> None:
     assert admin("delete", name, "-yes").exit_code == 0
     nothing = [f"{name}: nothing to remove"]
@@ -50,6 +51,7 @@ def test_prune_removes_deleted_states(admin: Kl, name: str) -> None:
     assert admin("prune", name, "-keep", "0d").lines == nothing
 
 
+@pytest.mark.variant
 def test_the_state_can_be_named_with_the_option(admin, name, monkeypatch):
     monkeypatch.setattr("sys.stdin", io.StringIO("an old\nkey\n"))
     assert admin("scrub", "-state", name, "-yes").lines == [f"{name}: replaced in 1 row"]
@@ -88,6 +90,7 @@ def test_scrub_reads_the_text_from_standard_input(
     assert scrub() == (0, clean)
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("mode", ["data", "managed"])
 def test_scrub_says_how_to_store_a_data_source_again(admin, service, name, monkeypatch, mode):
     kept = resource("a", instance({"id": "rotated"}), mode=mode, module='module.data["a]b"]')
@@ -98,6 +101,7 @@ def test_scrub_says_how_to_store_a_data_source_again(admin, service, name, monke
     assert ("run kl apply in its root module" in text) == (mode == "data")
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 def test_scrub_reads_a_file_saved_on_windows(admin, name, monkeypatch, encoding):
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO("an old\r\n".encode(encoding))))

@@ -88,6 +88,7 @@ def test_mv(at: Kl, name: str, put: Put) -> None:
     assert _ids(at, other) == {G: "b", "terraform_data.z": "z"}
 
 
+@pytest.mark.variant
 def test_mv_creates_its_target_only_on_request(at: Kl, name: str, put: Put) -> None:
     put(_pair())
     other = f"{name}-new"
@@ -151,6 +152,7 @@ def test_an_encrypted_state_cannot_go_back(at: Kl, name: str, put: Put) -> None:
         assert refused.code == "unsupported_capability"
 
 
+@pytest.mark.variant
 def test_deposed_objects_go_along(at: Kl, name: str, put: Put) -> None:
     both = resource("a", instance({"id": "now"}), instance({"id": "old"}, deposed="12345678"))
     put(state(1, both))

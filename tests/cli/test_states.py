@@ -39,6 +39,7 @@ def test_list_and_status(at: Kl, name: str, place: Place, put: Put) -> None:
     assert at("status", name, "-json").json["apply_runs"][0]["apply_id"] == run
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("operation", "in_status", "in_history"),
     [
@@ -70,6 +71,7 @@ def test_unlock(at: Kl, name: str, place: Place, put: Put) -> None:
     assert at("unlock", name).lines == [f"{name}: not locked"]
 
 
+@pytest.mark.variant
 def test_the_id_of_a_lock_is_enough(
     at: Kl, name: str, place: Place, put: Put, monkeypatch: pytest.MonkeyPatch
 ) -> None:

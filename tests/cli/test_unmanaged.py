@@ -55,6 +55,7 @@ def test_the_newest_objects_come_first(at, service, team):
     assert as_json.err.splitlines()[1:] == [TYPES]
 
 
+@pytest.mark.variant
 def test_an_empty_list_says_what_is_unknown(here, team):
     done = here("unmanaged", "-detailed-exitcode")
     assert (done.exit_code, done.lines) == (1, ["unmanaged objects are unknown"])
@@ -84,6 +85,7 @@ def test_import_blocks_have_valid_and_distinct_names(here, team):
     assert r'  id = "=cmd(\"$${x}\") <b>\u001b[31m"' in text.splitlines()
 
 
+@pytest.mark.variant
 def test_names_stay_text(here, service, team):
     list_logs(team, HOSTILE)
     assert b"\x1b" not in here("unmanaged").out
@@ -129,6 +131,7 @@ def test_wrong_usage(here, line):
     assert (done.exit_code, done.err[:10]) == (2, "kl: usage:")
 
 
+@pytest.mark.variant
 def test_drift_has_one_line_and_keeps_its_exit_status(here, service, team):
     assert "unmanaged" not in here("drift").err
     assert "Nothing was listed, so they are unknown" in service.client.get("/ui/drift").text
@@ -140,6 +143,7 @@ def test_drift_has_one_line_and_keeps_its_exit_status(here, service, team):
     assert "regions, but 1 list did not succeed; see kl unmanaged" in here("drift").err
 
 
+@pytest.mark.variant
 def test_a_query_is_told_what_was_not_looked_at(at, team):
     run_listing(team.backend, {"region": REGION, "type": LOGS})
     warnings = at("query", "select count(*) from unmanaged").err.splitlines()

@@ -31,6 +31,7 @@ def test_find_lists_the_users(at, name, shared):
     assert [user["state"] for user in found["users"]] == [name, f"{name}-user"]
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("place", ["http"], indirect=True)
 def test_find_works_if_the_search_for_users_fails(at, name, shared, service, monkeypatch):
     with running_gateway(service.url) as gateway:

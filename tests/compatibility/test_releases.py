@@ -134,6 +134,7 @@ def test_requests_keep_their_fields_and_locks_stay_held(copy, commit):
         assert locked.unlock(lock_info("held")).status_code == 200
 
 
+@pytest.mark.variant
 def test_commands_keep_their_fields(copy, commit, kl, monkeypatch):
     monkeypatch.setenv("KL_DATABASE_URL", copy.conninfo("postgres"))
     monkeypatch.setenv("KL_QUERY_URL", copy.conninfo("kl_query"))

@@ -35,6 +35,7 @@ def test_a_deleted_state_keeps_its_past_and_has_no_present(history):
     assert history.at(history.now()) == [("1",)]
 
 
+@pytest.mark.variant
 def test_the_marks_of_a_new_state_apply_to_the_deleted_one_of_its_name(history):
     before = history.apply([queue("a", "1", pin="4711-4711")])
     history.delete()
@@ -61,6 +62,7 @@ def test_a_source_that_is_imported_again_counts_once(history, first, second):
     ]
 
 
+@pytest.mark.variant
 def test_applies_between_two_imports_stay_in_the_past(history):
     _import(history)
     applied = history.apply([queue("b", "2"), queue("c", "3")])
@@ -72,6 +74,7 @@ def test_applies_between_two_imports_stay_in_the_past(history):
     assert history.select("name", "resource_history", "delete_version_no is null") == [("b",)]
 
 
+@pytest.mark.variant
 def test_a_source_without_history_continues_the_deleted_state(history):
     _import(history)
     history.delete()

@@ -61,6 +61,7 @@ _NO_SHORTCUT = """
 """
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     "argument",
     [

@@ -12,6 +12,8 @@ from tests.support.histories import History, queue
 from tests.support.placing import move_environment, run_kld
 from tests.support.service import running_server
 
+pytestmark = pytest.mark.variant
+
 _OBJECTS = "select state_name, name, attributes, account, first_seen_at from {}"
 
 

@@ -53,6 +53,7 @@ def test_either_side_of_a_diff_can_be_a_time(server):
     server.superuser.execute("reset datestyle")
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     "sql",
     [
@@ -68,6 +69,7 @@ def test_the_other_functions_name_a_pruned_state(server, sql):
     assert _OMISSIONS[0] in ask(server, sql)["warnings"]
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("name", ["young", "pruned", "midway"])
 def test_whatever_is_no_query_refuses_such_a_time(server, name):
     time = day(5).isoformat()

@@ -50,6 +50,7 @@ def _dump(database: Database) -> str:
     return "\n".join(line for line in text.splitlines() if "restrict " not in line)  # random
 
 
+@pytest.mark.variant
 def test_an_empty_database_gets_everything_once(cluster: Cluster) -> None:
     with cluster.empty_database() as database:
         assert _status(database) == "absent"
@@ -115,6 +116,7 @@ def test_a_release_may_change_everything_that_only_it_uses(cluster: Cluster) -> 
         assert _dump(database) == _dump(fresh)
 
 
+@pytest.mark.variant
 def test_views_of_analysts_survive_or_are_named(cluster: Cluster) -> None:
     helper = _function("kl_internal.f()", "integer", "1")
     view = "create or replace view kl.v as select kl_internal.f() as a, 2 as b"
@@ -133,6 +135,7 @@ def test_views_of_analysts_survive_or_are_named(cluster: Cluster) -> None:
         assert _dump(database) == before
 
 
+@pytest.mark.variant
 def test_a_failing_file_undoes_everything_and_is_named(cluster: Cluster) -> None:
     bad_view = "-- é\ncreate or replace view kl.v as\nselect x.y from kl.nothing as x;"
     bad_function = (
@@ -184,6 +187,7 @@ def test_readers_and_writers_only_delay_the_installation(database: Database) -> 
     _migrate(database)
 
 
+@pytest.mark.variant
 def test_the_blocking_session_is_named(database: Database) -> None:
     with (
         database.connect("kl_query", autocommit=False) as analyst,
@@ -201,6 +205,7 @@ def test_the_blocking_session_is_named(database: Database) -> None:
         assert "a value" not in message
 
 
+@pytest.mark.variant
 def test_an_analyst_cannot_stop_the_installation(database: Database) -> None:
     with database.connect("kl_query") as analyst:
         # Everybody may take advisory locks. An earlier release waited for this one.

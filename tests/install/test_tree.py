@@ -70,6 +70,7 @@ def test_migrations_are_numbered_without_gaps(tmp_path: Path, name: str) -> None
         tree.load(tmp_path)
 
 
+@pytest.mark.variant
 def test_the_package_has_the_same_files(tmp_path: Path) -> None:
     root = Path(__file__).parents[2]
     build = [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", str(tmp_path)]

@@ -57,6 +57,7 @@ def test_the_old_server_only_reads_after_an_upgrade(newest_cluster: Cluster) -> 
         assert backend.versions() == 1
 
 
+@pytest.mark.variant
 def test_an_older_release_does_not_bring_its_functions_back(newest_cluster: Cluster) -> None:
     ours = tree.load()
     with newest_cluster.clone() as database:

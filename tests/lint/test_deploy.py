@@ -21,6 +21,8 @@ from tests.support.certificates import self_signed
 from tests.support.daemons import free_ports
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.variant
+
 DEPLOY = Path(__file__).parents[2] / "deploy"
 _SECRET = {"KILOLOCK_DATABASE_PASSWORD": "made-up"}
 

@@ -12,6 +12,8 @@ from docs.generators import commands, sql, tables
 from tests.support.clusters import Cluster
 from tests.support.pages import PAGES, ROOT, anchor, blocks
 
+pytestmark = pytest.mark.variant
+
 
 def test_the_list_of_views_and_functions_is_up_to_date(newest_cluster: Cluster) -> None:
     expected = sql.page_with_objects(newest_cluster.shared_database)

@@ -4,6 +4,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.variant
+
 ROOT = Path(__file__).parents[2]
 MAY_IMPORT = {
     "pyengine": {"pyengine"},

@@ -8,6 +8,8 @@ import pytest
 from pyengine.install import tree
 from tests.support.clusters import Cluster, Database
 
+pytestmark = pytest.mark.variant
+
 _OURS = "in ('kl'::regnamespace, 'kl_internal'::regnamespace)"
 
 RULES = {

@@ -24,10 +24,12 @@ def test_a_tried_policy_gets_the_warning_and_keeps_its_exit_status(check):
     assert done.exit_code == 0
 
 
+@pytest.mark.variant
 def test_a_correct_policy_gets_none(check):
     assert b"warning" not in check({}, policy=TYPO.replace("accesible", "accessible")).out
 
 
+@pytest.mark.variant
 def test_a_stored_policy_gets_it_when_added_and_in_an_audit(kld, check):
     assert WARNING in kld("policy", "add", "private", "-", sql=TYPO)
     assert f"warning: policy private: {WARNING}" in check({}).out.decode()
@@ -46,11 +48,13 @@ def test_a_token_learns_no_name_from_other_states(kld, check, sign_in):
     assert b"corp_widget" not in printed
 
 
+@pytest.mark.variant
 def test_a_type_as_a_table_gets_the_view_of_policies(check):
     done = check({}, policy="select * from aws_db_instance")
     assert b"from planned_resources where type = 'aws_db_instance'" in done.out
 
 
+@pytest.mark.variant
 def test_a_no_break_space_is_named(check):
     done = check({}, policy=TYPO.replace("as message", "as\xa0message"))
     assert b"no-break space" in done.out

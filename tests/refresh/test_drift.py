@@ -152,6 +152,7 @@ def test_a_deletion_that_nothing_confirms(at: Refreshing) -> None:
     play(at, steps)
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("found", "kind"),
     [

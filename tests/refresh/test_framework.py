@@ -3,9 +3,13 @@
 import sys
 from typing import Any
 
+import pytest
+
 from tests.provider_stub.install import install_program
 from tests.support.documents import Json
 from tests.support.refreshing import Refreshing, changes
+
+pytestmark = pytest.mark.variant
 
 SOURCE = "registry.terraform.io/acme/box"
 PROVIDER = f'provider["{SOURCE}"]'

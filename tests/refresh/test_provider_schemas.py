@@ -46,6 +46,7 @@ def test_a_provider_that_was_built_again(at: Refreshing) -> None:
         assert (at.refresh().status, at.instances()["a"]["attributes"][name]) == ("succeeded", "a")
 
 
+@pytest.mark.variant
 def test_schema_upgrades(at: Refreshing) -> None:
     at.provider(upgrades=[{"upgraded_state_json": thing("a", size=5)}])
     at.put(widget("a", instance({"id": "a", "length": 5}, sensitive_attributes=[SECRET_PATH])))

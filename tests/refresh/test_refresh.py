@@ -25,6 +25,7 @@ from tests.support.writing import put
 GONE: dict[str, Any] = {"new_state_json": None}
 
 
+@pytest.mark.variant
 def test_unchanged_objects(at: Refreshing) -> None:
     """The serial stays, so that saved plans stay good."""
     at.provider()
@@ -90,6 +91,7 @@ def test_a_provider_block_is_not_replaced_by_the_environment(at: Refreshing, pla
     assert at.refresh().failures == []
 
 
+@pytest.mark.variant
 def test_null_against_empty_changes_nothing(at: Refreshing) -> None:
     at.provider(reads_by_id={"a": {"new_state_json": thing("a", tags=[], secret="")}})
     at.put(widget("a", instance(thing("a", tags=None), **PLAIN)))
@@ -126,6 +128,7 @@ def test_half_a_surrogate_pair(at: Refreshing) -> None:
         assert r"\ud800" in str(rows.fetchall())
 
 
+@pytest.mark.variant
 def test_data_sources_and_builtin_resources_are_skipped(at: Refreshing) -> None:
     at.provider()
     at.put(widget("a"), widget("d", mode="data"), resource("kept"))
@@ -135,6 +138,7 @@ def test_data_sources_and_builtin_resources_are_skipped(at: Refreshing) -> None:
     assert at.instances().keys() == {"a", "d", "kept"}
 
 
+@pytest.mark.variant
 def test_deposed_objects(at: Refreshing) -> None:
     at.provider(reads_by_id={"old": GONE})
     old = instance(thing("old"), deposed="00c0ffee", **PLAIN)
@@ -158,6 +162,7 @@ def test_private_data(at: Refreshing) -> None:
     assert sent == [b"old", b"new"]
 
 
+@pytest.mark.variant
 def test_identities(at: Refreshing) -> None:
     identity = {"version": 2, "attributes": [{"name": "arn", "type": "string"}]}
     at.provider(

@@ -48,6 +48,7 @@ def test_only_what_no_state_has_is_stored(service, team):
     assert gaps(service) == []
 
 
+@pytest.mark.variant
 def test_a_namesake_elsewhere_manages_nothing(service, team):
     team.apply(APP, log_group("a", account=OTHER_ACCOUNT), log_group("b", region="us-east-1"))
     Team(service.backend()).apply(aws(f"data.{LOGS}.c", name="c"))
@@ -102,6 +103,7 @@ OWNERS = {
 }
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("case", OWNERS)
 def test_each_way_to_manage_an_object(service, team, case):
     owner, type_, id_ = OWNERS[case]
@@ -132,6 +134,7 @@ def test_an_import_shows_at_once_and_a_destroy_adds_nothing(service, team):
     assert names(service) == ["hand", "stays"]
 
 
+@pytest.mark.variant
 def test_a_destroy_during_the_listing_adds_nothing(service, team):
     team.apply(APP, log_group("leaving"))
     listing = Listing(team.backend).begin()
@@ -140,6 +143,7 @@ def test_a_destroy_during_the_listing_adds_nothing(service, team):
     assert names(service) == []
 
 
+@pytest.mark.variant
 def test_the_objects_of_a_deleted_state_are_unmanaged_until_it_returns(service, team):
     other = Team(service.backend())
     other.apply(log_group("theirs"))
@@ -170,6 +174,7 @@ def test_a_doubtful_list_removes_no_row_and_is_named(service, team, result, prob
     assert (names(service), gaps(service)) == ([], [])
 
 
+@pytest.mark.variant
 def test_a_bucket_is_a_witness_although_it_names_no_account(service, team):
     Team(service.backend()).apply(log_group("b"), aws("aws_s3_bucket.b", bucket="b", region=REGION))
     run_listing(team.backend, found("aws_s3_bucket", "b", "hand"))
@@ -180,6 +185,7 @@ def test_a_bucket_is_a_witness_although_it_names_no_account(service, team):
     assert names(service) == ["hand"]
 
 
+@pytest.mark.variant
 def test_a_rule_for_a_whole_type_skips_its_list(service, team):
     run_listing(team.backend, {"region": REGION, "type": "aws_msk_cluster"})
     service.call("ignore_unmanaged", type="aws_msk_*", name="test-*", reason="tests")
@@ -197,6 +203,7 @@ def test_a_rule_for_a_whole_type_skips_its_list(service, team):
     assert "never listed" in gaps(service)[0]
 
 
+@pytest.mark.variant
 def test_what_the_provider_leaves_out_is_no_witness(service, team):
     default = aws("aws_vpc.default", id="vpc-1", arn=arn("ec2", "vpc/vpc-1"))
     team.apply(APP, default, aws("aws_ebs_volume.a", id="vol-1", arn=arn("ec2", "volume/vol-1")))
@@ -204,6 +211,7 @@ def test_what_the_provider_leaves_out_is_no_witness(service, team):
     assert gaps(service) == []
 
 
+@pytest.mark.variant
 def test_an_object_that_is_newer_than_the_list_is_no_witness(service, team):
     listing = Listing(team.backend).begin()
     team.apply(APP, KEY)
@@ -211,6 +219,7 @@ def test_an_object_that_is_newer_than_the_list_is_no_witness(service, team):
     assert gaps(service) == []
 
 
+@pytest.mark.variant
 def test_an_object_that_a_refresh_has_missed_is_no_witness(service, team):
     team.apply(KEY)
     (number,) = team.call("required_providers")[0]["objects"]
@@ -220,6 +229,7 @@ def test_an_object_that_a_refresh_has_missed_is_no_witness(service, team):
     assert gaps(service) == []
 
 
+@pytest.mark.variant
 def test_what_a_state_had_before_its_encryption_is_no_witness(service, team):
     sealed = Team(service.backend())
     sealed.apply(KEY)
@@ -228,6 +238,7 @@ def test_what_a_state_had_before_its_encryption_is_no_witness(service, team):
     assert [row["cause"] for row in service.call("unmanaged_gaps")] == ["encrypted", "types"]
 
 
+@pytest.mark.variant
 def test_a_provider_that_cannot_start_fails_the_lists_of_its_account(service, team):
     list_logs(team, "hand")
     broken = Listing(team.backend)
@@ -242,6 +253,7 @@ def test_a_provider_that_cannot_start_fails_the_lists_of_its_account(service, te
     assert gaps(service) == []
 
 
+@pytest.mark.variant
 def test_objects_that_name_no_place_are_in_that_of_their_provider(service, team):
     archive = Team(service.backend("archive"))
     archive.apply(log_group("a", account=OTHER_ACCOUNT, marks=("id", "name", "arn")))
@@ -254,6 +266,7 @@ def test_objects_that_name_no_place_are_in_that_of_their_provider(service, team)
     assert gaps(service) == []
 
 
+@pytest.mark.variant
 @pytest.mark.usefixtures("team")
 def test_a_doubtful_refresh_does_not_place_its_objects(service):
     archive = Team(service.backend())
@@ -263,6 +276,7 @@ def test_a_doubtful_refresh_does_not_place_its_objects(service):
     assert Listing(archive.backend, OTHER_ACCOUNT).begin().claims
 
 
+@pytest.mark.variant
 def test_a_partners_account_is_no_gap(service, team):
     theirs = arn("ec2", "transit-gateway-attachment/a", account=OTHER_ACCOUNT)
     team.apply(APP, aws("aws_ec2_transit_gateway_vpc_attachment.a", arn=theirs))
@@ -270,6 +284,7 @@ def test_a_partners_account_is_no_gap(service, team):
     assert gaps(service) == []
 
 
+@pytest.mark.variant
 def test_a_run_for_another_account_forgets_nothing(service, team):
     other = Team(service.backend())
     other.apply(log_group("b", account=OTHER_ACCOUNT))
@@ -282,6 +297,7 @@ def test_a_run_for_another_account_forgets_nothing(service, team):
     assert gaps(service)[0].startswith(f"aws_vpc in {ACCOUNT} us-east-1: the last list failed")
 
 
+@pytest.mark.variant
 def test_a_run_lists_each_place_once(service, team):
     other = Team(service.backend())
     other.apply(log_group("west", region="us-west-2"), log_group("b", account=OTHER_ACCOUNT))
@@ -302,6 +318,7 @@ def test_a_run_lists_each_place_once(service, team):
     assert Listing(team.backend).is_needed()
 
 
+@pytest.mark.variant
 def test_the_next_provider_takes_over_from_a_narrow_role(service, team):
     narrow = Listing(team.backend).begin()
     denied = [claim for claim in narrow.claims if claim["type"] != "aws_route53_zone"]
@@ -315,6 +332,7 @@ def test_the_next_provider_takes_over_from_a_narrow_role(service, team):
     assert not wide.is_needed()
 
 
+@pytest.mark.variant
 def test_a_later_run_overtakes_an_earlier_one(service, team):
     earlier = Listing(team.backend).begin()
     assert "still running, or was stopped" in gaps(service)[0]
@@ -345,6 +363,7 @@ def test_what_was_not_looked_at_is_named(service, team):
     assert last.endswith("aws_sqs_queue silently skip what the role may not read")
 
 
+@pytest.mark.variant
 def test_a_region_without_managed_objects_is_forgotten(service, team):
     typo = Listing(team.backend).begin([LOGS], ["eu-wset-1", "us-east-1"])
     typo.record(

@@ -61,12 +61,14 @@ def test_tags_are_masked_also_in_names_and_for_rules(service, team):
     assert service.call("ignore_unmanaged", tag="password=hunter*", reason="a guess") == 0
 
 
+@pytest.mark.variant
 def test_a_scrub_reports_a_value_that_a_listing_has_stored(service, team):
     list_logs(team, tagged("hand", {"note": "leaked-value"}))
     query = "select place, address from kl.scrub_state(%(state)s, 'leaked-value', true)"
     assert service.rows(query, state=team.backend.name) == [("unmanaged", "hand")]
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("rule", "ignored"),
     [

@@ -67,6 +67,7 @@ def free_inputs(repository):
     return json.loads(review(repository))["roots"][0].get("free_inputs", {})
 
 
+@pytest.mark.variant
 @pytest.mark.opentofu
 def test_a_file_is_bound_if_its_path_follows_from_variables(repository):
     def write_files(text):

@@ -6,11 +6,15 @@ import pytest
 
 from tests.support.monorepo import summarized
 
-pytestmark = pytest.mark.slow
+
+def test_a_reader_is_planned_against_the_planned_outputs(repository):
+    repository.root("net", 'output "zones" { value = toset(["a", "b"]) }')
+    repository.root("app", 'READ(net)\nR "zone" { for_each = O.net.zones }')
+    assert repository.plan().table["app"] == ("changes", "2 to create (preview after net)")
 
 
 @pytest.mark.opentofu
-@pytest.mark.quick
+@pytest.mark.variant
 def test_preview_equals_the_apply(repository, service):
     repository.root(
         "net",
@@ -145,6 +149,7 @@ def test_readers_that_fail_or_are_incomplete(repository):
     assert "last" not in done.planned
 
 
+@pytest.mark.slow
 def test_a_downloaded_module_reads_another_output_of_a_known_state(repository):
     repository.root("net", 'output "a" { value = "a" }\noutput "b" { value = "one" }')
     repository.write(".source/main.tf", 'READ(net)\nR "b" { input = O.net.b }')

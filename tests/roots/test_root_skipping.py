@@ -8,11 +8,30 @@ from tests.support.documents import state
 from tests.support.monorepo import git_module
 from tests.support.scoped_plans import install_providers
 
-pytestmark = pytest.mark.slow
+
+def test_a_root_is_skipped_until_an_input_or_its_state_changes(repository, service):
+    repository.write("app/data.txt", "one")
+    repository.root(
+        "app", 'variable "v" { default = 1 }\nR "a" { input = [file("data.txt"), var.v] }'
+    )
+    repository.settle()
+    assert repository.plan("-detailed-exitcode").planned == set()
+
+    def reason(flags=""):
+        return repository.listed(f"-changed {flags}")["app"]["reason"]
+
+    assert "input changed" in reason("-var=v=2")
+    repository.edit("app/data.txt", "one", "two")
+    assert "input changed" in reason()
+    repository.edit("app/data.txt", "two", "one")
+    backend = service.backend(f"{repository.prefix}/app")
+    document = backend.get().json()
+    assert backend.post(document | {"serial": document["serial"] + 1, "resources": []}).is_success
+    assert reason() == "its state changed"
 
 
 @pytest.mark.opentofu
-@pytest.mark.quick
+@pytest.mark.variant
 def test_every_input_ends_the_skip(repository, service):
     repository.write("modules/m/main.tf", 'R "a" { input = file("${path.module}/data.txt") }')
     repository.write("modules/m/data.txt", "one")
@@ -105,6 +124,7 @@ def test_roots_that_are_never_skipped(repository):
     assert repository.listed("-changed")["unlocked"]["reason"] == reasons["unlocked"]
 
 
+@pytest.mark.slow
 def test_a_project_file_keeps_the_always_plan_above_it(repository):
     repository.root("a", 'R "a" {}')
     repository.write("a/.kl.toml", "skip_unedited = true")
@@ -277,6 +297,7 @@ def test_verify_ends_the_skips_of_other_checkouts(repository, is_previewed):
     assert repository.plan("-only app").table == {"app": ("changes", "1 to update")}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("call", "reason"),
     [

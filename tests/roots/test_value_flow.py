@@ -134,6 +134,7 @@ def test_what_an_argument_reads(tmp_path, body, expected, follows_loops):
     assert reads(tmp_path, body, follows_loops=follows_loops) == expected
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("body", "expected"),
     [
@@ -169,6 +170,7 @@ def test_a_loop_reads_only_what_its_body_takes(tmp_path, body, expected):
     assert reads(tmp_path, body) == expected
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("body", "needed"),
     [

@@ -15,6 +15,7 @@ def written(backend):
     return backend
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("method", ["POST", "PUT", "LOCK"])
 @pytest.mark.parametrize("suffix", ["", "/lock"])
 @pytest.mark.parametrize("sliced", [False, True])

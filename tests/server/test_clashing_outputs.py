@@ -35,6 +35,7 @@ def clashes(backend):
     return backend.server.call("state_status", state=backend.name)["output_clashes"]
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("value", ["of network", "of rest", "a\0b"])
 def test_each_side_reads_its_own_value(backend, network, value):
     assert [save(network, vpc=output(value)) for _ in range(2)] == ["written", "unchanged"]
@@ -58,6 +59,7 @@ def test_renaming_the_output_ends_the_clash(backend, network):
     assert values(backend) == {"vpc": "of rest", "vpc_id": "of network"}
 
 
+@pytest.mark.variant
 def test_the_next_save_takes_a_name_that_its_owner_gave_up(backend, network):
     save(network, vpc=output("of network"))
     save(backend.slice("rest"))
@@ -66,6 +68,7 @@ def test_the_next_save_takes_a_name_that_its_owner_gave_up(backend, network):
     assert values(backend) == values(network) == {"vpc": "of network"}
 
 
+@pytest.mark.variant
 def test_rest_can_clash_and_outlive_the_owner(backend, network):
     rest = backend.slice("rest")
     save(network, own=output("of network"))
@@ -77,6 +80,7 @@ def test_rest_can_clash_and_outlive_the_owner(backend, network):
     assert values(backend) == {"own": "of rest"}
 
 
+@pytest.mark.variant
 def test_the_doctor_names_the_clash(backend, network):
     save(network, vpc=output("of network"))
     query = "select status, message from kl.health_checks() where message ~ %(name)s"

@@ -25,6 +25,7 @@ def run(backend):
     return begin(backend, "*")
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("first", "second"),
     [
@@ -61,6 +62,7 @@ def test_an_overwritten_snapshot_is_not_acknowledged(run):
         run.ask("state/commit", status, mode="snapshot", base_serial=1, raw_state=document)
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("serial", [1, 2, 48])
 def test_a_run_that_wrote_nothing_has_no_serial(run, serial):
     idle = begin(run.backend)

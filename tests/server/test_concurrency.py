@@ -3,6 +3,8 @@
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 from tests.support.documents import Json, instance, lock_info, resource, state
 from tests.support.service import Backend
 from tests.support.waiting import wait_for
@@ -26,6 +28,7 @@ def _apply(part: Backend, info: Json, change: Callable[[Json], None]) -> None:
     assert part.unlock(info).status_code == 200
 
 
+@pytest.mark.variant
 def test_applies_of_the_whole_state_take_turns(backend: Backend) -> None:
     backend.post(state(1))
 
@@ -40,6 +43,7 @@ def test_applies_of_the_whole_state_take_turns(backend: Backend) -> None:
     assert document["serial"] == 1 + CLIENTS * ROUNDS
 
 
+@pytest.mark.variant
 def test_applies_of_slices_run_side_by_side(backend: Backend) -> None:
     backend.post(state(1, *(resource("x", module=f"module.m{n}") for n in range(CLIENTS))))
     parts = [backend.slice(f"s{n}", f"module.m{n}") for n in range(CLIENTS)]

@@ -60,6 +60,7 @@ def test_a_delta_changes_what_it_names(kept: Backend) -> None:
     assert run.commit(change | {"terraform_version": "1.13.4"}) == done
 
 
+@pytest.mark.variant
 def test_every_byte_gets_through(kept: Backend) -> None:
     attributes = r'{"id":"\u0000\ud800\\ud800 x","z":1.50,"e":1e400,"pair":"\ud83d\ude00"}'
     body = {
@@ -74,6 +75,7 @@ def test_every_byte_gets_through(kept: Backend) -> None:
     assert attributes in kept.get().text
 
 
+@pytest.mark.variant
 def test_the_payload_is_all_there_is_at_an_address(kept: Backend) -> None:
     run = begin(kept, A, G)
     old = instance({"id": "old"}, deposed="00000001")
@@ -105,6 +107,7 @@ def test_absence_is_no_deletion(kept: Backend) -> None:
     assert _ids(kept) == {"a": "a", "b": "b", "c": "c", "g0": 0}
 
 
+@pytest.mark.variant
 def test_outputs_lists_and_objects_change_in_any_combination(kept: Backend) -> None:
     """The first implementation lost the output here."""
     run = begin(kept, B)
@@ -120,6 +123,7 @@ def test_outputs_lists_and_objects_change_in_any_combination(kept: Backend) -> N
     assert refused["details"]["pointer"] == "/delta/output_delete_set"
 
 
+@pytest.mark.variant
 def test_check_results_replace_those_of_the_same_address(kept: Backend) -> None:
     def check(address: str, status: str) -> Json:
         return {"object_kind": "check", "config_addr": address, "status": status, "objects": None}
@@ -149,6 +153,7 @@ def test_only_what_is_reserved_for_writing_is_written(kept: Backend) -> None:
     assert kept.versions() == 1
 
 
+@pytest.mark.variant
 def test_a_new_instance_is_reserved_with_its_block(kept: Backend) -> None:
     run = begin(kept, "module.m.terraform_data.x")
     address = 'module.m["new"].terraform_data.x'
@@ -176,6 +181,7 @@ def test_writers_of_different_parts_both_win(kept: Backend) -> None:
     assert _ids(kept) == {"a": "again", "b": "b", "c": "newer"}
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("scopes", "change", "reason"),
     [
@@ -232,6 +238,7 @@ def test_the_base_must_be_known(kept: Backend) -> None:
     assert run.ask("state/commit", 400, delta=delta(NEW))["details"]["pointer"] == "/base_serial"
 
 
+@pytest.mark.variant
 def test_older_forms_take_a_whole_document(kept: Backend) -> None:
     run = begin(kept, A)
     whole = state(9, NEW, resource("b", instance({"id": "not to be trusted"})), outputs={"p": ONE})
@@ -264,6 +271,7 @@ def test_a_snapshot_changes_only_what_is_reserved(kept: Backend) -> None:
     assert _ids(kept) == {"a": "new", "b": "b", "c": "x"}
 
 
+@pytest.mark.variant
 def test_some_states_are_only_written_whole(kept: Backend) -> None:
     run = begin(kept, A)
     raw = ENCRYPTED.decode()

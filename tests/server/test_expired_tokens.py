@@ -66,6 +66,7 @@ def test_it_saves_and_unlocks(users, document):
     assert [ann.lock(MINE).status_code, ann.post(state(4), "mine").status_code] == [401, 401]
 
 
+@pytest.mark.variant
 def test_it_repeats_its_own_unlock(users):
     ann, bob = users
     theirs = lock_info("theirs")
@@ -78,6 +79,7 @@ def test_it_repeats_its_own_unlock(users):
     assert bob.post(state(2), "next").status_code == 200
 
 
+@pytest.mark.variant
 def test_a_server_that_has_not_seen_the_token_accepts_the_save(users):
     ann, _ = users
     ann.lock(MINE)
@@ -128,6 +130,7 @@ def test_time_and_revocation_end_it(users, change):
     assert [ann.post(state(2), "mine").status_code, ann.unlock(MINE).status_code] == [401, 401]
 
 
+@pytest.mark.variant
 def test_it_ends_only_its_own_apply_run(users):
     def call(user, function, **arguments):
         body = {"state": user.name, **arguments}
@@ -149,6 +152,7 @@ def test_it_ends_only_its_own_apply_run(users):
     assert call(ann, "record_state_reads", reads=[]) == 401
 
 
+@pytest.mark.variant
 def test_a_protocol_run_finishes(users):
     ann, bob = users
     run, other = begin(ann, A), begin(bob, B)

@@ -61,6 +61,7 @@ def page(backend, path, **parameters):
     return backend.server.client.get(path, params=parameters).raise_for_status().text
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("runs", "expected"),
     [
@@ -86,6 +87,7 @@ def test_a_failure_outlasts_a_refresh_but_not_an_apply_without_kl(written):
     assert failed(written) == []
 
 
+@pytest.mark.variant
 def test_changes_have_their_commit(written):
     kl_apply(written, "committed", 2)
     terraform_apply(written, 3)
@@ -107,6 +109,7 @@ def test_checks_are_those_of_the_current_version(backend):
     assert checks(backend) == []
 
 
+@pytest.mark.variant
 def test_an_encrypted_state_has_no_checks(backend):
     backend.post(state(0, check_results=CHECKS)).raise_for_status()
     backend.post(ENCRYPTED).raise_for_status()
@@ -130,6 +133,7 @@ def test_pages_and_status_show_failures_without_messages(written):
     assert "a secret" not in listed + overview + json.dumps(status)
 
 
+@pytest.mark.variant
 def test_the_history_marks_the_change_of_a_failed_apply(written):
     kl_apply(written, "failed", 2)
     kl_apply(written, "committed", 3)
@@ -138,6 +142,7 @@ def test_the_history_marks_the_change_of_a_failed_apply(written):
     assert history.count("failed") == 1
 
 
+@pytest.mark.variant
 def test_the_list_of_runs_has_a_first_apply_that_wrote_nothing(backend):
     kl_apply(backend, "failed")
     name = f'<span class="name">{backend.name}</span>'

@@ -53,6 +53,7 @@ def test_the_view_names_cause_objects_and_remedy(server: Server) -> None:
     ]
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("sql", "hidden"),
     [
@@ -73,6 +74,7 @@ def test_each_cause_gets_a_line(server: Server, sql: str, hidden: list[str]) -> 
     assert warnings_of(server, sql) == [NOTICE.format(words) for words in hidden]
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     "sql",
     [
@@ -88,6 +90,7 @@ def test_hidden_strings_that_a_query_does_not_read_cause_no_warning(server, sql)
     assert warnings_of(server, sql) == [NOTICE.format(VAULT)]
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     "sql",
     [
@@ -103,11 +106,13 @@ def test_a_query_that_may_read_hidden_strings_is_warned(server, sql):
     assert warnings_of(server, sql) == [NOTICE.format(VAULT), NOTICE.format(OLD)]
 
 
+@pytest.mark.variant
 def test_the_view_names_the_hidden_attributes(server):
     query = "select attributes from incomplete_states order by state_name"
     assert server.rows(query) == [(["id", "size"],), (None,)]
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     "sql",
     [
@@ -130,6 +135,7 @@ def test_the_query_page_shows_the_line(server: Server) -> None:
     assert NOTICE.format(OLD) in page
 
 
+@pytest.mark.variant
 def test_only_a_missing_schema_is_unhealthy(server: Server) -> None:
     assert server.rows("select status, message from health_checks() where name = 'coverage'") == [
         ("ok", "queries cannot fully see 1 state (encrypted)"),
@@ -145,18 +151,21 @@ def test_a_token_learns_only_of_its_states(server: Server, prefix: str, notice: 
         assert conn.execute("select kl.incomplete_notice(true)").fetchall() == [(notice,)]
 
 
+@pytest.mark.variant
 def test_the_warning_of_a_past_inventory_comes_first(server: Server) -> None:
     own, general = warnings_of(server, "select * from inventory_at(now())") or ()
     assert own.endswith(VAULT)
     assert general == NOTICE.format(OLD)
 
 
+@pytest.mark.variant
 def test_a_long_series_of_warnings_says_that_it_is_cut(server: Server) -> None:
     days = "generate_series(now(), now() + interval '20 days', '1 day') as day"
     warnings = warnings_of(server, f"select count(*) from {days}, inventory_at(day)")
     assert "further warnings are not shown" in warnings
 
 
+@pytest.mark.variant
 def test_hidden_history_concerns_only_queries_of_the_past(database: Database) -> None:
     put(database, "cleaned", without_schema("a"), state(2, resource("b")))
     put(database, "decrypted", ENCRYPTED, state(4, resource("b")))
@@ -224,6 +233,7 @@ def test_a_purged_state_is_no_gap(database: Database) -> None:
         assert warnings_of(server, "table resource_changes") is None
 
 
+@pytest.mark.variant
 def test_objects_in_the_flat_format_are_named(database: Database) -> None:
     flat = resource("a", {"schema_version": 0, "attributes_flat": {"id": "x"}})
     put(database, "flat", state(1, flat, terraform_version="0.12.31"))
@@ -232,6 +242,7 @@ def test_objects_in_the_flat_format_are_named(database: Database) -> None:
     assert rows == [("old Terraform", 1)]
 
 
+@pytest.mark.variant
 def test_terraform_before_0_15_has_its_own_remedy(database: Database) -> None:
     put(database, "ancient", without_schema("a") | {"terraform_version": "0.14.11"})
     with database.connect("kl_query") as conn:

@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 from typing import Any
 
+import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import (
@@ -23,6 +24,8 @@ from tests.support.documents import (
     state,
 )
 from tests.support.service import Backend, Server
+
+pytestmark = pytest.mark.variant
 
 PLAN = "OperationTypePlan"
 FORCING = ("state-push", "migration destination state")

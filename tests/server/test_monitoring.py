@@ -72,6 +72,7 @@ def test_a_state_that_is_locked_and_has_drifted(backend: Backend, tmp_path: Path
         subprocess.run([promtool, "check", "metrics"], input=answer.content, check=True)
 
 
+@pytest.mark.variant
 def test_requests_are_counted_by_route_and_code(backend: Backend) -> None:
     def refused() -> float:
         samples = _samples(backend.server.client.get("/metrics"))

@@ -120,6 +120,7 @@ def test_a_mistake_in_a_condition_is_named(server, condition, warning):
     assert warnings_of(server, SERVERS + condition) == [warning]
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("sql", "words"),
     [
@@ -189,6 +190,7 @@ def test_other_statements_are_told(server, sql, words):
     assert words in warning
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     "sql",
     [
@@ -226,6 +228,7 @@ def test_a_correct_statement_gets_no_warning(server, sql):
     assert warnings_of(server, sql) == []
 
 
+@pytest.mark.variant
 def test_the_cache_changes_no_warning(server):
     reads = (
         '{"paths": [{"steps": ["ami"], "sources": ["inventory"], "is_clear": true,'
@@ -237,6 +240,7 @@ def test_the_cache_changes_no_warning(server):
         assert conn.execute("select kl.name_notices(%s)", (reads,)).fetchall() == [(MASKED,)]
 
 
+@pytest.mark.variant
 def test_a_statement_that_is_too_long_to_check_says_so(server):
     (warning,) = warnings_of(server, SERVERS + "true" + " " * 10_000)
     assert warning.startswith("could not check the names")
@@ -260,11 +264,13 @@ def test_the_attributes_of_a_type(server):
     ]
 
 
+@pytest.mark.variant
 def test_a_type_without_a_schema_shows_no_keys_of_maps(server):
     rows = server.rows("select path from type_attributes where type = 'corp_widget'")
     assert sorted(path for (path,) in rows) == ["colour", "id", "rule", "rule[0].port", "settings"]
 
 
+@pytest.mark.variant
 def test_the_query_page_lists_attributes_and_warns(server):
     assert "metadata_options[0].http_tokens" in server.client.get("/ui/ask?type=aws_instance").text
     assert server.client.get("/ui/ask", params={"type": "a' or true --"}).status_code == 400
@@ -272,6 +278,7 @@ def test_the_query_page_lists_attributes_and_warns(server):
     assert MASKED in html.unescape(page.text)
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("relation", "meant"),
     [("corp_widget",) * 2, ("aws_vpc",) * 2, ("aws_ec2_instance", "aws_instance")],
@@ -280,10 +287,12 @@ def test_a_type_as_a_table_gets_the_right_query(server, relation, meant):
     assert f"from inventory where type = '{meant}'" in error_of(server, f"table {relation}")
 
 
+@pytest.mark.variant
 def test_another_missing_relation_gets_no_advice(server):
     assert "resource types" not in error_of(server, "table inventroy")
 
 
+@pytest.mark.variant
 def test_a_no_break_space_is_named(server):
     error = error_of(server, "select '\xa0',\n1\xa0from\xa0inventory")
     assert "line 2, column 2 has a no-break space (U+00A0)" in error
@@ -298,6 +307,7 @@ def with_gaps(newest_cluster: Cluster) -> Iterator[Server]:
         yield server
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("sql", "is_named"),
     [

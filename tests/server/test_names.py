@@ -62,6 +62,7 @@ def test_a_name_means_one_state(service: Server, name: str) -> None:
     assert backend.delete().status_code == 200
 
 
+@pytest.mark.variant
 def test_names_that_look_alike_are_different(service: Server) -> None:
     names = ["Case", "case", "\u00e9", "e\u0301", "trail", "trail "]
     for name in names:
@@ -70,6 +71,7 @@ def test_names_that_look_alike_are_different(service: Server) -> None:
         assert service.backend(name).get().json()["lineage"] == name
 
 
+@pytest.mark.variant
 def test_an_escaped_slash_is_a_slash(service: Server) -> None:
     assert _send(service, "POST", "/v1/states/one%2Ftwo", encoded(_document("slash"))) == 200
     assert service.backend("one/two").get().json()["lineage"] == "slash"

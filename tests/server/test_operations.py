@@ -53,6 +53,7 @@ def _refuse(backend: Backend, operation: str, expected: int, **members: Any) -> 
     return refused
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("source", "target"),
     [
@@ -115,6 +116,7 @@ def test_dependents_follow_a_move(each_service: Server) -> None:
     _refuse(backend, "move", 400, address="widget_vpc.core", to="widget_vpc.other")
 
 
+@pytest.mark.variant
 def test_the_old_name_stays_while_instances_do(each_service: Server) -> None:
     backend = each_service.backend()
     two = [instance({"id": key}, index_key=key) for key in "ab"]
@@ -128,6 +130,7 @@ def test_the_old_name_stays_while_instances_do(each_service: Server) -> None:
     assert block["instances"][0]["depends_on"] == [exact[1], f"{T}.h"]
 
 
+@pytest.mark.variant
 def test_moves_are_made_at_once(each_service: Server) -> None:
     backend = each_service.backend()
     backend.post(state(1, resource("a"), resource("b", instance(dependencies=[f"{T}.a"]))))
@@ -167,6 +170,7 @@ def test_a_module_moves_to_another_state_with_its_secrets(each_service: Server) 
     _refuse(other, "move", 400, address=f"{T}.z", to=f"{T}.c", to_state=backend.name)
 
 
+@pytest.mark.variant
 def test_a_resource_keeps_one_provider(each_service: Server) -> None:
     backend = each_service.backend()
     two = [instance({"id": key}, index_key=key) for key in (0, 1)]
@@ -250,6 +254,7 @@ def test_a_plain_lock_refuses_operations(each_service: Server) -> None:
         assert (refused.status_code, refused.json().get("error")) == expected
 
 
+@pytest.mark.variant
 def test_who_was_refused_does_not_hold_up_an_operation(backend: Backend) -> None:
     backend.post(state(1, resource("a")))
     backend.lock(lock_info("one"))

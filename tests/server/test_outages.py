@@ -134,6 +134,7 @@ def test_migrate_and_doctor_through_pgbouncer(postgres):
     assert not re.search(r"(?m)^critical +database", done.output), done.output
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("more", ["", "ignore_startup_parameters = options"])
 def test_a_command_that_needs_a_session_refuses_pgbouncer(postgres, more):
     with pgbouncer(postgres, more) as pooled, pytest.raises(KilolockError, match="of its own"):

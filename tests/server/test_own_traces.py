@@ -56,6 +56,7 @@ def test_each_checksum_is_masked(backend, algorithm):
         assert shown(backend, f"db{form}-v2", holder) == MASK
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("holder", "value"),
     [
@@ -79,6 +80,7 @@ def test_the_copy_of_a_credential_is_masked(backend, holder, value):
     assert shown(backend, value, holder) == MASK
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("holder", "value"),
     [
@@ -101,6 +103,7 @@ def test_other_values_show(backend, holder, value):
     assert shown(backend, value, holder) == value
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(("secret", "stops"), [("new", False), ("other", True)])
 def test_an_older_review_still_binds_its_checksum(backend, secret, stops):
     reviewed = {"after": {"a": md5("new")}}
@@ -117,6 +120,7 @@ def test_a_secret_outside_the_plan_counts(backend, version):
     assert values["after"]["a"] == "(new sensitive value)"
 
 
+@pytest.mark.variant
 def test_the_secret_before_a_rotation_counts(backend):
     store(backend, "4711")
     store(backend, "0815", serial=2)
@@ -140,6 +144,7 @@ def test_an_output_with_a_checksum_is_secret(backend):
     assert last["secrets"]["outputs"] == ["4711"]
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("value", "is_secret"),
     [(TOKEN, True), ("", True), ({"a": TOKEN}, True), ("arn:aws:ssm:eu-west-1:1:a", False)],

@@ -65,6 +65,7 @@ def test_what_a_reviewed_value_allows(backend, reviewed, planned, paths):
     assert [difference["path"] for difference in found["unreviewed"]] == paths
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("before", "after", "actions", "paths"),
     [
@@ -95,6 +96,7 @@ def test_an_import_is_bound_to_its_id(backend):
     assert found["unreviewed"] == [{"path": "id", "reviewed": "i-1", "planned": "i-2"}]
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("entry", "is_free"),
     [
@@ -114,6 +116,7 @@ def test_an_unbound_tag_includes_its_copy(backend, entry, is_free):
     assert len(found["unreviewed"]) == (0 if is_free else 2)
 
 
+@pytest.mark.variant
 def test_a_value_that_is_masked_only_now_is_still_compared(backend):
     options = {"secret": ["a"], "reviewed": {"after": {"a": {"b": 1}}}}
     assert masked(backend, None, {"a": {"b": 1}}, ["create"], **options)["unreviewed"] == []
@@ -135,6 +138,7 @@ def test_a_deleted_object_shows_nothing_that_was_computed_from_its_secret(backen
     assert values["before"] == dict.fromkeys(before, MASK) | {"name": "db"}
 
 
+@pytest.mark.variant
 def test_an_output_that_copies_a_part_of_a_sensitive_one_is_secret(backend):
     login = {"value": {"region": "eu-west-1", "auth": "Zk3pw9"}, "sensitive": True}
     login["type"] = ["map", "string"]
@@ -152,6 +156,7 @@ def test_an_output_that_copies_a_part_of_a_sensitive_one_is_secret(backend):
     assert backend.server.call("secret_outputs", state=reader.name) == ["copy"]
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("own_port", "other_port", "stops"), [(22, 80, False), (23, 80, True), (22, 81, True)]
 )
@@ -164,6 +169,7 @@ def test_an_unchanged_unknown_value_excuses_only_spellings(backend, own_port, ot
     assert bool(found["unreviewed"]) == stops
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("old", [MASK, {"tag": MASK, "key": MASK}, {"tag": "v1", "key": MASK}])
 @pytest.mark.parametrize(("tag", "paths"), [("v1", ["a.tag"]), ("v2", [])])
 def test_an_update_is_bound_although_its_old_value_is_masked(backend, old, tag, paths):
@@ -205,17 +211,20 @@ def test_a_digest_holds_only_for_its_review(backend):
     assert compared(backend, ("old", "qz7x"), ("old", "qz7x"), review_id="other") == ["a"]
 
 
+@pytest.mark.variant
 def test_equal_secrets_have_other_digests(backend):
     values = dict.fromkeys("ab", "qz7x")
     found = masked(backend, None, values, ["create"], "ab", review_id="r")["values"]
     assert len(set(found["digests"].values())) == 2
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(("stored", "paths"), [("old", ["a"]), ("qz7x", []), ("QZ7X", [])])
 def test_a_masked_value_may_stay_unless_it_is_the_old_one(backend, stored, paths):
     assert compared(backend, ("old", "qz7x"), (stored, stored), actions=["no-op"]) == paths
 
 
+@pytest.mark.variant
 def test_a_digest_leaves_out_the_shown_fields_that_the_cloud_may_change(backend):
     def plan(replicas, pin):
         return {"replicas": replicas, "pin": "old"}, {"replicas": replicas, "pin": pin}
@@ -224,6 +233,7 @@ def test_a_digest_leaves_out_the_shown_fields_that_the_cloud_may_change(backend)
     assert compared(backend, plan(1, "qz7x"), plan(5, "other"), ["a.pin"]) == ["a"]
 
 
+@pytest.mark.variant
 def test_a_masked_field_of_a_json_string_is_bound(backend):
     def plan(password):
         return "{}", json.dumps({"image": "v2", "DB_PASSWORD": password})
@@ -232,11 +242,13 @@ def test_a_masked_field_of_a_json_string_is_bound(backend):
     assert compared(backend, plan("qz7x"), plan("other"), secret=()) == ["a"]
 
 
+@pytest.mark.variant
 def test_an_attribute_with_an_unknown_part_has_no_digest(backend):
     found = masked(backend, None, {"a": ["qz7x", UNKNOWN]}, ["create"], "a", review_id="r")
     assert "digests" not in found["values"]
 
 
+@pytest.mark.variant
 def test_the_old_id_of_an_object_with_a_masked_field_shows(backend):
     before = {"id": "shop-task", "task": json.dumps({"name": "shop-task", "DB_PASS": "qz7x"})}
     assert masked(backend, before, None, ["delete"])["values"]["before"]["id"] == "shop-task"

@@ -24,6 +24,7 @@ def runs(backend):
     return {each["id"]: (each["status"], each["committed_serial"]) for each in listed}
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("names_id", [False, True])
 @pytest.mark.parametrize(
     "payload",
@@ -50,6 +51,7 @@ def test_reservations_come_before_begin(run, names_id, payload):
     assert backend.lock(lock_info("plain")).status_code == 200
 
 
+@pytest.mark.variant
 def test_a_refused_or_released_reservation_leaves_no_running_run(run):
     other = begin(run.backend, A)
     run.acquire(A, expected=409)
@@ -77,6 +79,7 @@ def test_an_id_that_is_in_use_gives_no_share_in_a_lock(run):
     Run(elsewhere, held.id).acquire(A, expected=400)
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("reads", [False, True])
 def test_the_coarse_lock_works_without_a_write_reservation(run, reads):
     backend, plain = run.backend, lock_info("plain")
@@ -115,11 +118,13 @@ def test_reservations_have_the_fields_of_format_1(run):
     assert run.backend.rows(query) == [(False,)]
 
 
+@pytest.mark.variant
 def test_a_move_has_the_fields_of_format_1(run):
     moved = ask(run.backend, "resource-move/preview", address=A, to="terraform_data.c")
     assert (moved["to_committed_serial"], moved["to_version_id"]) == (None, None)
 
 
+@pytest.mark.variant
 def test_scopes_have_the_fields_of_format_1(run):
     selectors = [{"kind": "resource_address", "value": value} for value in (A, "aws_x.typo")]
     counts = ask(run.backend, "scope/expand", selectors=selectors)["diagnostics"]

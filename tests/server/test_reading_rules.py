@@ -108,6 +108,7 @@ def test_what_terraform_could_not_read_is_refused(backend: Backend, case: str) -
     assert backend.get().status_code == 404
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("case", ACCEPTED)
 def test_anything_else_comes_back_equal(backend: Backend, case: str) -> None:
     document = ACCEPTED[case]

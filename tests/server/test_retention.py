@@ -4,6 +4,8 @@ import json
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from tests.support.documents import ENCRYPTED, Json, encoded, instance, lock_info, resource, state
 from tests.support.engine import begin, delta
 from tests.support.refreshing import Refreshing, thing, widget
@@ -98,6 +100,7 @@ def test_only_what_no_kept_version_has_is_removed(backend: Backend) -> None:
     assert "created" not in answer.text  # the resource may be older than what is left
 
 
+@pytest.mark.variant
 def test_slices_and_open_drift_go_on(backend: Backend, tmp_path: Path) -> None:
     at = Refreshing(backend.server.database, tmp_path, backend.name)
     at.provider(reads_by_id={"a": {"new_state_json": thing("a", size=2)}})
@@ -134,6 +137,7 @@ def test_a_saved_plan_keeps_its_base_for_30_days(backend: Backend) -> None:
     assert _prune(backend, "0")["first_kept_no"] == 2
 
 
+@pytest.mark.variant
 def test_deleted_states_lose_everything_unless_they_have_a_tag(backend: Backend) -> None:
     def prune() -> list[tuple[int, int | None, list[str]]]:
         arguments = {"state": backend.name, "keep": "10 days", "apply": True}
@@ -183,6 +187,7 @@ def test_deleted_states_lose_everything_unless_they_have_a_tag(backend: Backend)
     assert _sound(backend)
 
 
+@pytest.mark.variant
 def test_a_password_from_before_the_encryption(backend: Backend) -> None:
     put(backend.server.database, backend.name, state(1, _object("a", phrase=SECRET)), ENCRYPTED)
     found = backend.server.call("scrub_state", state=backend.name, text=SECRET, apply=True)
@@ -240,6 +245,7 @@ def test_a_leaked_password_is_replaced_in_old_versions(backend: Backend) -> None
     assert not [text for (text,) in dump if "p4ss" in text]
 
 
+@pytest.mark.variant
 def test_what_people_and_programs_said_is_scrubbed_too(backend: Backend) -> None:
     put(backend.server.database, backend.name, state(1))
     run = backend.server.call("begin_refresh", state=backend.name)
@@ -258,6 +264,7 @@ def test_what_people_and_programs_said_is_scrubbed_too(backend: Backend) -> None
     assert backend.events()[0][1]["lock"]["Info"] == "(scrubbed)"
 
 
+@pytest.mark.variant
 def test_deleted_states_of_a_name_are_scrubbed_too(backend: Backend) -> None:
     put(backend.server.database, backend.name, state(1, _object("a", phrase=SECRET)))
     backend.server.call("delete_state", state=backend.name)
@@ -279,6 +286,7 @@ def test_deleted_states_of_a_name_are_scrubbed_too(backend: Backend) -> None:
     assert _sound(backend)
 
 
+@pytest.mark.variant
 def test_a_text_is_not_found_in_ids_digests_and_times(backend: Backend) -> None:
     put(backend.server.database, backend.name, state(1, _object("a")), state(2))
     [found] = backend.server.rows(

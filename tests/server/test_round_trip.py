@@ -1,10 +1,13 @@
 """Whatever the format allows goes in, becomes rows, and comes out equal, at every version."""
 
+import pytest
 from hypothesis import HealthCheck, given, settings
 
 from tests.support.equality import canonical, objects
 from tests.support.service import Server
 from tests.support.strategies import histories
+
+pytestmark = pytest.mark.variant
 
 
 @given(documents=histories())

@@ -13,6 +13,8 @@ from tests.support.equality import canonical
 from tests.support.readers import marks
 from tests.support.writing import put
 
+pytestmark = pytest.mark.variant
+
 
 class Counting(db.SingleSession):
     transactions = 0

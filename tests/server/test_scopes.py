@@ -59,6 +59,7 @@ def test_all_instances_of_what_is_needed_are_read(each_service: Server) -> None:
     assert found["notes"][0].startswith("widget_disk.d: all 2 instances")
 
 
+@pytest.mark.variant
 def test_a_self_contained_module_call_narrows_a_scope(each_service: Server) -> None:
     backend = _case(each_service, "19")
     selected = 'module.site["eu"].widget_thing.dependent'
@@ -72,6 +73,7 @@ def test_a_self_contained_module_call_narrows_a_scope(each_service: Server) -> N
     assert len(_expand(backend, 'widget_dns.rec["eu"]', module_calls=calls)["read_addresses"]) == 4
 
 
+@pytest.mark.variant
 def test_exact_dependencies_of_opentofu_narrow_a_scope(each_service: Server) -> None:
     two = resource("g", *(instance(index_key=key) for key in "ab"))
     needs = instance(dependencies=["terraform_data.g"], depends_on=['terraform_data.g["a"]'])
@@ -167,6 +169,7 @@ def test_a_client_may_insist_on_a_safe_scope(each_service: Server) -> None:
     ask(encrypted, "state/slice", 400)
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("number", ["01", "03", "05", "07", "08", "11", "12"])
 def test_a_slice_has_each_object_as_the_state_has(each_service: Server, number: str) -> None:
     backend = _case(each_service, number)

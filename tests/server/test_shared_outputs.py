@@ -49,6 +49,7 @@ def inputs(backend):
     return [r["instances"][0]["attributes"].get("input") for r in backend.get().json()["resources"]]
 
 
+@pytest.mark.variant
 def test_applies_that_queue_for_the_state_are_all_saved(service, backend):
     applies = start_applies(backend, 12)
     with (
@@ -64,6 +65,7 @@ def test_applies_that_queue_for_the_state_are_all_saved(service, backend):
     assert service.call("verify_state", state=backend.name) == []
 
 
+@pytest.mark.variant
 def test_an_apply_that_is_overtaken_in_every_attempt_is_saved(service, backend, monkeypatch):
     (scope, document), *rivals = start_applies(backend, 8)
     stage_objects = states.stage_objects
@@ -112,6 +114,7 @@ def stored_output(backend):
     return backend.get().json()["outputs"].get("all", {}).get("value")
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("base", "ours", "theirs", "outcome"),
     [

@@ -67,6 +67,7 @@ def test_a_save_changes_the_slice_and_nothing_else(whole: Backend) -> None:
     assert network.get().json()["serial"] == document["serial"] + 1
 
 
+@pytest.mark.variant
 def test_what_is_made_through_a_slice_belongs_to_it(whole: Backend) -> None:
     network, rest = whole.slice("network", "module.network"), whole.slice("rest")
     document = network.get().json()
@@ -91,6 +92,7 @@ def test_what_is_made_through_a_slice_belongs_to_it(whole: Backend) -> None:
     assert rest.post(other | {"serial": other["serial"] + 1}, B["ID"]).status_code == 200
 
 
+@pytest.mark.variant
 def test_a_data_source_that_both_have_is_not_a_conflict(whole: Backend) -> None:
     network, rest = whole.slice("network", "module.network"), whole.slice("rest")
     for part, info in ((rest, A), (network, B)):
@@ -125,6 +127,7 @@ def test_a_document_of_another_place_cannot_replace_a_slice(whole: Backend) -> N
         whole.post(state(100, NETWORK, resource("root"), *KEYED), force="true")
 
 
+@pytest.mark.variant
 def test_another_state_can_move_into_an_empty_slice(whole: Backend) -> None:
     team = whole.slice("team", "module.team")
     assert team.get().json()["resources"] == []
@@ -149,6 +152,7 @@ def test_a_saved_plan_is_stale_only_if_the_slice_changed(whole: Backend) -> None
     assert network.get().json()["serial"] == before + 1
 
 
+@pytest.mark.variant
 def test_a_module_below_a_keyed_module(whole: Backend) -> None:
     databases = whole.slice("databases", "module.app.module.db")
     assert len(databases.get().json()["resources"]) == 2
@@ -195,6 +199,7 @@ def test_slices_are_listed_and_deleted(whole: Backend) -> None:
     assert len(whole.slice("rest").get().json()["resources"]) == 4
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     "addresses", [[], ["module.a.*"], ['module.a["x"]'], ["rest.of"], ["module.network"]]
 )
@@ -205,6 +210,7 @@ def test_invalid_slices_are_refused(whole: Backend, addresses: list[str]) -> Non
     assert whole.server.client.post("/v1/call/create_slice", json=body).status_code in (400, 409)
 
 
+@pytest.mark.variant
 def test_unlock_says_which_part_is_locked(whole: Backend) -> None:
     whole.slice("network", "module.network").lock(A)
     path, state_name = "/v1/call/force_unlock", {"state": whole.name}

@@ -44,6 +44,7 @@ def test_a_partial_record_only_adds(backend):
     assert backend.versions() == 1
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("cached", [True, False])
 def test_the_newer_evidence_wins(backend, cached):
     def store(serial, *resources):
@@ -81,6 +82,7 @@ def test_each_slice_has_its_own_reads(service, backend):
     assert reads(backend) == []
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(("owner", "other"), [("rest", "team"), ("team", "rest")])
 def test_a_slice_does_not_hide_the_data_source_of_another(backend, owner, other):
     """The owner uses plain Terraform, so it may read any output."""
@@ -92,6 +94,7 @@ def test_a_slice_does_not_hide_the_data_source_of_another(backend, owner, other)
     assert reads(backend) == [(NET, "hub", None)]
 
 
+@pytest.mark.variant
 def test_reads_follow_their_state(service, backend):
     record(backend, (NET, "hub", None))
     backend.post(state(1, resource()))
@@ -103,6 +106,7 @@ def test_reads_follow_their_state(service, backend):
     assert reads(backend) == [(NET, "hub", None)]
 
 
+@pytest.mark.variant
 def test_an_encrypted_state_has_its_recorded_reads(backend):
     backend.post(state(1, remote_state("hub")))
     document = {"serial": 2, "lineage": state(1)["lineage"], "meta": {}}
@@ -134,6 +138,7 @@ def test_what_is_built_on_reads(service):
         assert f'name={other}"' in service.client.get(f"/ui/state?name={quote(name)}").text
 
 
+@pytest.mark.variant
 def test_the_head_of_a_slice_follows_its_clashing_output(service, backend):
     """Otherwise -recursive -changed would skip the slice and its readers."""
     backend.post(state(1, resource("a"), resource("b"), outputs=outputs(taken=0)))
@@ -153,6 +158,7 @@ def test_the_head_of_a_slice_follows_its_clashing_output(service, backend):
     assert [a != b for a, b in zip(first, second, strict=True)] == [True, True]
 
 
+@pytest.mark.variant
 def test_history_shows_a_change_of_outputs(service, backend):
     backend.post(state(1, resource(), outputs=outputs(a=1, b=2, c=3)))
     backend.post(state(2, resource(), outputs=outputs(a=9, c=3, d=4)))

@@ -56,6 +56,7 @@ def test_an_old_value_with_a_secret_is_masked(backend, old):
     assert shown_before(backend, old) == MASK
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("old", "new"),
     [
@@ -71,25 +72,30 @@ def test_an_unrelated_old_value_shows(backend, old, new):
     assert shown_before(backend, old, new) == old
 
 
+@pytest.mark.variant
 def test_a_sensitive_word_that_the_new_value_shows_masks_nothing(backend):
     assert shown_before(backend, "read orders-1", "* orders-1", ["orders"]) == "read orders-1"
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("old", [["7!"], encoded("7!")])
 def test_a_tiny_secret_counts_only_as_a_whole_string(backend, old):
     assert shown_before(backend, old, secrets=["7!"]) == MASK
     assert shown_before(backend, "v7!", secrets=["7!"]) == "v7!"
 
 
+@pytest.mark.variant
 def test_a_secret_outlasts_the_dependencies_of_its_object(backend):
     assert shown_before(backend, encoded("Zq7xK2m9Tw4v"), had_upstream=False) == MASK
 
 
+@pytest.mark.variant
 def test_a_credential_is_masked_although_the_new_value_has_it_too(backend):
     copy = encoded("Zq7xK2m9Tw4v")
     assert shown_before(backend, copy, copy, actions=["delete", "create"]) == MASK
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     "name",
     [
@@ -105,17 +111,20 @@ def test_a_name_beside_a_password_is_no_credential(backend, name):
     assert shown_before(backend, [name, "v1"], [name, "v2"], [secret]) == [name, "v1"]
 
 
+@pytest.mark.variant
 def test_a_long_sensitive_name_does_not_mask_its_neighbours(backend):
     logs = "/aws/eks/shop-production-eks/app"
     old, new = [logs, "v1"], [logs, "v2"]
     assert shown_before(backend, old, new, ["shop-production-eks"]) == old
 
 
+@pytest.mark.variant
 def test_a_replacement_shows_no_change_where_there_is_none(backend):
     options = {"actions": ["delete", "create"], "shown_before": {}}
     assert shown_before(backend, "small", "small", **options) == "small"
 
 
+@pytest.mark.variant
 def test_a_masked_new_value_does_not_make_a_secret_public(backend):
     old, new = {"b": "Zq7xK2m9Tw4v"}, {"b": "none", "c": "Zq7xK2m9Tw4v"}
     safe = {"a": {"b": True}}
@@ -144,6 +153,7 @@ def test_no_answer_confirms_a_part_of_a_guess(backend):
     assert shown_before(reader, "Zq7xK2m9Tw4v", secrets=[]) == MASK
 
 
+@pytest.mark.variant
 def test_an_output_with_the_password_of_another_backend_is_secret(backend):
     inputs = {"db_password": "correct-horse", "vpc": "vpc-shop-prod", "secrets_prefix": "shop-prod"}
     read = resource("old", {"attributes": {"backend": "s3", "outputs": {"value": inputs}}})

@@ -106,6 +106,7 @@ def test_another_state_works_and_every_writer_succeeds(setup, write, states):
         assert [backend.get().json()["serial"] for backend in blocked] == [2] * states
 
 
+@pytest.mark.variant
 def test_a_short_wait_ends_while_long_waits_have_every_slot(setup):
     server, database = setup
     slow, quick = [written(server) for _ in range(WAITING_SESSIONS)], written(server)
@@ -120,6 +121,7 @@ def test_a_short_wait_ends_while_long_waits_have_every_slot(setup):
     assert quick.get().json()["serial"] == 2
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("write", [upload, lock, call, reserve])
 def test_the_writers_of_one_state_queue_without_a_rollback(setup, write):
     server, database = setup

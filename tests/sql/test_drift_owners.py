@@ -64,6 +64,7 @@ def secret(key, text="", **more):
     return aws("aws_secretsmanager_secret.db", id=key, policy=text, **more)
 
 
+@pytest.mark.variant
 def test_a_policy_that_an_apply_has_stored_is_found_until_it_has_an_owner(team, key):
     team.apply(secret(key))
     team.refresh()
@@ -80,6 +81,7 @@ def test_a_policy_that_an_apply_has_stored_is_found_until_it_has_an_owner(team, 
     assert team.findings() == []
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("in_root", [True, False])
 def test_an_accepted_policy_stays_accepted_after_an_apply(team, key, in_root):
     team.apply(secret(key))
@@ -92,6 +94,7 @@ def test_an_accepted_policy_stays_accepted_after_an_apply(team, key, in_root):
     assert team.news() == ["policy"]
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("planned", ["partner", "*"])
 def test_a_block_that_sets_the_policy_ends_its_finding(team, key, planned):
     team.apply(secret(key, policy("*")))
@@ -105,6 +108,7 @@ def test_a_block_that_sets_the_policy_ends_its_finding(team, key, planned):
     assert team.findings() == []
 
 
+@pytest.mark.variant
 def test_a_policy_that_is_set_empty_or_a_default_needs_no_owner(team, key):
     team.blocks["aws_sqs_queue.set"] = ["policy"]
     team.apply(
@@ -116,6 +120,7 @@ def test_a_policy_that_is_set_empty_or_a_default_needs_no_owner(team, key):
     assert team.findings() == []
 
 
+@pytest.mark.variant
 def test_a_line_says_what_a_numbered_rule_allows(team, key):
     entry = {"rule_no": 1, "action": "allow", "cidr_block": ANYWHERE, "ipv6_cidr_block": ""}
     team.apply(aws("aws_network_acl.a", id=key, ingress=[]))
@@ -126,6 +131,7 @@ def test_a_line_says_what_a_numbered_rule_allows(team, key):
     assert team.news() == ["ingress + 1"]
 
 
+@pytest.mark.variant
 def test_a_first_refresh_only_counts_what_was_stored(team, key):
     team.apply(group(key, port(22)))
     team.refresh(in_root=False)
@@ -134,6 +140,7 @@ def test_a_first_refresh_only_counts_what_was_stored(team, key):
     assert team.news() == ["counted", f"ingress + tcp 23 {ANYWHERE}"]
 
 
+@pytest.mark.variant
 def test_a_masked_owner_in_another_state_counts_until_that_state_is_deleted(team, service, key):
     other = Team(service.backend())
     team.apply(group(key, port(22)))
@@ -157,6 +164,7 @@ def test_an_owner_in_another_environment_does_not_count(team, service, key):
     assert team.findings() == [SSH]
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("account", "findings"),
     [(None, []), ("111111111111", []), ("222222222222", [f"managed_policy_arns + {ADMIN}"])],
@@ -187,6 +195,7 @@ def test_what_a_removed_owner_takes_away_is_no_finding(team, key, in_root):
     assert team.findings() == ["versioning[0].enabled false -> true"]
 
 
+@pytest.mark.variant
 def test_inline_rules_are_compared_one_by_one(team, key):
     team.blocks["aws_security_group.web"] = ["ingress"]
     inline = port(25), port(80), port(443)
@@ -217,6 +226,7 @@ def test_a_plan_can_show_that_a_dynamic_block_is_empty(team, key):
     assert team.findings() == [SSH]
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("attribute", ['ingress[description="k8s*"]', 'ingress["tcp 3*"]'])
 def test_a_rule_ignores_only_the_elements_that_it_selects(team, key, attribute):
     team.apply(group(key))
@@ -226,6 +236,7 @@ def test_a_rule_ignores_only_the_elements_that_it_selects(team, key, attribute):
     assert team.news() == [SSH]
 
 
+@pytest.mark.variant
 def test_an_index_in_a_rule_means_any_element(team, key):
     team.blocks["aws_security_group.web"] = ["ingress"]
     team.apply(group(key, port(80), port(443)))
@@ -234,6 +245,7 @@ def test_an_index_in_a_rule_means_any_element(team, key):
     assert team.findings() == [SSH]
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("planned", "is_listed"),
     [({"gateway_id": "igw-1"}, False), ({"nat_gateway_id": "nat-1"}, True)],
@@ -249,6 +261,7 @@ def test_a_block_adopts_an_element_only_with_its_fields(team, key, planned, is_l
     assert bool(team.findings()) == is_listed
 
 
+@pytest.mark.variant
 def test_a_refresh_that_reads_nothing_is_not_the_first(team, key):
     team.apply(group(key, port(22)))
     team.refresh(unread=["aws_security_group.web"])
@@ -394,6 +407,7 @@ SHAPES = [
 ]
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("shape", SHAPES, ids=lambda shape: shape[0])
 def test_only_the_element_without_an_owner_is_a_finding(team, key, shape):
     type_, argument, harmless, (element, name), owners, link = shape
@@ -413,6 +427,7 @@ def test_only_the_element_without_an_owner_is_a_finding(team, key, shape):
     assert [summary.partition(" {")[0] for summary in team.findings()] == [f"{argument} + {name}"]
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(("has_owner", "count"), [(True, 0), (False, 1)])
 def test_a_resource_policy_is_its_owners_business(team, key, has_owner, count):
     owner = [aws("aws_sqs_queue_policy.a", queue_url=key)] if has_owner else []
@@ -432,6 +447,7 @@ def test_a_removed_owner_explains_only_that_its_policy_is_gone(team, key, live, 
     assert len(team.findings()) == count
 
 
+@pytest.mark.variant
 def test_a_protocols_number_is_its_name(team, key):
     def acl(protocol):
         return aws("aws_network_acl.a", id=key, ingress=[{"rule_no": 100, "protocol": protocol}])
@@ -444,6 +460,7 @@ def test_a_protocols_number_is_its_name(team, key):
     assert team.findings() == ['ingress["100"].protocol "6" -> "17"']
 
 
+@pytest.mark.variant
 def test_a_root_device_is_no_added_volume(team, key):
     root, other = ({"device_name": name, "volume_id": name} for name in ("sda", "sdf"))
     server = partial(aws, "aws_instance.a", id=key, root_block_device=[root])

@@ -168,6 +168,7 @@ def test_one_grant_must_allow_the_whole_request(newest_cluster):
         assert allowed("outputs") == [403] * 5
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("is_other_state", [False, True])
 def test_findings_and_rules_follow_a_move(backend, is_other_state):
     server, target = backend.server, backend.name + "-target" * is_other_state
@@ -194,6 +195,7 @@ def test_findings_and_rules_follow_a_move(backend, is_other_state):
         assert kinds(backend) == []
 
 
+@pytest.mark.variant
 def test_drift_origins_respect_slices_and_rules(backend):
     def origins(slice_name=""):
         rows = backend.server.call(

@@ -198,6 +198,7 @@ def _ask(database, name, *columns):
         return [tuple(row[column] for column in columns) for row in cursor]
 
 
+@pytest.mark.variant
 def test_audits_list_what_they_cannot_judge(database):
     """All strings of a state from Terraform 0.14 are masked, and one mask equals another."""
     rule = {"type": "ingress", "cidr_blocks": ["0.0.0.0/0"], "ipv6_cidr_blocks": None}
@@ -229,6 +230,7 @@ def test_audits_list_what_they_cannot_judge(database):
     }
 
 
+@pytest.mark.variant
 def test_a_bucket_may_belong_to_a_masked_encryption_resource(database):
     hidden = instance({"bucket": "b"}, sensitive_attributes=marks("bucket"))
     encryption = _aws("s3_bucket_server_side_encryption_configuration", "b", hidden)
@@ -236,6 +238,7 @@ def test_a_bucket_may_belong_to_a_masked_encryption_resource(database):
     assert _ask(database, "unencrypted_buckets", "bucket", "masked") == [("b", True)]
 
 
+@pytest.mark.variant
 def test_a_topic_and_its_policy_are_no_duplicates(database):
     prefix = "arn:aws:sns:eu-west-1:111111111111:"
     resources = [
@@ -281,6 +284,7 @@ def test_no_query_compares_all_resources_with_all_others(cluster: Cluster) -> No
         run_all_queries(database, timeout="15s")
 
 
+@pytest.mark.variant
 def test_audits_cover_default_groups_and_other_states(database: Database) -> None:
     rule = {"cidr_blocks": ["0.0.0.0/0"], "ipv6_cidr_blocks": []}
     group = _aws("default_security_group", "a", instance({"ingress": [rule]}))

@@ -42,6 +42,7 @@ def policy(*actions):
     return aws(A, policy=json.dumps({"Version": "1", "Statement": statements}))
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("others", [[], [("/other", 200)]])
 def test_a_write_ends_only_the_fields_that_it_sets(team, others):
     wide = f"check[{len(others)}].code 200 -> 499"
@@ -59,6 +60,7 @@ def test_a_write_ends_only_the_fields_that_it_sets(team, others):
     assert team.findings() == []
 
 
+@pytest.mark.variant
 def test_each_new_element_of_a_set_is_a_finding(team):
     team.apply(aws(A, users=["ann"]))
     team.refresh(aws(A, users=["ann", "bob"]))
@@ -134,6 +136,7 @@ def test_a_whole_policy_is_news_only_if_another_statement_differs(team, nights, 
     assert bool(team.news()) == is_news
 
 
+@pytest.mark.variant
 def test_a_removed_statement_is_not_shown_as_an_edit_of_the_next(team):
     team.apply(policy("get", "deny", "list"))
     team.refresh(policy("*", "list"))
@@ -194,12 +197,14 @@ def test_an_index_in_an_ignore_rule_selects_that_element(team, index, count):
     assert len(team.findings()) == count
 
 
+@pytest.mark.variant
 def test_many_new_elements_are_one_finding(team):
     team.apply(aws(A, users=[]))
     team.refresh(aws(A, users=[f"user{no}" for no in range(51)]))
     assert len(team.findings()) == 1
 
 
+@pytest.mark.variant
 def test_a_computed_or_new_empty_field_is_no_finding(team):
     team.apply(aws(A, check=[{"code": 200, "seen": 1}]))
     assert team.refresh(aws(A, check=[{"code": 200, "seen": 2, "path": ""}])) == {A: "computed"}
@@ -236,6 +241,7 @@ def test_a_masked_value_is_one_finding_and_shows_no_key(team):
     assert team.news() == ["labels"]
 
 
+@pytest.mark.variant
 def test_a_later_mask_hides_the_fields(team):
     team.apply(aws(A, labels={}))
     team.refresh(aws(A, labels={"hunter2": "1", "b": "2"}))
@@ -247,6 +253,7 @@ def test_a_later_mask_hides_the_fields(team):
     assert "hunter2" not in str(team.call("list_findings"))
 
 
+@pytest.mark.variant
 def test_fields_follow_their_object_into_another_state(team, service):
     other = Team(service.backend())
     other.apply(aws("x_thing.b"))

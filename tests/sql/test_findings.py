@@ -45,6 +45,7 @@ def test_a_finding_is_announced_again_with_each_value(team):
     assert team.findings() == ["size 1 -> 3", 'tags.a + "2"', 'tags.b + ""']
 
 
+@pytest.mark.variant
 def test_a_partial_repair_is_news_only_beside_another_value(team):
     team.apply(thing(users=["a", "b"]), thing(B))
     for users, news in (("cde", ["users"]), ("acd", []), ("af", ["users"])):
@@ -52,6 +53,7 @@ def test_a_partial_repair_is_news_only_beside_another_value(team):
         assert team.news() == news
 
 
+@pytest.mark.variant
 def test_a_value_that_other_elements_have_is_no_remainder_of_drift(team):
     def rules(*ports):
         return thing(rule=[{"protocol": "tcp", "port": number} for number in ports])
@@ -66,6 +68,7 @@ APP = {"name": "app", "image": "v1"}
 DEBUG = APP | {"image": "debug", "privileged": True}
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("is_dynamic", [True, False])
 @pytest.mark.parametrize(
     ("written", "lasts"),
@@ -98,6 +101,7 @@ def test_an_acceptance_covers_its_value(team):
         assert team.findings() == findings
 
 
+@pytest.mark.variant
 def test_an_accepted_value_that_an_apply_has_stored_is_the_intended_one(team):
     team.refresh(thing(size=2))
     team.call("accept_drift", addresses=[A], reason="agreed")
@@ -115,6 +119,7 @@ def test_a_deletion_is_announced_once_and_stays_accepted(team):
     assert team.findings() == [B]
 
 
+@pytest.mark.variant
 def test_a_deletion_ends_when_its_block_is_gone(team):
     team.refresh(gone=[A, B])
     team.apply(thing(B))
@@ -126,6 +131,7 @@ def test_a_deletion_ends_when_its_block_is_gone(team):
     assert team.findings() == [A]
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("planned", "findings"),
     [(2, []), (1, ["size 1 -> 2"]), (3, ["size 1 -> 2"]), (UNKNOWN, ["size 1 -> 2"])],
@@ -194,12 +200,14 @@ def test_a_plan_adopts_a_policy_in_another_order(team):
     assert team.findings() == []
 
 
+@pytest.mark.variant
 def test_a_document_in_which_only_a_secret_differs(team):
     team.apply(thing(note='{"password": "k3Jd9"}'), thing(B))
     team.refresh(thing(note='{"password": "x7Lm2"}'))
     assert team.findings() == ["note (sensitive value) -> (sensitive value)"]
 
 
+@pytest.mark.variant
 def test_a_failed_refresh_keeps_findings_but_no_version(team):
     team.refresh(thing(B, size=2))
     before = team.backend.get().json()
@@ -225,12 +233,14 @@ def test_a_failed_refresh_keeps_findings_but_no_version(team):
     assert server.rows("select * from kl.scrub_state(%(name)s, 'hunter2')", name=name) == []
 
 
+@pytest.mark.variant
 def test_the_tags_of_a_nested_block_count(team):
     team.apply(thing(disk=[{"tags": {"a": "1"}}]), thing(B))
     team.refresh(thing(disk=[{"tags": {"a": "2"}}]))
     assert team.findings() == ['disk[0].tags.a "1" -> "2"']
 
 
+@pytest.mark.variant
 def test_tags_count_by_their_effective_value(team):
     team.apply(thing(tags={}, tags_all={"commit": "a"}), thing(B))
     team.refresh(thing(tags={"commit": "a"}, tags_all={"commit": "a"}))
@@ -239,6 +249,7 @@ def test_tags_count_by_their_effective_value(team):
     assert team.findings() == ['tags.commit "a" -> "b"']
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("stored", "live"),
     [
@@ -255,6 +266,7 @@ def test_another_spelling_is_no_finding(team, stored, live):
     assert team.refresh(thing(**live)) == {A: "computed"}
 
 
+@pytest.mark.variant
 def test_a_set_has_no_order_in_findings_and_in_diffs(team):
     element = ["object", {"no": "number", "to": "string", "via": "string"}]
     attributes = [{"name": "ports", "type": ["set", element], "optional": True}]
@@ -271,6 +283,7 @@ def test_a_set_has_no_order_in_findings_and_in_diffs(team):
     assert [row["changes"] for row in team.call("diff_versions")] == [added]
 
 
+@pytest.mark.variant
 def test_an_argument_that_a_newer_provider_adds_is_no_finding(team):
     schemas = {"x_thing": {"version": 0, "block": {"attributes": []}}}
     source = "registry.terraform.io/hashicorp/aws"
@@ -278,6 +291,7 @@ def test_an_argument_that_a_newer_provider_adds_is_no_finding(team):
     assert team.refresh(thing(region="eu-west-1")) == {A: "computed"}
 
 
+@pytest.mark.variant
 def test_a_rollback_is_no_repair(team):
     team.refresh(thing(size=2))
     team.call("rollback_state", to="v1", apply=True)
@@ -320,6 +334,7 @@ def test_a_plan_reverts_only_the_drifted_part_of_a_value(
     assert found == [{"address": A, "attribute": "value"}] * is_revert
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(("value", "is_revert"), [("shop", False), ("set by hand", True)])
 def test_a_plan_that_drops_a_former_default_tag_reverts_nothing(unchanged, value, is_revert):
     change = {

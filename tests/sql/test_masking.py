@@ -180,6 +180,7 @@ def test_copies_of_a_secret_are_masked_within_the_object(database: Database) -> 
         assert _value(analyst, query, "b") == {"x": SECRET}  # a coincidence
 
 
+@pytest.mark.variant
 def test_the_output_of_terraform_data_is_masked_like_its_input(database: Database) -> None:
     value = {"value": {"password": "geheim"}, "type": ["object", {"password": "string"}]}
     path = [{"type": "get_attr", "value": "input"}, {"type": "get_attr", "value": "password"}]
@@ -251,6 +252,7 @@ def test_a_mark_covers_all_versions_before_and_after(database: Database) -> None
             assert SECRET not in _texts(analyst, query), query
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("to_state", [None, "other"])
 def test_a_moved_resource_stays_masked(database: Database, to_state: str | None) -> None:
     # The mark is only in the history of the old address.
@@ -264,6 +266,7 @@ def test_a_moved_resource_stays_masked(database: Database, to_state: str | None)
         assert _value(analyst, query) == {"pin": MASK}
 
 
+@pytest.mark.variant
 def test_terraform_before_1_8_lists_no_secrets_of_the_schema(database: Database) -> None:
     values = {"id": "i", "list": [{"x": SECRET, "n": 5}], "on": True, "gone": None}
     put(database, "s", state(1, resource("a", instance(values)), terraform_version="1.7.5"))
@@ -303,6 +306,7 @@ def _cache_schema(database: Database, *attributes: Json) -> None:
         )
 
 
+@pytest.mark.variant
 def test_an_encrypted_state_shows_no_objects_and_removes_none(database: Database) -> None:
     put(database, "s", state(1, resource("a")))
     put(database, "s", ENCRYPTED)

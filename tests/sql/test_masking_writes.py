@@ -58,6 +58,7 @@ def migrate_again(database):
         conn.execute(text)
 
 
+@pytest.mark.variant
 def test_a_secret_inside_a_helm_release(database):
     case = Path(__file__).parents[1] / "cases" / "78-secret-inside-text" / "state.json"
     put(database, "s", case.read_bytes())
@@ -83,6 +84,7 @@ def test_strings_that_contain_a_secret_of_8_characters(database):
     assert history(database) == [dict.fromkeys(marked | copies, MASK) | visible]
 
 
+@pytest.mark.variant
 def test_too_many_secrets_to_search_for_mask_the_whole_object(database):
     many = [f"secret-{number}" for number in range(10_000)]
     put(database, "s", state(1, thing("a", "many", many=many, copy=many)))
@@ -98,6 +100,7 @@ def test_scrubbing_a_weak_password_unmasks_no_other(database):
     assert ("objects",) not in left
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     "word", ["phrase", "attributes", "get_attr", "tainted", "string", "object", "sensitive"]
 )
@@ -113,12 +116,14 @@ def test_scrub_changes_only_values(backend, word):
     assert backend.get("v1").json() == document("(scrubbed)")
 
 
+@pytest.mark.variant
 def test_scrub_finds_a_text_beside_an_escape_that_looks_like_it(database):
     put(database, "s", state(1, thing("a", phrase="\tail123 tail123 \\tail123")), state(2))
     assert scrub(database, "tail123") == []
     assert phrases(database) == ["\tail123 (scrubbed) \\(scrubbed)"]
 
 
+@pytest.mark.variant
 def test_the_migration_masks_what_an_earlier_scrub_exposed(database):
     damaged = instance({"id": "i\0", "users": [{"db_(scrubbed)": SECRET, "name": "n"}]})
     put(database, "s", state(1, resource("a", damaged)))
@@ -143,6 +148,7 @@ def test_what_terraform_before_1_8_wrote_stays_masked(database, how):
     assert phrases(database) == [MASK, MASK]
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("how", ["mv", "to-state", "moved block"])
 def test_a_later_mark_reaches_all_earlier_addresses(database, how):
     name = "t" if how == "to-state" else "s"
@@ -161,6 +167,7 @@ def test_a_later_mark_reaches_all_earlier_addresses(database, how):
     assert phrases(database) == [MASK] * 3 + ["public", MASK]
 
 
+@pytest.mark.variant
 def test_the_schema_of_one_state_masks_what_moves_out_of_it(database):
     put(database, "s", state(1, thing("a")))
     put(database, "t", state(1))
@@ -179,6 +186,7 @@ def test_a_renamed_output_shares_its_mark(database):
     assert rows(database, "select attributes from resource_timeline('s', 'output.a')") == [(MASK,)]
 
 
+@pytest.mark.variant
 def test_a_mark_reaches_a_concurrent_rename_in_another_state(database):
     put(database, "s", state(1, thing("a")))
     put(database, "t", state(1))

@@ -48,6 +48,7 @@ def test_a_word_of_the_argument_ends_the_type(database):
         assert rows(conn, "select * from kl.object_users('app', null, true)") == []
 
 
+@pytest.mark.variant
 def test_a_constant_id_is_no_name(database):
     password = make("random_password", id="none")
     put(database, "app", state(1, password, make("login", id="a", password_reset="none")))
@@ -69,6 +70,7 @@ def test_an_equal_name_alone_is_no_reference(database):
     assert links(database) == []
 
 
+@pytest.mark.variant
 def test_the_type_that_fits_best_counts(database):
     kinds = ("aws_db_subnet_group", "aws_db_parameter_group", "aws_iam_group")
     objects = (
@@ -85,6 +87,7 @@ def test_the_type_that_fits_best_counts(database):
     ]
 
 
+@pytest.mark.variant
 def test_a_default_object_has_users_but_no_duplicates_and_stops_no_plan(database):
     defaults = (make("aws_default_vpc", id=VPC), make("aws_default_security_group", id=GROUP))
     put(database, "owner", state(1, *defaults, make("aws_subnet", id="a", vpc_id=VPC)))
@@ -99,6 +102,7 @@ def test_a_default_object_has_users_but_no_duplicates_and_stops_no_plan(database
         assert users(conn) == []
 
 
+@pytest.mark.variant
 def test_a_name_counts_like_an_id_and_capitals_separate_words(database):
     dimensions = {"QueueName": "shop", "DBInstanceIdentifier": "orders"}
     objects = (
@@ -118,12 +122,14 @@ def test_a_name_counts_like_an_id_and_capitals_separate_words(database):
     ]
 
 
+@pytest.mark.variant
 def test_a_name_of_several_objects_is_no_reference(database):
     subnets = [make("azurerm_subnet", net, id=f"{net}/main", name="main") for net in "ab"]
     put(database, "app", state(1, *subnets, make("azurerm_lab", id="l", subnet_name="main")))
     assert links(database) == []
 
 
+@pytest.mark.variant
 def test_the_blast_radius_has_the_users_in_other_states(database):
     group = make("aws_security_group", id=GROUP, vpc_id=VPC)
     server = make(

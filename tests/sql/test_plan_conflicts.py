@@ -57,6 +57,7 @@ def test_it_takes_the_rows_of_object_users(backend, decide):
     assert users[row["user_no"] - 1]["address"] == "aws_lb.b"
 
 
+@pytest.mark.variant
 def test_ten_thousand_users(decide):
     users = [USES | {"address": f"aws_instance.a[{number}]"} for number in range(10_000)]
     changes = [user | {"action": "delete"} for user in users[:-1]]

@@ -114,6 +114,7 @@ def _counts(database: Database) -> list[tuple[Any, ...]]:
         return sorted(root.execute(query.encode()).fetchall())
 
 
+@pytest.mark.variant
 def test_the_login_alone_can_change_and_tell_nothing(filled: Database) -> None:
     before = _counts(filled)
     for attack in ATTACKS:
@@ -148,6 +149,7 @@ def test_the_door_refuses_them_too(filled: Database) -> None:
     }
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("text", "reason"),
     [

@@ -113,6 +113,7 @@ def _diff(ask: Ask, from_: str, to: str) -> list[tuple[str, str]]:
     return [(row["change"], row["address"]) for row in rows]
 
 
+@pytest.mark.variant
 def test_a_refresh_without_changes_is_not_the_last_change(database: Database) -> None:
     put(database, "s", state(1, resource("a")))
     put(database, "s", state(2, resource("a"), resource("b")))
@@ -125,6 +126,7 @@ def test_a_refresh_without_changes_is_not_the_last_change(database: Database) ->
         assert conn.execute(query).fetchall() == [(4, 1), (2, 0), (1, 0)]
 
 
+@pytest.mark.variant
 def test_a_diff_goes_both_ways_and_from_nothing(ask: Ask) -> None:
     assert _diff(ask, "v2", "v3") == [("removed", "terraform_data.a")]
     assert _diff(ask, "v3", "v2") == [("added", "terraform_data.a")]
@@ -155,6 +157,7 @@ def test_a_timeline_shows_what_each_change_did(ask: Ask) -> None:
     assert [row["attributes"] for row in outputs] == ["u1", "u2"]
 
 
+@pytest.mark.variant
 def test_deposed_objects_and_instances_have_timelines_of_their_own(ask: Ask) -> None:
     rows = ask("select * from resource_timeline('08', 'widget_thing.both')")
     assert [row["deposed_key"] for row in rows] == [None, "00000001", "00000002"]
@@ -165,6 +168,7 @@ def test_deposed_objects_and_instances_have_timelines_of_their_own(ask: Ask) -> 
             assert [entry["address"] for entry in found] == [row["address"]]
 
 
+@pytest.mark.variant
 def test_a_key_is_found_in_its_composed_form_too(ask: Ask) -> None:
     composed, decomposed = 'terraform_data.k["\u00e9"]', 'terraform_data.k["e\u0301"]'
     for address in (composed, decomposed):
@@ -223,6 +227,7 @@ def test_depth_counts_direct_dependencies(ask: Ask) -> None:
     assert (row["address"], row["config_address"]) == (None, "terraform_data.gone")
 
 
+@pytest.mark.variant
 def test_a_ring_comes_to_an_end(ask: Ask) -> None:
     assert _walk(ask, "blast_radius", "20", "widget_thing.a") == [
         ("widget_thing.c", 1),
@@ -232,6 +237,7 @@ def test_a_ring_comes_to_an_end(ask: Ask) -> None:
     assert len(_walk(ask, "dependencies_of", "20", "widget_thing.leaf")) == 3
 
 
+@pytest.mark.variant
 def test_dependencies_have_no_keys_so_all_instances_count(ask: Ask) -> None:
     assert _walk(ask, "blast_radius", "19", 'module.site["eu"].widget_thing.created') == [
         ('module.site["eu"].widget_thing.dependent', 1),
@@ -244,6 +250,7 @@ def test_dependencies_have_no_keys_so_all_instances_count(ask: Ask) -> None:
     ) == [{"edges": 14}]
 
 
+@pytest.mark.variant
 def test_a_graph_leaves_out_what_follows(ask: Ask) -> None:
     rows = ask("select * from dependency_graph('chain')")
     assert [(row["config_address"], row["instances"], row["depends_on"]) for row in rows] == [
@@ -260,6 +267,7 @@ def test_a_graph_leaves_out_what_follows(ask: Ask) -> None:
     ]
 
 
+@pytest.mark.variant
 def test_readers_follow_a_lateral_join(ask: Ask) -> None:
     rows = ask(
         "select s.object_count, (select count(*) from resources_at(s.state)) as found"
@@ -299,6 +307,7 @@ def test_status_sizes_and_freshness(ask: Ask) -> None:
     assert names == ["05", "07", "08", "19", "20", "chain", "lived"]
 
 
+@pytest.mark.variant
 def test_a_lock_is_part_of_the_status(readers: Database) -> None:
     info = json.dumps({"ID": "x", "Operation": "OperationTypeApply", "Who": "eve"})
     with readers.rolled_back("kl_server") as server:
@@ -311,6 +320,7 @@ def test_a_lock_is_part_of_the_status(readers: Database) -> None:
         assert listed.fetchone() == ("eve",)
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("query", "sqlstate"),
     [

@@ -89,6 +89,7 @@ def test_kl_refresh_counts_until_the_next_write(receipts):
     assert receipts.counting() == set()
 
 
+@pytest.mark.variant
 def test_old_values_that_are_written_again_are_unread(receipts):
     receipts.record(refreshed=True)
     receipts.write("second")
@@ -97,6 +98,7 @@ def test_old_values_that_are_written_again_are_unread(receipts):
     assert receipts.counting() == set()
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("result", ["skipped", "dry_run", "doubtful"])
 def test_a_refresh_confirms_only_what_it_has_read_and_stored(receipts, result):
     receipts.record(refreshed=False)
@@ -105,6 +107,7 @@ def test_a_refresh_confirms_only_what_it_has_read_and_stored(receipts, result):
     assert receipts.counting() == set()
 
 
+@pytest.mark.variant
 def test_the_refresh_of_a_slice_confirms_only_that_slice(receipts):
     receipts.record(refreshed=False)
     receipts.backend.slice("b", "t.b")
@@ -114,12 +117,14 @@ def test_the_refresh_of_a_slice_confirms_only_that_slice(receipts):
     assert receipts.counting() == {"block", "root"}
 
 
+@pytest.mark.variant
 def test_built_in_resources_need_no_reading(receipts):
     own = {"address": "terraform_data.own", "digest": "block", "reads": ["terraform_data.own "]}
     receipts.record(own, refreshed=False)
     assert receipts.counting() == {"block"}
 
 
+@pytest.mark.variant
 def test_a_receipt_with_drift_counts_only_for_plans_that_refresh(receipts):
     receipts.record(BLOCK | {"has_drift": True}, ROOT, refreshed=True)
     assert receipts.counting() == {"block", "root"}
@@ -129,6 +134,7 @@ def test_a_receipt_with_drift_counts_only_for_plans_that_refresh(receipts):
     assert receipts.counting() == {"block", "root"}
 
 
+@pytest.mark.variant
 def test_an_apply_that_never_saves_ends_the_readings_of_its_blocks(receipts):
     receipts.refresh()
     receipts.record(refreshed=True)
@@ -139,6 +145,7 @@ def test_an_apply_that_never_saves_ends_the_readings_of_its_blocks(receipts):
     assert receipts.counting() == set()
 
 
+@pytest.mark.variant
 def test_drift_ends_the_readings_of_a_block_with_other_inputs(receipts):
     receipts.record(refreshed=True)
     receipts.record(BLOCK | {"digest": "edited", "has_drift": True}, refreshed=True)

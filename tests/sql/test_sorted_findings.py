@@ -49,6 +49,7 @@ def test_the_plans_decide_the_kind(team, plan, before, after):
     assert team.sort(plan) == {A: after}
 
 
+@pytest.mark.variant
 def test_a_plan_that_unsets_a_computed_argument_undoes_it(team):
     team.describe(
         TYPE, attributes=[{"name": "open", "type": "bool", "optional": True, "computed": True}]
@@ -58,12 +59,14 @@ def test_a_plan_that_unsets_a_computed_argument_undoes_it(team):
     assert team.sort(setting(open=False)) == {A: "changed"}
 
 
+@pytest.mark.variant
 def test_unknown_effective_tags_may_undo_a_removed_tag(team):
     team.apply(thing(tags={}, tags_all={"team": "a"}))
     team.refresh(thing(tags={}, tags_all={}))
     assert team.sort(setting(tags_all=UNKNOWN)) == {A: "changed"}
 
 
+@pytest.mark.variant
 def test_only_a_field_of_the_table_is_tolerated(team):
     def cluster(count, size, zone):
         pool = [{"node_count": count, "vm_size": size, "zone": zone}]
@@ -85,6 +88,7 @@ def test_only_a_field_of_the_table_is_tolerated(team):
     assert [change.get("tolerated") for change in row["changes"]] == [None, None, True]
 
 
+@pytest.mark.variant
 def test_a_dynamic_value_is_tolerated_only_while_all_of_its_drift_is(team):
     def manifest(**spec):
         return aws("kubernetes_manifest.a", object={"type": "any", "value": {"spec": spec}})
@@ -105,6 +109,7 @@ def test_a_dynamic_value_is_tolerated_only_while_all_of_its_drift_is(team):
     assert night(replicas=6, image="v2", paused=True) == (["tolerated"], 0)
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(("arguments", "news"), [([], ["role"]), (["role"], [])])
 def test_an_apply_that_stores_a_second_value_ends_it_only_if_its_block_sets_it(
     team, arguments, news
@@ -127,6 +132,7 @@ def test_the_table_is_short_and_gives_reasons(team):
     assert 0 < reasons == rows < 40
 
 
+@pytest.mark.variant
 def test_a_field_of_the_table_is_named_once_without_a_plan(team):
     def night(**values):
         team.refresh(thing(**values), in_root=False)
@@ -156,6 +162,7 @@ def test_a_plan_may_know_only_a_part_of_an_element(team, plan, kind, hidden):
     assert [row["is_hidden_from_plan"] for row in team.call("list_findings")] == hidden
 
 
+@pytest.mark.variant
 def test_only_a_finding_that_the_first_plan_leaves_needs_the_second(team):
     team.refresh(thing(node_count=2))
     (row,) = team.call("findings_to_plan")
@@ -166,17 +173,20 @@ def test_only_a_finding_that_the_first_plan_leaves_needs_the_second(team):
         assert (result["kind"], result["needs_second_plan"]) == ("changed", is_needed)
 
 
+@pytest.mark.variant
 def test_a_plan_from_an_outdated_reading_is_not_used(team):
     team.refresh(thing(node_count=2))
     assert team.sort(setting(), reading=0) == {}
 
 
+@pytest.mark.variant
 def test_a_failed_refresh_is_planned_from_what_it_has_read(team):
     apply_another(team, thing())
     team.refresh(thing(node_count=2), unread=[B])
     assert team.sort(setting()) == {A: "tolerated"}
 
 
+@pytest.mark.variant
 def test_without_a_plan_a_finding_keeps_its_kind_and_says_why(team):
     def problems():
         return [(row["drift_kind"], row["plan_problem"]) for row in team.call("list_findings")]
@@ -232,6 +242,7 @@ def test_tolerated_drift_is_not_counted_but_is_current(team):
     assert not any(row["drifted"] for row in team.call("count_resources"))
 
 
+@pytest.mark.variant
 def test_a_tolerated_field_is_named_only_the_first_time(team):
     def night(address=A, plan=None, **values):
         team.refresh(thing(address, **values))
@@ -256,6 +267,7 @@ def test_a_field_that_no_message_has_named_is_still_news(team):
     assert team.news() == ["node_count 1 → 2"]
 
 
+@pytest.mark.variant
 def test_an_ignore_rule_covers_a_tolerated_finding_while_it_lasts(team):
     team.refresh(thing(node_count=2))
     team.sort(setting())
@@ -265,6 +277,7 @@ def test_an_ignore_rule_covers_a_tolerated_finding_while_it_lasts(team):
     assert team.kinds() == {GROWN: "tolerated"}
 
 
+@pytest.mark.variant
 def test_a_plan_that_overwrites_tolerated_drift_is_a_revert(team):
     team.refresh(thing(node_count=2))
     team.sort(setting())
@@ -279,6 +292,7 @@ def test_a_plan_that_overwrites_tolerated_drift_is_a_revert(team):
     ]
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(("arguments", "is_planned"), [([], False), (["ingress"], True)])
 def test_a_shared_argument_is_never_tolerated(team, arguments, is_planned):
     def group(*ports):
@@ -295,6 +309,7 @@ def test_a_shared_argument_is_never_tolerated(team, arguments, is_planned):
     assert bool(team.findings()) != is_planned
 
 
+@pytest.mark.variant
 def test_the_worst_news_comes_first_and_like_news_shares_a_line(team):
     def everything(days, node_count, *ports):
         logs = [aws(f"aws_log.l{no}", days=days) for no in range(3)]

@@ -31,6 +31,7 @@ def root(database):
         yield conn
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("is_cached", [True, False])
 def test_other_objects_are_not_taken_apart(database, root, is_cached):
     put(database, "owner", state(1, owners("aws_vpc", VPC)))
@@ -54,6 +55,7 @@ def test_unusual_identifiers_are_found(database, root, name):
     assert users(root) == [("thing.a[0]",)]
 
 
+@pytest.mark.variant
 def test_more_identifiers_than_the_filter_takes(database, root):
     identifiers = [f"vpc-{no:017}" for no in range(501)]
     put(database, "owner", state(1, owners("aws_vpc", *identifiers)))

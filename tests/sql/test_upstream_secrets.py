@@ -182,7 +182,9 @@ def test_a_schema_marks_a_leaf(database, only_for):
     assert shown(database) == [MASKED]
 
 
-@pytest.mark.parametrize("passed_on", [SECRET, LOGIN], ids=["string", "object"])
+@pytest.mark.parametrize(
+    "passed_on", [SECRET, pytest.param(LOGIN, marks=pytest.mark.variant)], ids=["string", "object"]
+)
 @pytest.mark.parametrize("is_last", [False, True])
 @pytest.mark.quick
 def test_a_secret_passes_through_a_state(database, passed_on, is_last):

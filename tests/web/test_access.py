@@ -62,6 +62,7 @@ def test_signing_in(guarded: Server) -> None:
     assert "expired or revoked" in _get(guarded, "/ui", "wrong").text
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("permission", ["outputs:read", "metrics:read", "state:write"])
 def test_a_token_that_may_view_nothing_is_refused(guarded: Server, permission: str) -> None:
     token = _token(guarded, permission)
@@ -73,6 +74,7 @@ def test_a_token_that_may_view_nothing_is_refused(guarded: Server, permission: s
     assert "No state yet" in _get(guarded, "/ui", _token(guarded, "state:view", "unused/")).text
 
 
+@pytest.mark.variant
 def test_sorting_shows_only_the_states_of_the_token(guarded: Server) -> None:
     token = _token(guarded, "state:view", "app/")
     for column in ("name", "objects", "applied", "actor", "drift", "refreshed", "terraform"):
@@ -117,6 +119,7 @@ def test_a_refused_question_is_answered_with_the_reason(service: Server) -> None
     assert "DELETE is not allowed" in answer.text
 
 
+@pytest.mark.variant
 def test_a_new_installation_says_how_to_begin(newest_cluster: Cluster) -> None:
     with newest_cluster.clone() as database, running_server(database) as server:
         assert f"{server.url}/v1/states/prod" in server.client.get("/ui").text

@@ -63,11 +63,13 @@ def test_states_sort_by_each_column(server: Server, column: str, ascending: str)
     assert _order(server, f"prefix=x/&sort=-{column}") == ascending[::-1]
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("sort", ["objects", "-objects", "refreshed", "-refreshed"])
 def test_states_without_a_value_come_last(server: Server, sort: str) -> None:
     assert _order(server, f"sort={sort}")[3:] == "d"
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("query", "header"),
     [
@@ -83,6 +85,7 @@ def test_the_sorted_header_reverses_the_order(
     assert re.findall(r'aria-sort="(\w+)"><a class="sort" href="(.*?)">(\w+)<', page) == [header]
 
 
+@pytest.mark.variant
 def test_the_filter_and_the_directories_keep_the_order(server: Server) -> None:
     page = _get(server, "/ui?q=x&sort=-drift")
     assert '<input type="hidden" name="sort" value="-drift">' in page
@@ -97,6 +100,7 @@ def test_an_unknown_column_is_rejected(server: Server, sort: str) -> None:
     assert "<b>" not in response.text
 
 
+@pytest.mark.variant
 def test_the_map_has_counts_in_parentheses_and_equal_modules_in_reading_order(
     backend: Backend,
 ) -> None:
@@ -119,12 +123,14 @@ def test_the_map_has_counts_in_parentheses_and_equal_modules_in_reading_order(
             assert later_x > x if is_beside else later_y > y or later_x > x
 
 
+@pytest.mark.variant
 def test_states_without_a_terraform_version_share_one_row(backend: Backend) -> None:
     backend.post(state(1, terraform_version="")).raise_for_status()
     backend.server.backend().post(ENCRYPTED).raise_for_status()
     assert _get(backend.server, "/ui/versions").count('<td class="name">unknown<') == 1
 
 
+@pytest.mark.variant
 def test_numbers_in_names_sort_by_value(backend: Backend) -> None:
     numbers = ["1", "2", "10"]
     attributes = {f"ship_{no}": "" for no in numbers}
@@ -140,6 +146,7 @@ def test_numbers_in_names_sort_by_value(backend: Backend) -> None:
         assert re.findall(pattern, page) == numbers, path
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("name", "reason"), [("x/b", "was never refreshed"), ("y/d", "cannot be refreshed")]
 )

@@ -19,6 +19,7 @@ MANY = settings(
 )
 
 
+@pytest.mark.variant
 @MANY
 @given(schemas_and_values())
 def test_state_json_stays_the_same(case: tuple[dict[str, Any], bytes]) -> None:

@@ -20,6 +20,8 @@ from pyengine.provider.discovery import FoundProvider, SearchPath
 from pyengine.provider.errors import ProviderError
 from pyengine.provider.schemas import ProviderSchemas
 
+pytestmark = pytest.mark.variant
+
 # What `terraform init` writes into the lock file for this version.
 VERSION = "5.100.0"
 HASH = "h1:edXOJWE4ORX8Fm+dpVpICzMZJat4AX0VRCAy/xkcOc0="

@@ -65,6 +65,7 @@ def test_schemas(stub: Stub, protocol: int) -> None:
     assert json.loads(found.provider) == json.loads(found.resource("widget_thing")) == SCHEMA
 
 
+@pytest.mark.variant
 def test_nested_attributes(stub: Stub) -> None:
     inner = [{"name": "a", "type": ["set", "number"], "write_only": True}]
     nested = {"name": "n", "nested_type": {"nesting": "MAP", "attributes": inner}}
@@ -112,6 +113,7 @@ def test_one_object_from_configuration_to_answer(stub: Stub, tmp_path: Path, pro
     assert (calls[3]["json"], calls[3]["version"]) == ('{"id": "w-1"}', 0)
 
 
+@pytest.mark.variant
 def test_flat_attributes_of_old_states(stub: Stub, tmp_path: Path) -> None:
     program = stub(upgrades=[{"upgraded_state_json": {}}], log=str(tmp_path / "calls"))
     flat = {"id": "x", "tags.#": "0"}
@@ -120,6 +122,7 @@ def test_flat_attributes_of_old_states(stub: Stub, tmp_path: Path) -> None:
     assert (call["flat"], call["json"]) == (flat, "")
 
 
+@pytest.mark.variant
 def test_older_providers_have_no_identities(stub: Stub) -> None:
     assert play(stub(), Provider.identity_schemas) == {}
 
@@ -136,6 +139,7 @@ def test_null_means_that_the_object_is_gone(stub: Stub) -> None:
     assert [str(warning) for warning in answers[1].warnings] == ["careful"]
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("answer", "code", "message"),
     [
@@ -176,6 +180,7 @@ def test_upgrade_to_null_is_an_error(stub: Stub) -> None:
     assert error.code == "provider_misbehaved"
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("call", ["validate", "configure", "schema_answer"])
 def test_errors_before_the_first_read(stub: Stub, call: str) -> None:
     async def act(provider: Provider) -> None:
@@ -235,6 +240,7 @@ def test_message_sizes(stub: Stub) -> None:
     assert "larger than max (30000" in error.message
 
 
+@pytest.mark.variant
 def test_calls_run_at_the_same_time(stub: Stub) -> None:
     async def act(provider: Provider) -> float:
         await read(provider)

@@ -60,6 +60,7 @@ def test_values_come_back_exactly(program: Path) -> None:
     play(program, act)
 
 
+@pytest.mark.variant
 def test_errors(program: Path) -> None:
     async def act(provider: Provider, codec: Codec) -> None:
         # This framework answers without a value when an object is gone.
@@ -79,6 +80,7 @@ def test_errors(program: Path) -> None:
     play(program, act)
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("shelf", "message"), [("bad", "no such shelf at shelf"), ("late", "the shelf fell")]
 )
@@ -87,6 +89,7 @@ def test_provider_refuses_its_configuration(program: Path, shelf: str, message: 
         play(program, lambda *_: asyncio.sleep(0), shelf)
 
 
+@pytest.mark.variant
 def test_old_state_is_upgraded(program: Path) -> None:
     names = ("any", "id", "keys", "names", "on", "password", "port", "size", "steps")
     old = json.dumps({**dict.fromkeys(names), "act": "x", "removed": 1})

@@ -37,6 +37,7 @@ def failure(program: Path) -> str:
     return caught.value.message
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     "handshake",
     [
@@ -130,6 +131,7 @@ def test_program_runs_in_the_terraform_folder(tmp_path: Path) -> None:
         asyncio.run(start())
 
 
+@pytest.mark.variant
 def test_works_outside_the_main_thread(stub: Stub) -> None:
     with ThreadPoolExecutor() as threads:
         assert threads.submit(asyncio.run, first_call(stub(protocol=6))).result() == 6
