@@ -2,7 +2,9 @@
 
 import gc
 import os
+import re
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -40,6 +42,19 @@ _VERSION_PARAMS = ("cluster", "bare_cluster", "version")
 _ALWAYS_REPEATED = ("compatibility", "install")
 # A worker takes whole files. These take minutes, so the run would wait for them if they came last.
 _FIRST = ("test_scoped_company.py", "test_large_states.py", "test_openapi.py")
+_EXCLUDED_AS_A_WHOLE = re.compile(
+    r"^pytestmark = \[?\s*pytest\.mark\.(variant|slow|costly|bench|chaos)\b", re.MULTILINE
+)
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Skip the files that have nothing for `make test`. Each worker would import them."""
+    is_default_selection = config.option.markexpr in config.getini("addopts")
+    if is_default_selection and collection_path.match("test_*.py"):
+        source = collection_path.read_text(encoding="utf-8")
+        if _EXCLUDED_AS_A_WHOLE.search(source) and "mark.quick" not in source:
+            return True
+    return None  # False would override --ignore
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -49,8 +64,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         markers = {marker.name for marker in item.iter_markers()}
         is_repeat = "repeat" in markers or _uses_older_postgresql(item)
-        is_variant = "slow" in markers and "quick" not in markers
-        if is_repeat and is_variant and not _is_always_repeated(item):
+        is_long = "slow" in markers and "quick" not in markers
+        if is_repeat and is_long and not _is_always_repeated(item):
             item.add_marker("costly")
         if is_repeat or "costly" in markers:
             item.add_marker("slow")
