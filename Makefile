@@ -53,8 +53,8 @@ remove-sample: $(PROGRAMS) ## delete the sample company and its history
 test: setup ## run the tests
 	$(PYTEST) $(PYTEST_ARGS)
 
-test-slow: setup ## run the long tests
-	$(PYTEST) -m 'slow and not chaos and not bench' $(PYTEST_ARGS)
+test-slow: setup ## run the variants and the long tests
+	$(PYTEST) -m '(variant or slow) and not chaos and not bench' $(PYTEST_ARGS)
 
 test-matrix: setup ## run the quick and the long tests, each on Terraform and OpenTofu
 	$(PYTEST) -m 'not chaos and not bench' $(PYTEST_ARGS)
