@@ -50,6 +50,12 @@ create table kl_internal.apply_runs (
     is_unnamed_job     boolean not null default false,
     -- The client's description of its edits. No view shows its hashes of uncommitted files.
     source             jsonb,
+    -- Evidence that a saved plan is stale. See functions/plans/stale_causes.sql. The hash of the
+    -- text of each block that the run's plan changes, and of each module call around one, by
+    -- address. No view shows them: a short secret could be guessed from its hash.
+    block_texts        jsonb,
+    -- Terraform applies a plan that was saved earlier.
+    is_saved_plan      boolean not null default false,
     constraint apply_runs_pkey primary key (state_id, id),
     constraint apply_runs_lane_check check (lane = any (array['native-slice',
         'full-trunk-fallback'])),

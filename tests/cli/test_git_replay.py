@@ -51,6 +51,7 @@ UNMERGED = {
 }
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("name", MERGED | UNMERGED)
 def test_a_commit_is_replayed_on_the_base(tmp_path, name):
     base, applied, *later = (MERGED | UNMERGED)[name]

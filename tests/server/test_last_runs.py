@@ -108,6 +108,7 @@ def pull(number, repository="app"):
     return {"pull_request": {"number": number, "url": f"https://example.com/{repository}/{number}"}}
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("earlier", "later", "actor", "expected"),
     [
@@ -132,6 +133,7 @@ def test_whose_run_it_is(backend, earlier, later, actor, expected):
     assert (run["is_own"], run["only_warns"]) == expected
 
 
+@pytest.mark.variant
 def test_a_job_of_an_earlier_release_counts_for_the_default_branch(backend):
     applied = State(backend)
     applied.apply("runner", A, source={"base": COMMIT}, job=True, a=2)

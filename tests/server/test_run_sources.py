@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+import pytest
 from psycopg.rows import dict_row
 
 from tests.support.applied_state import A, B, State
@@ -31,6 +32,7 @@ def test_a_pull_request_is_listed_until_its_objects_are_changed_again(backend):
     assert listed(backend) == {1: [A]}
 
 
+@pytest.mark.variant
 def test_the_page_of_a_run_links_to_its_pull_request(backend):
     run = State(backend).apply("ann", A, source=source(7), a=2)
     page = backend.server.client.get(f"/ui/runs?id={run}").text
@@ -40,6 +42,7 @@ def test_the_page_of_a_run_links_to_its_pull_request(backend):
     assert "#7 topic-7" in backend.server.client.get("/ui/runs").text
 
 
+@pytest.mark.variant
 def test_invalid_values_are_null(backend):
     State(backend).apply("ann", A, source=source("x", "javascript:alert(1)"), a=2)
     query = "select pull_request, pull_request_url from kl.apply_runs where state_name = %(name)s"
