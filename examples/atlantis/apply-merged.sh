@@ -26,7 +26,7 @@ status=$?
 only_reverts='^kl: invalid_request: nothing is left to apply without the reverts'
 if [ $status = 1 ] && grep -q "$only_reverts" "$notices"; then
     echo 'The default branch is applied, except where it would undo this unmerged work:'
-    grep -E '^kl: (left out:|only if|warning:|another run)' "$notices"
+    grep -E '^kl: (left out:|only if|and then|warning:|another run)' "$notices"
     sed -n 's/^kl: left for after the apply: \([^;]*\).*/Not updated until that work is merged: \1/p' "$notices"
     exit 0
 fi

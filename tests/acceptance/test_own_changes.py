@@ -249,3 +249,43 @@ def test_the_base_of_a_declared_root_has_its_variables(folder, backend):
         printed = bob.kl(line, 1)
         assert "run: kl apply -root=prod '-target=" in printed
         assert "TF_VAR_" not in printed
+
+
+@pytest.mark.costly
+def test_the_merge_of_a_branchs_last_run_counts_for_its_earlier_ones(folder, backend):
+    team, alice = with_guest(folder, backend)
+    alice.commit("seats.yml", "", "second: x")
+    alice.kl(APPLY)
+    assert 'seat["guest"] at' in team.main.kl("plan")
+    team.merge(alice, squash=True)
+    team.main.commit("seats.yml", GUEST, "")
+    team.main.commit("web.tf", "old-web", "new-web")
+    team.main.kl(SKIP)
+    assert not team.has("guest")
+
+
+@pytest.mark.costly
+def test_an_open_edit_of_an_amended_merge_is_left_out(folder, backend):
+    team, alice = with_guest(folder, backend)
+    team.merge_amended(alice, "seats.yml")
+    bob, carol = team.clone("bob"), team.clone("carol")
+    bob.commit("seats.yml", "admin", "bob-role")
+    bob.kl(SKIP)
+    carol.commit("web.tf", "old-web", "carol-web")
+    carol.kl(SKIP)
+    assert team.has("bob-role")
+
+
+@pytest.mark.costly
+def test_own_uncommitted_runs_of_another_branch_are_spared(folder, backend):
+    team = Team(folder, backend, SEATS)
+    alice = team.clone("alice")
+    for old, new in (("old-ann", "draft"), ("draft", "first-task")):
+        alice.edit("seats.yml", old, new)
+        alice.kl(SKIP)
+    alice.shell("commit first; git checkout -qb second origin/main")
+    alice.commit("web.tf", "old-web", "second-task")
+    alice.kl(SKIP)
+    alice.commit("seats.yml", "old-ann", "conflict")
+    assert "cannot leave out" in alice.kl(SKIP, 1)
+    assert team.has("first-task")

@@ -101,3 +101,17 @@ def test_a_checkout_that_lacks_a_fetched_merge_gets_no_command(team):
     printed = bob.kl(APPLY, 1)
     assert "update the checkout" in printed
     assert "-target" not in printed
+
+
+@pytest.mark.costly
+def test_an_abandoned_replacement_is_taken_back_with_its_dependent_and_output(folder, backend):
+    text = """
+locals { image = "old-image" }
+R "vm" { triggers_replace = local.image }
+R "dns" { input = T.vm.id }
+output "image" { value = local.image }
+"""
+    team = Team(folder, backend, text)
+    applied(team, "alice", "main.tf", "old-image", "new-image")
+    team.main.follow(team.main.kl(SKIP, 1), "alice")
+    assert "No changes" in team.main.terraform("plan")

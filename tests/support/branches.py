@@ -70,9 +70,11 @@ class Engineer:
             assert running.finish().exit_code == code
 
     def follow(self, printed, work):
-        """Run the command that a stop has printed for some merged or abandoned work."""
-        (line,) = re.findall(rf"(?m)^kl: only if .*{work}.* checkout, run: kl (.*)", printed)
-        return self.kl(f"{line} -auto-approve")
+        """Run the commands that a stop has printed for some merged or abandoned work."""
+        pattern = rf"(?m)^kl: only if .*{work}.* run: kl (.*)(?:\nkl: and then.*?: kl (.*))?"
+        (lines,) = re.findall(pattern, printed)
+        for line in filter(None, lines):
+            self.kl(f"{line} -auto-approve")
 
     def shell(self, script):
         return shell(self.folder, script).strip()

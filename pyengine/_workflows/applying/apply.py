@@ -29,6 +29,7 @@ from pyengine._workflows.applying.withheld_outputs import WithheldOutputs
 from pyengine._workflows.invocation import FAILED, STOPPED, Failure
 from pyengine._workflows.planning import inventory, state_reads
 from pyengine._workflows.planning.guards.verdict import Verdict
+from pyengine._workflows.planning.request import FULL_BY_CHOICE
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import NATIVE, Round
 from pyengine._workflows.planning.runs import ERRORED, Run
@@ -101,6 +102,8 @@ def apply_plan(
     if diagnosis.is_stale:
         if manifest.lane == NATIVE:
             report_causes(root, manifest.slice)
+        elif manifest.reason and manifest.reason != FULL_BY_CHOICE:
+            root.reporter.notice(f"any write makes this plan stale, because {manifest.reason}")
         reason = _STALE_FILE if is_saved_plan else _STALE
         apply_run.finish(root, apply_id, "aborted", reason)
         _clean_up(root, run, has_failed=False, keep_slice=is_saved_plan)

@@ -44,6 +44,11 @@ class WorkTree:
         named = find_shared_branch(self.top, self.target_name) if self.target_name else None
         return named or default_branch(self.top)
 
+    def find_target_name(self) -> str | None:
+        """Return the name of the branch that `target` stands for, such as "main"."""
+        found = words(self.top, "rev-parse", "--abbrev-ref", self.target) if self.target else []
+        return found[0].removeprefix("origin/") if found else None
+
     @property
     def lacks_target(self) -> bool:
         """Return whether the pull request's target branch has not been fetched."""

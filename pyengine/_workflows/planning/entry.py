@@ -49,7 +49,7 @@ from pyengine._workflows.planning.reverted_drift import warn_of_reverted_drift
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import PlanFailedError, Round, Workplace
 from pyengine._workflows.planning.skip_reverts import report as skip_report
-from pyengine._workflows.planning.skip_reverts.objections import find_stop
+from pyengine._workflows.planning.skip_reverts.objections import find_remaining, find_stop
 from pyengine._workflows.planning.skip_reverts.selection import SkippedReverts
 from pyengine._workflows.planning.unfinished_runs import (
     name_blocking_lock,
@@ -127,6 +127,7 @@ def plan_request(planner: Planner, request: Request) -> Planned:
     else:
         reverts, notices = _judge_reverts(root, variables, request, origins, last)
         objection = None
+    coverage = strategy.coverage(last)
     planned = Planned(
         strategy,
         last,
@@ -137,11 +138,11 @@ def plan_request(planner: Planner, request: Request) -> Planned:
         version_no,
         _check_policies(root, request, last),
         reverts,
-        source=describe_source(root, variables, last) if request.will_apply else None,
+        source=describe_source(root, variables, last, coverage) if request.will_apply else None,
         skipped_runs=sorted(skipped.run_ids) if skipped else None,
         has_pending_outputs=bool(skipped and skipped.has_pending_outputs),
     )
-    record_clean_plan(root, variables, last, strategy.coverage(last), seen_no)
+    record_clean_plan(root, variables, last, coverage, seen_no)
     planned.notices.extend(warn_of_reverted_drift(root, last.plan))
     planned.notices.extend(_name_other_states(root, request, planned))
     if request.command == "plan" and not request.is_recursive:  # that also covers skipped roots
@@ -198,8 +199,7 @@ def _conclude_skipping(
     root: RootModule, variables: Variables, request: Request, skipped: SkippedReverts, last: Round
 ) -> tuple[list[Revert], Objection | None, list[str]]:
     """Return the reverts that remain despite -skip-reverts, its objection, and its notices."""
-    reverts = find_reverts(root, variables, last.plan, with_doubts=True)
-    reverts = skipped.origins.without_own(reverts)
+    reverts = find_remaining(root, variables, skipped, last.plan)
     stop = find_stop(root, variables, skipped, last, reverts)
     notices = skip_report.notices(skipped) + warn_of_reverts(reverts)
     causes = stop.causes if stop else skip_report.find_unconfirmed(skipped)

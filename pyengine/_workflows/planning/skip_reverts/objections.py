@@ -12,10 +12,12 @@ from pyengine._workflows.planning.concurrency.reverts.base.origins import Origin
 from pyengine._workflows.planning.concurrency.reverts.messages import name_remedy
 from pyengine._workflows.planning.concurrency.reverts.search import (
     Revert,
+    find_reverts,
     objects_of,
     of_other_branches,
     only_for,
 )
+from pyengine._workflows.planning.concurrency.reverts.source import name_branch
 from pyengine._workflows.planning.concurrency.reverts.values import find_unknown_arguments
 from pyengine._workflows.planning.guards.verdict import Guard, Objection
 from pyengine._workflows.planning.hints import names
@@ -37,6 +39,26 @@ class Stop(NamedTuple):
 
     objection: Objection
     causes: list[Revert]
+
+
+def find_remaining(
+    root: RootModule, variables: Variables, skipped: SkippedReverts, plan: Plan
+) -> list[Revert]:
+    """Return the reverts of the final plan."""
+    reverts = skipped.origins.without_own(find_reverts(root, variables, plan, with_doubts=True))
+    if root.pull_request:  # replacing its earlier runs is what it is for
+        reverts = of_other_branches(root, reverts)
+
+    # That search takes the user's own uncommitted edits for earlier versions of the present ones.
+    # They are not if they were applied on another topic branch.
+    unreported = {change.address for change in plan.managed} - objects_of(reverts)
+    drafts = only_for(unreported, skipped.rounds[-1])
+    if drafts and root.work_tree and name_branch(root) and skipped.origins.is_on_branch:
+        shared = (None, root.work_tree.find_target_name())
+        reverts += [
+            each for each in drafts if each.run.is_own_draft and each.run.branch not in shared
+        ]
+    return reverts
 
 
 def find_stop(

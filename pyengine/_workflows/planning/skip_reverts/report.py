@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain
 
 from pyengine._workflows.notices import as_warning
 from pyengine._workflows.planning.concurrency.reverts.base.origins import Origin
@@ -42,10 +43,11 @@ def after_failure(
 
 
 def find_unconfirmed(skipped: SkippedReverts) -> list[Revert]:
-    """Return the reverts that are left out on the evidence of the history alone."""
+    """Return the reverts that are left out, although the user may have meant them."""
     origins = skipped.origins
     objects = {each for each in skipped.changes if origins.of(each).origin is Origin.UNKNOWN}
-    return only_for(objects, skipped.reverts)
+    drafts = [revert for revert in skipped.reverts if revert.run.is_own_draft]
+    return only_for(objects, skipped.reverts) + drafts
 
 
 def ways_out(
@@ -57,7 +59,7 @@ def ways_out(
 ) -> list[str]:
     """Return the commands for some reverts, with all else that is left out of the same branches."""
     branches = {name_work(revert.run) for revert in causes}
-    related = [revert for revert in skipped.reverts if name_work(revert.run) in branches]
+    related = [revert for revert in chain(*skipped.rounds) if name_work(revert.run) in branches]
     changes = [*skipped.changes.values(), *remaining]
     return name_ways_out(root, repeat_variables(root, request.flags), [*causes, *related], changes)
 

@@ -61,6 +61,8 @@ class SkippedReverts:
         self.run_ids: set[str] = set()
         # The last of those runs, with the objects and outputs that are left out.
         self.reverts: list[Revert] = []
+        # The reverts of each round. A dependent's revert may vanish once another is left out.
+        self.rounds: list[list[Revert]] = []
         # The objects that the last round destroys, and whose last write has no commit.
         self.unrecorded: list[str] = []
         # The changes that are left out, by address, and the actor of each.
@@ -174,6 +176,7 @@ class SkippedReverts:
         plan = last.plan
         changes = [change for change in plan.changes if change.address not in self.changes]
         reverts = self._find_reverts(changes)
+        self.rounds.append(reverts)
         if last.cut is None:
             return False
         self._changing.update(change.address for change in plan.managed)
@@ -234,8 +237,9 @@ class SkippedReverts:
         ]
         if not candidates:
             return []
+        inherited = {each for each in reverted if self.origins.of(each).origin is Origin.INHERITED}
         found, run_ids = find_mere_reverts(
-            self._root, self._variables, candidates, [run.run_id for run in proven]
+            self._root, self._variables, candidates, [run.run_id for run in proven], inherited
         )
         self.run_ids |= run_ids
         return found

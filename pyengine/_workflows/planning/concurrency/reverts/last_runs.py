@@ -62,6 +62,11 @@ class LastRun(Struct, frozen=True):
         return self.source is None or self.source.uncommitted == []
 
     @property
+    def is_own_draft(self) -> bool:
+        """Return whether the user has applied uncommitted edits, which may be on any branch now."""
+        return self.is_own and not self.is_clean
+
+    @property
     def branch(self) -> str | None:
         """Return the name of the run's branch."""
         return self.source.branch if self.source else None
@@ -120,6 +125,26 @@ def read_last_runs(
         elif exc.code != "state_not_found":
             raise
         return []
+
+
+def read_later_runs(root: RootModule, runs: Sequence[LastRun]) -> list[tuple[str, LastRun]]:
+    """Return the later runs whose merge also counts for one of some runs, with that one's ID."""
+    by_id = {run.run_id: run for run in runs if run.source and run.source.files}
+    rows = []
+    if by_id and not root.state.has_slice_token:
+        with if_supported():
+            rows = root.state.call("later_runs", runs=list(by_id))
+
+    found = []
+    for row in rows:
+        later = msgspec.structs.replace(
+            by_id[row["earlier_id"]],
+            run_id=row["run_id"],
+            git_commit=row["git_commit"],
+            source=msgspec.convert(row["source"], Source),
+        )
+        found.append((row["earlier_id"], later))
+    return found
 
 
 def is_same_branch(root: RootModule, run: LastRun) -> bool:

@@ -10,7 +10,7 @@ from pyengine._workflows.git import history
 from pyengine._workflows.git.history import Branch
 from pyengine._workflows.git.replay import Replays, SelectInputs
 from pyengine._workflows.git.work_tree import WorkTree
-from pyengine._workflows.planning.concurrency.reverts.last_runs import LastRun
+from pyengine._workflows.planning.concurrency.reverts.last_runs import LastRun, read_later_runs
 from pyengine._workflows.planning.root_module import RootModule
 
 
@@ -21,7 +21,7 @@ def find_merged_runs(
     if not runs:
         return set()
     select_inputs = partial(find_inputs, root.configuration, variables)
-    return _find_merged(tree, runs, root.replays, select_inputs)
+    return _find_with_later_runs(root, tree, runs, root.replays, select_inputs)
 
 
 def find_fetched_runs(root: RootModule, runs: Sequence[LastRun]) -> set[str]:
@@ -31,9 +31,21 @@ def find_fetched_runs(root: RootModule, runs: Sequence[LastRun]) -> set[str]:
     if tree is None or tip is None:
         return set()
     target = replace(tree, commit=tip, uncommitted=[])
-    contained = history.find_contained(target, {run.git_commit for run in runs})
-    found = {run.run_id for run in runs if run.is_clean and run.git_commit in contained}
-    return found | _find_merged(target, runs, Replays(), set)
+    return _find_with_later_runs(root, target, runs, Replays(), set)
+
+
+def _find_with_later_runs(
+    root: RootModule,
+    tree: WorkTree,
+    runs: Sequence[LastRun],
+    replays: Replays,
+    select_inputs: SelectInputs,
+) -> set[str]:
+    """Return the runs that are merged, by themselves or through a later run of their branch."""
+    merged = _find_merged(tree, runs, replays, select_inputs)
+    pairs = read_later_runs(root, [run for run in runs if run.run_id not in merged])
+    merged_later = _find_merged(tree, [later for _, later in pairs], replays, select_inputs)
+    return merged | {run_id for run_id, later in pairs if later.run_id in merged_later}
 
 
 def _find_merged(
@@ -68,6 +80,8 @@ def find_shared_commits(tree: WorkTree, runs: Sequence[LastRun]) -> set[str]:
 def _branch_of(tree: WorkTree, run: LastRun, contained: set[str]) -> Branch | None:
     """Return the edits that the history needs beyond a commit that it contains, if known."""
     source, earlier = run.source, run.git_branch
+    if run.is_clean and run.git_commit in contained:
+        return Branch(run.git_commit, frozenset())
     if source is None:
         is_known = earlier and earlier.base in contained
         return Branch(earlier.base, frozenset(earlier.edits)) if earlier and is_known else None

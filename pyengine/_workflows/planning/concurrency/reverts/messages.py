@@ -78,7 +78,7 @@ def name_remedy(root: RootModule, reverts: Sequence[Revert]) -> str:
     times = [datetime.fromisoformat(revert.run.applied_at) for revert in reverts]
     if not (times and tree.target) or history.may_be_behind(tree, max(times)):
         return "update the checkout, and plan again"
-    known = tree.target_name or "the default branch"
+    known = tree.find_target_name() or tree.target
     if tree.target.startswith("refs/remotes/"):
         known += " as last fetched"
     return f"this checkout already has all of {known}, so wait for the merge if that work is open"

@@ -16,11 +16,11 @@ from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.configuration.input_files import find_inputs
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.git.history import first_commits, first_parents, merged_commits
-from pyengine._workflows.git.work_tree import WorkTree
+from pyengine._workflows.git.work_tree import WorkTree, hash_edit
 from pyengine._workflows.invocation import is_ci_job
 from pyengine._workflows.planning.inventory import repository_name
 from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import Round
+from pyengine._workflows.planning.rounds import Coverage, Round
 from pyengine._workflows.pull_requests import PullRequest
 
 # More edited files than this are not recorded.
@@ -62,6 +62,10 @@ class Source(Struct, frozen=True):
     # The edits with which the branch has given files the base's content again. Only a checkout that
     # shares earlier commits of the branch needs them.
     restored: list[str] = []
+    # The hashes of the edited files' names, and whether the plan has covered all objects. Both are
+    # for sql/functions/plans/later_runs.sql.
+    files: list[str] = []
+    is_complete: bool = False
     # None for a run of a release before 0.13.
     work: Work | None = None
 
@@ -83,10 +87,15 @@ def name_branch(root: RootModule) -> str | None:
     return root.work_tree.branch if root.work_tree else None
 
 
-def describe_source(root: RootModule, variables: Variables, last: Round) -> Source | None:
-    """Return the source of a plan, or None if it has no commit or no changes."""
+def describe_source(
+    root: RootModule, variables: Variables, last: Round, coverage: Coverage
+) -> Source | None:
+    """Return the source of a plan, or None if it has no commit or no changes.
+
+    The empty plan of a pull request has one, because it stands for that request's earlier runs.
+    """
     tree = root.work_tree
-    if tree is None or not (last.has_changes or last.defers_outputs):
+    if tree is None or not (last.has_changes or last.defers_outputs or root.pull_request):
         return None
 
     nodes = _items_read(root, last)
@@ -94,7 +103,11 @@ def describe_source(root: RootModule, variables: Variables, last: Round) -> Sour
     uncommitted = tree.uncommitted_edits(edited) if len(edited) <= _MOST_EDITS else None
 
     base = tree.merge_base
+    if root.pull_request:  # it is merged as a whole
+        nodes = None
     committed = _find_committed(root, variables, tree, base, nodes) if base else None
+    is_recorded = committed is not None and uncommitted is not None
+    files = edited.union(committed or ()) if is_recorded else set()
     return Source(
         branch=name_branch(root),
         base=None if committed is None else base,
@@ -104,6 +117,8 @@ def describe_source(root: RootModule, variables: Variables, last: Round) -> Sour
         repository=name_repository(tree),
         ancestors=_find_ancestors(root, tree),
         restored=_find_restored(root, variables, tree, committed, nodes),
+        files=sorted(hash_edit(b"", os.fsencode(path.relative_to(tree.top))) for path in files),
+        is_complete=coverage.is_complete,
         work=describe_work(root),
     )
 

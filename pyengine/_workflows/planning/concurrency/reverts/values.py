@@ -9,7 +9,11 @@ from typing import Final
 from pyengine._workflows.configuration.addresses import Node, node_of
 from pyengine._workflows.configuration.block_arguments import configured_arguments
 from pyengine._workflows.configuration.variables import Variables
-from pyengine._workflows.planning.concurrency.reverts.search import find_missing_runs
+from pyengine._workflows.planning.concurrency.reverts.search import (
+    find_missing_runs,
+    objects_of,
+    only_for,
+)
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.terraform.plan import Json, PlannedChange
 from pyengine._workflows.terraform.state_changes import (
@@ -28,26 +32,40 @@ def find_mere_reverts(
     variables: Variables,
     changes: Sequence[PlannedChange],
     run_ids: Collection[str],
+    inherited: Collection[str],
 ) -> tuple[list[PlannedChange], set[str]]:
     """Return the changes that only undo missing runs, of which `run_ids` has the last ones.
 
-    Also return the IDs of all those runs.
+    Also return the IDs of all those runs. An earlier run may only seem to be missing, so a change
+    that the base plans, too (`inherited`), need not undo them all.
     """
-    missing = set(run_ids)
+    missing, restored = set(run_ids), set[str]()
     for _ in range(_MOST_RUNS):
-        earlier = find_missing_runs(root, variables, changes, ignored_runs=missing)
-        found = {revert.run.run_id for revert in earlier if revert.is_missing}
-        if not found:
+        rest = [change for change in changes if change.address not in restored]
+        earlier = find_missing_runs(
+            root, variables, rest, ignored_runs=missing, trusts_own_files=False
+        )
+        earlier = [revert for revert in earlier if revert.is_missing]
+        unfinished = objects_of(earlier).difference(inherited)
+        restored |= _find_restored(root, rest, missing) - unfinished
+        earlier = only_for(objects_of(earlier) - restored, earlier)
+        if not earlier:
             break
-        missing |= found
+        missing.update(revert.run.run_id for revert in earlier)
+    return [change for change in changes if change.address in restored], missing
 
+
+def _find_restored(
+    root: RootModule, changes: Sequence[PlannedChange], run_ids: set[str]
+) -> set[str]:
+    """Return the objects that would again be as they were before some runs."""
     restored = root.state.call(
         "mere_reverts",
         changes=[{"address": each.address, "planned": _set_values(each)} for each in changes],
-        runs=sorted(missing),
+        runs=sorted(run_ids),
         slice=root.state.slice_name,
     )
-    return [change for change in changes if change.address in set(restored)], missing
+    return set(restored)
 
 
 def _set_values(change: PlannedChange) -> Json:

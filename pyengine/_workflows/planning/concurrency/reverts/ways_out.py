@@ -36,13 +36,19 @@ def name_ways_out(
         if not (revert.has_stale_submodule or revert.run.run_id in fetched):
             by_work[name_work(revert.run)].update(revert.run.addresses)
 
+    def command_for(objects: set[str]) -> str:
+        command = root.command("apply", *_select(root, objects, changes))
+        return " ".join([command, *variable_flags, ALLOW_REVERTS])
+
     notices = []
     for work, objects in list(by_work.items())[:_MAX_COMMANDS]:
-        command = " ".join(
-            [root.command("apply", *_select(root, objects, changes)), *variable_flags]
-        )
+        # Beside the target of an instance, Terraform skips most outputs.
+        outputs = {each for each in objects if is_root_output(node_of(each))}
+        resources = objects - outputs
         condition = f"{work} is abandoned, or merged into this checkout"
-        notices.append(f"only if {condition}, run: {command} {ALLOW_REVERTS}")
+        notices.append(f"only if {condition}, run: {command_for(resources or outputs)}")
+        if resources and outputs:
+            notices.append(f"and then, for its outputs: {command_for(outputs)}")
     return notices
 
 
@@ -74,8 +80,7 @@ def repeat_variables(root: RootModule, flags: Sequence[str]) -> list[str]:
 
 def _select(root: RootModule, objects: set[str], changes: Sequence[PlannedChange]) -> list[str]:
     """Return the flags that apply some objects, and no others."""
-    # An output would bring all blocks that it reads into the plan, and usually follows by itself.
-    targets = {each for each in objects if not is_root_output(node_of(each))} or set(objects)
+    targets = set(objects)
     selected = [change for change in changes if change.address in targets]
     targets.update(change.stored_address for change in selected)
 

@@ -1,0 +1,44 @@
+-- A branch is often applied several times, and a squash merge keeps only its last files. So git
+-- never finds the edits of the earlier runs. But a later run of that branch stands for an earlier
+-- one if it has planned everything, and has a version of each file that the earlier one has edited.
+--
+-- For example, Ann applies the key a, and then the key b of the same file. A checkout that has her
+-- second run's edits also has the first one's.
+
+create or replace function kl.later_runs(p_state text, p_runs uuid[])
+returns table (earlier_id uuid, run_id uuid, git_commit text, source json)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set jit = off
+as $$
+declare
+    v_state_id uuid := (kl_internal.find_state(p_state, 'state:read')).id;
+begin
+    return query
+    select earlier.id, newest.id, newest.git_commit, newest.source::json
+    from unnest(p_runs) as given (id)
+    cross join lateral kl_internal.run_of(v_state_id, given.id) as earlier
+    cross join lateral (
+        select later.id, later.git_commit, later.source
+        from kl_internal.apply_runs as later
+        cross join lateral kl_internal.whose_run(
+            later, earlier.actor, earlier.is_unnamed_job, earlier.source -> 'work'
+        ) as whose
+        where later.state_id = v_state_id and later.finished_at > earlier.finished_at
+            and later.finished_at < earlier.finished_at + interval '30 days'
+            and later.status = 'committed' and later.git_commit is not null
+            and later.source ->> 'branch' = earlier.source ->> 'branch' and whose.is_own
+            and later.source -> 'is_complete' = 'true'
+            and (later.source -> 'files') @> (earlier.source -> 'files')
+        order by later.finished_at desc
+        limit 3  -- the branch may have gone on after its merge
+    ) as newest
+    where earlier.source -> 'files' <> '[]';
+end;
+$$;
+
+comment on function kl.later_runs(text, uuid[]) is
+'Find the later runs of the same branch whose merge also counts as the merge of some runs.
+
+Returns at most three for each, from the following 30 days. source: as in kl.last_runs.
+Raises: KL001, KL101, KL102, KL201, KL206.';
