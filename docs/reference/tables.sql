@@ -54,6 +54,8 @@ create table kl_internal.apply_runs (
     -- text of each block that the run's plan changes, and of each module call around one, by
     -- address. No view shows them: a short secret could be guessed from its hash.
     block_texts        jsonb,
+    -- The dependencies that the run reads only in single instances of their modules.
+    module_reads       text[],
     -- Terraform applies a plan that was saved earlier.
     is_saved_plan      boolean not null default false,
     constraint apply_runs_pkey primary key (state_id, id),

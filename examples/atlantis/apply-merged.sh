@@ -15,18 +15,29 @@ export KL_ACTOR
 
 notices=$(mktemp)
 trap 'rm -f "$notices"' EXIT
-# The expected stop below must not be announced as a failure.
-KL_WEBHOOK='' kl apply -changed -skip-reverts -allow-removed -auto-approve -input=false -lock-timeout=10m "$@" 2>"$notices" &
-kl=$!
-# A cancelled job signals only this shell. Terraform must get the signal, and time to save the state.
-trap 'kill -TERM $kl; wait $kl; cat "$notices" >&2; exit 1' INT TERM
-wait $kl
-status=$?
+apply() {
+    # The expected stop below must not be announced as a failure.
+    KL_WEBHOOK='' kl apply -changed -skip-reverts -allow-removed -auto-approve -input=false -lock-timeout=10m "$@" 2>"$notices" &
+    # A cancelled job signals only this shell. Terraform must get the signal, and time to save the state.
+    trap 'kill -TERM $!; wait; cat "$notices" >&2; exit 1' INT TERM
+    wait $!
+    status=$?
+    trap - INT TERM
+}
+
+# A pull request that applies at the same time can make the plan incomplete or stale, so plan again.
+concurrent='^kl: (another run is changing|since the plan,|any write makes|.* in a run that ended after this one began)'
+apply "$@"
+while grep -E "$concurrent" "$notices" >&2; do
+    [ $SECONDS -lt 1800 ] || { cat "$notices" >&2; exit 1; }
+    sleep 15
+    apply "$@"
+done
 
 only_reverts='^kl: invalid_request: nothing is left to apply without the reverts'
 if [ $status = 1 ] && grep -q "$only_reverts" "$notices"; then
     echo 'The default branch is applied, except where it would undo this unmerged work:'
-    grep -E '^kl: (left out:|only if|and then|warning:|another run)' "$notices"
+    grep -E '^kl: (left out:|only if|and then|warning:)' "$notices"
     sed -n 's/^kl: left for after the apply: \([^;]*\).*/Not updated until that work is merged: \1/p' "$notices"
     exit 0
 fi

@@ -96,3 +96,21 @@ def test_a_listing_has_the_files_that_terraform_finds(terraform):
         assert set(ours) >= set(theirs), (directory, pattern)
         if pattern in exact:
             assert ours == theirs, (directory, pattern)
+
+
+def test_only_the_listed_templates_can_cause_the_fallback(folder, backend):
+    text = """
+R "user" {
+  for_each = fileset(path.module, "users/*.yml")
+  input    = templatefile("${path.module}/${each.key}", {})
+}
+-- users/ann.yml --
+old
+-- other/init.tftpl --
+${abspath(".")}
+"""
+    main = Team(folder, backend, text).main
+    main.edit("users/ann.yml", "old", "new")
+    assert is_native(main.kl("plan -changed"))
+    main.edit("users/ann.yml", "new", '${abspath(".")}')
+    assert "computes paths" in main.kl("plan -changed")

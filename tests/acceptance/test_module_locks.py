@@ -163,3 +163,28 @@ def test_the_server_narrows_a_stored_dependency_only_inside_its_instance(
 
     assert not find_conflict("first", ['module.m["a"].t.user', written], ['module.m["a"].t.base'])
     assert bool(find_conflict("second", ['module.m["b"].t.base'], [])) == is_whole
+
+
+@pytest.mark.costly
+@pytest.mark.parametrize(("text", "code"), [(SITES, 0), (WITH_PEER, 1)], ids=["own", "peer"])
+def test_a_new_key_is_no_dependent_of_a_removed_one(folder, backend, text, code):
+    team = Team(folder, backend, text)
+    alice, bob = team.clone("alice"), team.clone("bob")
+    alice.shell("rm releases/c; commit removal")
+    assert is_native(alice.kl("plan -changed -out=plan.log"))
+    bob.shell("echo new | tee releases/d labels/d; commit key")
+    bob.kl(APPLY)
+    assert ("has added the dependent" in alice.kl("apply plan.log", code)) == bool(code)
+
+
+@pytest.mark.costly
+def test_a_rollback_applies_while_a_colleague_holds_another_key(folder, backend):
+    team = Team(folder, backend, SITES)
+    team.main.commit("releases/a", "old", "broken")
+    team.main.kl(APPLY)
+    alice, bob = team.clone("alice"), team.clone("bob")
+    alice.commit("releases/b", "old", "of-alice")
+    bob.shell("git revert --no-edit HEAD")
+    with alice.applying():
+        bob.kl(f"{APPLY} -skip-reverts")
+    assert not team.has("broken")

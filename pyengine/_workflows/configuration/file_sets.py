@@ -148,8 +148,9 @@ class _Search:
         except (FileNotFoundError, NotADirectoryError):
             return []
         if directory not in self.stamps:
-            # Plans and logs are usually written to the root module, so only its names count.
-            self.stamps[directory] = None if directory == self._file_set.root else before
+            # Plans and logs are usually written to these, so only their names count.
+            is_written = directory == self._file_set.root or directory.name == ".terraform"
+            self.stamps[directory] = None if is_written else before
             self._entries_seen += len(entries)
         if self._entries_seen > MAX_FILES:
             raise _DoubtError

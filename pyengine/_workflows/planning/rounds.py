@@ -146,7 +146,7 @@ def plan_cut(
     if cut.is_probe:
         flags.append("-refresh=false")
     with scratch_workplace(root, cut, held | cut.frozen, flags) as (workplace, scratch):
-        scratch_checks.before_plan(root.configuration, cut, scratch)
+        scratch_checks.before_plan(root.configuration, cut, scratch, flags)
         scratch.shadow.seal()  # so that kl's own files are never moved to the real directory
         _plan_until_files_agree(workplace, scratch, progress)
         last = workplace.read()

@@ -7,10 +7,11 @@ computed. Their FallbackError makes the planner use the real directory.
 """
 
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final
 
 from pyengine._workflows.configuration.addresses import Node, show
+from pyengine._workflows.configuration.computed_paths import ComputedPaths, FileRead
 from pyengine._workflows.configuration.cut import Cut
 from pyengine._workflows.configuration.data_files import templates
 from pyengine._workflows.configuration.expressions import (
@@ -24,6 +25,7 @@ from pyengine._workflows.configuration.graph import ALL, Configuration
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.configuration.provider_graph import ProviderAddress
 from pyengine._workflows.configuration.scratch import Scratch
+from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.terraform.plan import Plan
 
 # These types run a program during the plan. Only data.external can be sent to the real directory.
@@ -37,8 +39,13 @@ _OPEN_NOTHING: Final = ("terraform_data.", "null_resource.", "output.", "random_
 _FOLLOW_LINKS: Final = ("data.archive_file.", "archive_file.", "data.external.")
 
 
-def before_plan(configuration: Configuration, cut: Cut, scratch: Scratch) -> None:
-    """Raise FallbackError if the text of a kept item could behave differently in the copy."""
+def before_plan(
+    configuration: Configuration, cut: Cut, scratch: Scratch, flags: Sequence[str] | None = None
+) -> None:
+    """Raise FallbackError if the text of a kept item could behave differently in the copy.
+
+    With the plan's `flags`, the computed path of a template can be evaluated.
+    """
     # Go takes the working directory from PWD, so abspath() keeps the links in it.
     logical, real = os.environ.get("PWD", ""), str(configuration.directory)
     is_linked = logical not in ("", real) and os.path.realpath(logical) == real
@@ -50,30 +57,44 @@ def before_plan(configuration: Configuration, cut: Cut, scratch: Scratch) -> Non
             raise FallbackError(f"{show(node)} uses an absolute path, and {logical} has a symlink")
         if scratch.shadow.unlisted and any(item.files for item in configuration.items(node)):
             raise FallbackError(f"{scratch.shadow.unlisted[0]} cannot be listed")
-        _check_templates(configuration, node, checked)
+        items = configuration.items(node)
+        try:
+            _check_templates(
+                configuration, node, (use for item in items for use in item.files), checked
+            )
+        except FallbackError:
+            if flags is None:
+                raise
+            # The pattern of a computed path may match unrelated templates.
+            paths = ComputedPaths(configuration, Variables(configuration.directory, flags))
+            reads = [read for item in items for read in paths.of_calls(node, item)]
+            _check_templates(configuration, node, reads, checked)
         for other, attribute in configuration.edges(node) if scratch.redirected else ():
             if other in scratch.redirected and attribute in (ALL, "working_dir"):
                 raise FallbackError(f"{show(node)} reads all attributes of {show(other)}")
 
 
 def _check_templates(
-    configuration: Configuration, node: Node, checked: set[tuple[str, str]]
+    configuration: Configuration,
+    node: Node,
+    reads: Iterable[FileRead],
+    checked: set[tuple[str, str]],
 ) -> None:
     """Raise FallbackError if a node's template uses paths that may differ in the copy.
 
     kl rewrites such paths in the configuration, but cannot do so in a template. `checked` collects
     the module directories and patterns that need no second look.
     """
-    for function, pattern in (use for item in configuration.items(node) for use in item.files):
+    for function, pattern in reads:
         template = (configuration.module_path(node.module), pattern)
         if function != "templatefile" or template in checked:
             continue
-        checked.add(template)
         found = templates(configuration, node.module, pattern)
         if found is None:
             raise FallbackError(f"the template of {show(node)} has a path that cannot be resolved")
         if any(_computes_paths(template_code(text)) for text in found):
             raise FallbackError(f"a template of {show(node)} computes paths")
+        checked.add(template)
 
 
 def _computes_paths(code: bytes) -> bool:

@@ -36,13 +36,20 @@ begin
     insert into kl_internal.apply_runs (
         state_id, id, from_no, actor, principal, source_serial, info, resources_planned, lane,
         slice, who, git_commit, blocks, has_objects, source, is_unnamed_job, block_texts,
-        is_saved_plan
+        is_saved_plan, module_reads
     )
     values (
         v_state.id, p_apply_id, v_state.version_no, p_actor, (kl_internal.caller()).principal,
         (kl_internal.current_version(v_state.id)).serial, coalesce(p_info, '{}'),
         p_resources_planned, p_lane, p_slice, p_who, p_git_commit, p_blocks, p_objects is not null,
-        p_source, p_is_unnamed_job, p_block_texts, p_is_saved_plan
+        p_source, p_is_unnamed_job, p_block_texts, p_is_saved_plan,
+        array(
+            select dependency.address
+            from kl_internal.slices as slice
+            cross join lateral unnest(slice.reads) as dependency (address)
+            where slice.state_id = v_state.id and slice.name = p_slice and not slice.permanent
+                and strpos(dependency.address, '[') > 0
+        )
     )
     on conflict (state_id, id) do nothing;  -- the first response was lost
     if p_is_saved_plan and p_who is null then  -- otherwise kl.lock_state does this

@@ -67,5 +67,34 @@ as $$
                 on k.state_id = e.state_id and k.digest = e.dependencies
             where e.state_id = o.state_id and e.path = o.path and e.opened_no <= s.base_no
                 and e.closed_no > s.base_no and t.path = any (k.config_paths)
-        );
+        )
+        and not kl_internal.reads_other_instances(s.state_id, o.opened_no, t.path, s.writes);
+$$;
+
+-- Whether the run that wrote a version has read a block only in single module instances, none of
+-- which has any of p_writes. The objects of a new module key need none of another key.
+create or replace function kl_internal.reads_other_instances(
+    p_state_id    uuid,
+    p_version_no  bigint,
+    p_config_path text,
+    p_writes      text[]
+)
+returns boolean
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_reads constant text[] := array(
+        select dependency.address
+        from kl_internal.state_versions as version
+        cross join lateral kl_internal.run_of(p_state_id, kl_internal.uuid_or_null(version.run_id))
+            as run
+        cross join lateral unnest(run.module_reads) as dependency (address)
+        where version.state_id = p_state_id and version.version_no = p_version_no
+            and kl_internal.config_path(dependency.address) = p_config_path
+    );
+begin
+    return v_reads <> '{}' and not
+        kl_internal.paths_below(v_reads) && kl_internal.instance_paths(p_state_id, p_writes);
+end;
 $$;

@@ -9,15 +9,19 @@ unless a probe (instances.py) shows that it does not change.
 """
 
 from collections.abc import Container, Iterable, Mapping
-from functools import partial
+from functools import cached_property, partial
 from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of
-from pyengine._workflows.configuration.units import unit_of
+from pyengine._workflows.configuration.units import is_keyed, unit_of
+from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.changed.outline import Outline
 from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
 from pyengine._workflows.planning.changed.receipts import Receipts
+from pyengine._workflows.planning.concurrency.reverts.base.choice import find_start, is_on_branch
+from pyengine._workflows.planning.concurrency.reverts.base.edits import Edits, read_edits
 from pyengine._workflows.planning.orphans import Orphans
+from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.root_module import RootModule
 
 # With these reasons, a plan has found the block unchanged with the same inputs.
@@ -27,9 +31,9 @@ _UNEDITED: Final = (Reason.STATE, Reason.READS, Reason.UNREAD, Reason.DATA)
 class LockedBlocks:
     """The blocks that running applies hold, and those that a plan therefore leaves out."""
 
-    def __init__(self, root: RootModule, *, may_leave_out: bool) -> None:
+    def __init__(self, root: RootModule, variables: Variables, request: Request) -> None:
         """Start without any. With -recursive, a plan must cover its root, and leaves out none."""
-        self._root, self._may_leave_out = root, may_leave_out
+        self._root, self._variables, self._request = root, variables, request
         # The resources and data sources that they may write.
         self._blocks: set[Node] = set()
         self._outputs: set[Node] = set()
@@ -47,7 +51,7 @@ class LockedBlocks:
 
         Return the blocks that were left out so far, which must be judged again.
         """
-        if self._may_leave_out:
+        if not self._request.is_recursive:
             held = set(map(node_of, outline.applying))
             self._outputs = set(filter(is_root_output, held))
             self._blocks = held - self._outputs
@@ -65,7 +69,8 @@ class LockedBlocks:
             # An affected output can be computed after the apply, without a lock on what it reads.
             can_follow = is_root_output(node) and cause.reason is Reason.AFFECTED
             is_unaffected = node in self._unchanged and cause.reason is not Reason.AFFECTED
-            if cause.reason in _UNEDITED or node in unedited or is_unaffected or can_follow:
+            has_known_inputs = cause.reason in _UNEDITED and not self._may_roll_back(node, cause)
+            if has_known_inputs or node in unedited or is_unaffected or can_follow:
                 self.left_out[node] = cause
         return {node: cause for node, cause in causes.items() if node not in self.left_out}
 
@@ -98,6 +103,24 @@ class LockedBlocks:
             return []
         outputs = filter(is_root_output, self._root.dependents.reach(scope, through_resources=True))
         return sorted(node.name for node in outputs if node not in kept and self._would_wait(node))
+
+    def _may_roll_back(self, node: Node, cause: PlanCause) -> bool:
+        """Return whether a keyed block may have a receipt only because an edit restores old inputs.
+
+        Only -skip-reverts can plan such a block without undoing what the running apply has saved.
+        """
+        if not (self._request.skip_reverts and cause.reason is Reason.STATE):
+            return False
+        has_keys = is_keyed(self._root.configuration, node)
+        return has_keys and (self._own_edits is None or self._own_edits.may_affect(node))
+
+    @cached_property
+    def _own_edits(self) -> Edits | None:
+        root, tree = self._root, self._root.work_tree
+        if tree is None:
+            return None
+        start = find_start(tree, is_branch=is_on_branch(root, self._variables, tree))
+        return read_edits(root, self._variables, start) if start else None
 
     def _would_wait(self, node: Node) -> bool:
         """Return whether the plan of a node includes something that another run may write."""

@@ -53,3 +53,12 @@ class Edits:
             return True
         is_read = not self._readers.isdisjoint(needs)
         return is_read or bool(find_inputs(configuration, self._variables, self._files, needs))
+
+
+def read_edits(root: RootModule, variables: Variables, base: str) -> Edits | None:
+    """Return the committed and the uncommitted edits since a commit, or None if git fails."""
+    tree = root.work_tree
+    committed = tree.committed_edits(base) if tree else None
+    if tree is None or committed is None:
+        return None
+    return Edits(root, variables, {*committed, *tree.uncommitted})

@@ -12,7 +12,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum, auto
-from functools import cached_property
+from functools import cache, cached_property, partial
 
 from pyengine._workflows.configuration.addresses import Node, node_of
 from pyengine._workflows.configuration.block_arguments import configured_arguments
@@ -23,7 +23,7 @@ from pyengine._workflows.planning.concurrency.reverts.base.comparison import (
     is_same_change,
 )
 from pyengine._workflows.planning.concurrency.reverts.base.copy import COPY_PREFIX
-from pyengine._workflows.planning.concurrency.reverts.base.edits import Edits
+from pyengine._workflows.planning.concurrency.reverts.base.edits import read_edits
 from pyengine._workflows.planning.concurrency.reverts.base.plan import BaseBlock, plan_base
 from pyengine._workflows.planning.concurrency.reverts.search import Revert, objects_of, only_for
 from pyengine._workflows.planning.concurrency.reverts.values import find_unknown_arguments
@@ -63,8 +63,8 @@ class Origins:
         self._root, self._variables, self._flags = root, variables, flags
         self._obstacle = obstacle
         self._judgements: dict[str, Judgement] = {}
-        # Both are by the commit of the base.
-        self._edits: dict[str, Edits] = {}
+        self._read_edits = cache(partial(read_edits, root, variables))
+        # The planned blocks, by the commit of the base.
         self._blocks: defaultdict[str, dict[Node, BaseBlock]] = defaultdict(dict)
         # The runs that were known when those blocks were planned.
         self._run_ids: set[str] = set()
@@ -150,22 +150,17 @@ class Origins:
         return found
 
     def _judge_by(self, base: str, changes: Sequence[PlannedChange]) -> None:
-        root, tree = self._root, self._root.work_tree
-        assert tree is not None
-        if base not in self._edits:
-            committed = tree.committed_edits(base)
-            if committed is None:
-                return
-            self._edits[base] = Edits(root, self._variables, {*committed, *tree.uncommitted})
-
-        if root.declared_flags and self._edits[base].has_project_file:
+        root, edits = self._root, self._read_edits(base)
+        if edits is None:
+            return
+        if root.declared_flags and edits.has_project_file:
             unknown = Judgement(Origin.UNKNOWN, "its .kl.toml may declare other variables")
             self._judgements.update({change.address: unknown for change in changes})
             return
 
         blocks = self._blocks[base]
         stored = {node_of(change.stored_address) for change in changes}
-        if affected := set(filter(self._edits[base].may_affect, stored - blocks.keys())):
+        if affected := set(filter(edits.may_affect, stored - blocks.keys())):
             blocks |= plan_base(root, self._variables, self._flags, base, affected)
         for change in changes:
             block = blocks.get(node_of(change.stored_address))
