@@ -101,3 +101,15 @@ def test_a_stacked_pull_request_does_not_restore_what_its_parent_has_removed(tea
     parent.deliver()
     child.deliver()
     assert not team.has('"last"')
+
+
+@pytest.mark.costly
+def test_a_pull_request_that_renames_a_file_after_its_apply_counts_as_merged(team):
+    pull = Pull(team, 1, "tpyo.tf", "", 'R "web" {}')
+    pull.deliver()
+    pull.clone.shell("git checkout -q topic; git mv tpyo.tf web.tf; commit rename")
+    pull.deliver()
+    pull.merge()
+    team.main.shell("rm web.tf; commit removal; touch README.md; commit later")
+    apply_merged(team)
+    assert not team.has('"web"')

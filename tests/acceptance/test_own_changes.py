@@ -289,3 +289,18 @@ def test_own_uncommitted_runs_of_another_branch_are_spared(folder, backend):
     alice.commit("seats.yml", "old-ann", "conflict")
     assert "cannot leave out" in alice.kl(SKIP, 1)
     assert team.has("first-task")
+
+
+@pytest.mark.costly
+def test_a_plan_that_skips_reverts_vouches_only_for_the_other_objects(folder, backend):
+    team, alice = with_guest(folder, backend)
+    team.merge_amended(alice, "seats.yml")
+    carol = team.clone("carol")
+    carol.commit("seats.yml", "old-ann", "carol-ann")
+    carol.kl(APPLY)
+    team.main.kl(SKIP, 1)
+    team.main.commit("seats.yml", GUEST, "")
+    team.main.commit("web.tf", "old-web", "new-web")
+    assert "only if the work of carol" in team.main.kl(SKIP)
+    assert not team.has("guest")
+    assert team.has("carol-ann")

@@ -65,3 +65,15 @@ def test_pull_requests_of_one_actor_are_told_apart(team):
     assert team.has("first-image")
     assert STOP in job(team, "bot").kl(APPLY, 1)
     assert WARNING in second.kl(APPLY)  # as on a staging state for all pull requests
+
+
+@pytest.mark.costly
+def test_a_detached_branch_pipeline_may_amend_its_own_work(team):
+    pipeline = job(team, "alice", CI_COMMIT_BRANCH="topic")
+    pipeline.shell("git checkout -q --detach")
+    pipeline.commit("db.tf", "old-db", "tpyo")
+    pipeline.kl(SKIP)
+    pipeline.edit("db.tf", "tpyo", "typo")
+    pipeline.shell("commit amended --amend")
+    pipeline.kl(SKIP)
+    assert team.has("typo")

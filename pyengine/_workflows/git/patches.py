@@ -3,8 +3,7 @@
 import io
 import os
 import re
-from collections.abc import Collection, Iterator, Sequence
-from itertools import pairwise
+from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -34,9 +33,8 @@ class Hunk(NamedTuple):
     added: list[bytes]
 
 
-def read_file_edits(top: Path, chain: Sequence[str]) -> Iterator[FileEdit]:
-    """Yield the edits that lead from each commit of a first-parent history to the next."""
-    parents = {commit: parent for parent, commit in pairwise(chain)}
+def read_file_edits(top: Path, parents: Mapping[str, str]) -> Iterator[FileEdit]:
+    """Yield the edits of some commits in their order. `parents` has the first parent of each."""
     pairs = [f"{commit} {parent}".encode() for commit, parent in parents.items()]
     fields = iter((output(top, *_DIFF, *RAW, lines=pairs) or b"").split(b"\0"))
     commit = ""

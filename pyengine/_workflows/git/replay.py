@@ -21,8 +21,9 @@ from pyengine._workflows.git.history import Branch
 from pyengine._workflows.git.patches import FileEdit, Hunk, read_file_edits, read_hunks, split_lines
 from pyengine._workflows.git.work_tree import WorkTree, hash_edit
 
-# A merge usually follows soon after its base. These limit the file edits that are examined after
-# one base, and the bases of one command.
+# A merge usually follows soon after its base. These limit the commits and the file edits that are
+# examined after one base, and the bases of one command.
+_MAX_COMMITS: Final = 1000
 _MAX_EDITS: Final = 200
 _MAX_BASES: Final = 25
 
@@ -53,15 +54,22 @@ class Replays:
     def _replay_chain(
         self, top: Path, chain: list[str], bases: Iterable[str], select_inputs: SelectInputs
     ) -> None:
-        edits = _of_repeated_files(read_file_edits(top, chain))
+        position = {commit: index for index, commit in enumerate(chain)}
+        following = {
+            base: range(position[base] + 1, len(chain))[:_MAX_COMMITS]
+            for base in position.keys() & bases
+        }
+        examined = sorted({index for indexes in following.values() for index in indexes})
+        parents = {chain[index]: chain[index - 1] for index in examined}
+
+        edits = _of_repeated_files(read_file_edits(top, parents))
         paths = {name: top / os.fsdecode(name) for name in {edit.name for edit in edits}}
         inputs = select_inputs(paths.values())
         edits = [edit for edit in edits if paths[edit.name] in inputs]
 
-        position = {commit: index for index, commit in enumerate(chain)}
         windows = {}
-        for base in position.keys() & bases:
-            later = (edit for edit in edits if position[edit.commit] > position[base])
+        for base, indexes in following.items():
+            later = (edit for edit in edits if position[edit.commit] in indexes)
             windows[base] = _of_repeated_files(islice(later, _MAX_EDITS))
         hunks = read_hunks(top, {edit for window in windows.values() for edit in window})
         for base, window in windows.items():

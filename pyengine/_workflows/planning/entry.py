@@ -116,7 +116,7 @@ def plan_request(planner: Planner, request: Request) -> Planned:
     last = state_reads.conclude(root, request, last)
     moves = read_moves(root.state)
     if last.cut and last.cut.skips_reverts:
-        version_no = seen_no = 0  # the plan does not show that the checkout agrees with the state
+        version_no = 0  # the plan does not show that the checkout agrees with the state
     matches_state = request.is_complete and not (request.is_destroy or last.has_changes)
     if request.command == "plan" and matches_state:
         moves = settle_followed(root, variables, last.plan, moves, version_no)
@@ -142,7 +142,7 @@ def plan_request(planner: Planner, request: Request) -> Planned:
         skipped_runs=sorted(skipped.run_ids) if skipped else None,
         has_pending_outputs=bool(skipped and skipped.has_pending_outputs),
     )
-    record_clean_plan(root, variables, last, coverage, seen_no)
+    record_clean_plan(root, variables, last, coverage, seen_no, skipped.changing if skipped else ())
     planned.notices.extend(warn_of_reverted_drift(root, last.plan))
     planned.notices.extend(_name_other_states(root, request, planned))
     if request.command == "plan" and not request.is_recursive:  # that also covers skipped roots
@@ -201,7 +201,7 @@ def _conclude_skipping(
     """Return the reverts that remain despite -skip-reverts, its objection, and its notices."""
     reverts = find_remaining(root, variables, skipped, last.plan)
     stop = find_stop(root, variables, skipped, last, reverts)
-    notices = skip_report.notices(skipped) + warn_of_reverts(reverts)
+    notices = skip_report.notices(root, skipped) + warn_of_reverts(reverts)
     causes = stop.causes if stop else skip_report.find_unconfirmed(skipped)
     notices += skip_report.ways_out(root, request, skipped, causes, last.plan.changes)
     return reverts, stop.objection if stop else None, notices

@@ -29,7 +29,11 @@ begin
             and later.status = 'committed' and later.git_commit is not null
             and later.source ->> 'branch' = earlier.source ->> 'branch' and whose.is_own
             and later.source -> 'is_complete' = 'true'
-            and (later.source -> 'files') @> (earlier.source -> 'files')
+            and (
+                (later.source -> 'files') @> (earlier.source -> 'files')
+                -- The run of a pull request records all its edits, even those that it does not read.
+                or later.source #>> '{work,pull_request}' is not null
+            )
         order by later.finished_at desc
         limit 3  -- the branch may have gone on after its merge
     ) as newest

@@ -9,17 +9,14 @@ unless a probe (instances.py) shows that it does not change.
 """
 
 from collections.abc import Container, Iterable, Mapping
-from functools import cached_property, partial
+from functools import partial
 from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of
 from pyengine._workflows.configuration.units import is_keyed, unit_of
-from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.changed.outline import Outline
 from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
 from pyengine._workflows.planning.changed.receipts import Receipts
-from pyengine._workflows.planning.concurrency.reverts.base.choice import find_start, is_on_branch
-from pyengine._workflows.planning.concurrency.reverts.base.edits import Edits, read_edits
 from pyengine._workflows.planning.orphans import Orphans
 from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.root_module import RootModule
@@ -31,9 +28,9 @@ _UNEDITED: Final = (Reason.STATE, Reason.READS, Reason.UNREAD, Reason.DATA)
 class LockedBlocks:
     """The blocks that running applies hold, and those that a plan therefore leaves out."""
 
-    def __init__(self, root: RootModule, variables: Variables, request: Request) -> None:
+    def __init__(self, root: RootModule, request: Request) -> None:
         """Start without any. With -recursive, a plan must cover its root, and leaves out none."""
-        self._root, self._variables, self._request = root, variables, request
+        self._root, self._request = root, request
         # The resources and data sources that they may write.
         self._blocks: set[Node] = set()
         self._outputs: set[Node] = set()
@@ -109,18 +106,8 @@ class LockedBlocks:
 
         Only -skip-reverts can plan such a block without undoing what the running apply has saved.
         """
-        if not (self._request.skip_reverts and cause.reason is Reason.STATE):
-            return False
         has_keys = is_keyed(self._root.configuration, node)
-        return has_keys and (self._own_edits is None or self._own_edits.may_affect(node))
-
-    @cached_property
-    def _own_edits(self) -> Edits | None:
-        root, tree = self._root, self._root.work_tree
-        if tree is None:
-            return None
-        start = find_start(tree, is_branch=is_on_branch(root, self._variables, tree))
-        return read_edits(root, self._variables, start) if start else None
+        return self._request.skip_reverts and has_keys and cause.reason is Reason.STATE
 
     def _would_wait(self, node: Node) -> bool:
         """Return whether the plan of a node includes something that another run may write."""

@@ -72,7 +72,7 @@ class ChangedScope:
         self.causes: dict[Node, PlanCause] = {}
         self.outline = self._read_outline()
         self.orphans = Orphans(root)
-        self._locked = LockedBlocks(root, variables, request)
+        self._locked = LockedBlocks(root, request)
         self._rounds = 0
         self._takes_precautions = True
         if not self.outline.may_write:

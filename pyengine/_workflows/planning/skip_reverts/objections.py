@@ -53,7 +53,7 @@ def find_remaining(
     # They are not if they were applied on another topic branch.
     unreported = {change.address for change in plan.managed} - objects_of(reverts)
     drafts = only_for(unreported, skipped.rounds[-1])
-    if drafts and root.work_tree and name_branch(root) and skipped.origins.is_on_branch:
+    if drafts and root.work_tree and name_branch(root):
         shared = (None, root.work_tree.find_target_name())
         reverts += [
             each for each in drafts if each.run.is_own_draft and each.run.branch not in shared

@@ -22,9 +22,17 @@ from pyengine._workflows.terraform.plan import PlannedChange
 from pyengine._workflows.text import shorten
 
 
-def notices(skipped: SkippedReverts) -> list[str]:
+def notices(root: RootModule, skipped: SkippedReverts) -> list[str]:
     """Return the notices that follow the final plan."""
-    return [*_name_left_out(skipped), *_name_unconfirmed(skipped), *_name_unrecorded(skipped)]
+    lines = [*_name_left_out(skipped), *_name_unconfirmed(skipped), *_name_unrecorded(skipped)]
+    if root.work_tree and root.work_tree.merge_base is None:
+        lines.append(
+            as_warning(
+                "other branches will stop at these changes instead of leaving them out, because"
+                " this clone is shallow or lacks the default branch; fetch it before you apply"
+            )
+        )
+    return lines
 
 
 def after_failure(
@@ -45,6 +53,8 @@ def after_failure(
 def find_unconfirmed(skipped: SkippedReverts) -> list[Revert]:
     """Return the reverts that are left out, although the user may have meant them."""
     origins = skipped.origins
+    if skipped.reverts and not origins.is_on_branch:
+        return skipped.reverts  # that work may have been edited before its merge
     objects = {each for each in skipped.changes if origins.of(each).origin is Origin.UNKNOWN}
     drafts = [revert for revert in skipped.reverts if revert.run.is_own_draft]
     return only_for(objects, skipped.reverts) + drafts

@@ -84,7 +84,7 @@ class SkippedReverts:
         self._allows_destroy = False
         self._left_out_when_allowed: int | None = None
         # The addresses of all changes so far, and whether a module without any loses its targets.
-        self._changing: set[str] = set()
+        self.changing: set[str] = set()
         self._drops_idle_modules = False
 
     def leave_out(self, cut: Cut) -> Cut:
@@ -143,7 +143,8 @@ class SkippedReverts:
         """Return the keyed modules in which all changes are left out, some by exclusion."""
         unit = partial(unit_of, self._root.configuration)
         reverted = {unit(node_of(address)) for address in self._excluded}
-        busy = {unit(node_of(address)) for address in self._changing - self.changes.keys()}
+        remaining = map(node_of, self.changing - self.changes.keys())
+        busy = {unit(node) for node in remaining if node.kind == "resource"}
         return {module for module in reverted - busy if not module.key}
 
     def retry(self, output: bytes) -> bool:
@@ -179,7 +180,8 @@ class SkippedReverts:
         self.rounds.append(reverts)
         if last.cut is None:
             return False
-        self._changing.update(change.address for change in plan.managed)
+        for change in plan.changes:
+            self.changing.update((change.address, change.stored_address))
         lacks_targets = bool(self._excluded) and not last.cut.targets
         if not last.cut.targets:
             self._list_instances(last.cut, plan)

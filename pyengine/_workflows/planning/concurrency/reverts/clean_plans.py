@@ -5,6 +5,8 @@ the commit agrees with the runs that last changed those objects, whatever became
 sql/functions/plans/record_clean_plans.sql stores this evidence.
 """
 
+from collections.abc import Iterable
+
 from pyengine._workflows.configuration.addresses import addresses
 from pyengine._workflows.configuration.input_files import find_inputs
 from pyengine._workflows.configuration.variables import Variables
@@ -15,9 +17,17 @@ from pyengine._workflows.planning.state_client import bookkeeping, if_supported
 
 
 def record_clean_plan(
-    root: RootModule, variables: Variables, last: Round, coverage: Coverage, version_no: int
+    root: RootModule,
+    variables: Variables,
+    last: Round,
+    coverage: Coverage,
+    version_no: int,
+    left_out: Iterable[str],
 ) -> None:
-    """Record a plan if its commit is clean. `version_no` was current before Terraform started."""
+    """Record a plan if its commit is clean. `version_no` was current before Terraform started.
+
+    `left_out` has the addresses that would change without -skip-reverts.
+    """
     tree, configuration = root.work_tree, root.configuration
     if tree is None or not (version_no and coverage.addresses):
         return
@@ -28,7 +38,7 @@ def record_clean_plan(
     if variables.was_edited() or any(directory.was_edited() for directory in directories):
         return
 
-    changed = set(coverage.omitted)
+    changed = {*coverage.omitted, *left_out}
     if is_encrypted(root):
         changed.update(addresses({change.node for change in last.plan.changes}))
     else:

@@ -11,6 +11,7 @@ from typing import Final
 
 from msgspec import Struct
 
+from pyengine._variables import read_trimmed
 from pyengine._workflows import git
 from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.configuration.input_files import find_inputs
@@ -84,7 +85,11 @@ def name_branch(root: RootModule) -> str | None:
     """Return the branch that the command plans."""
     if root.pull_request:
         return root.pull_request.branch
-    return root.work_tree.branch if root.work_tree else None
+    if root.work_tree and root.work_tree.branch:
+        return root.work_tree.branch
+    # GitLab detaches HEAD. The jobs of the default branch stay nameless, to spare one another.
+    name = read_trimmed(os.environ, "CI_COMMIT_BRANCH")
+    return name if name and describe_work(root).job == "branch" else None
 
 
 def describe_source(
@@ -118,7 +123,7 @@ def describe_source(
         ancestors=_find_ancestors(root, tree),
         restored=_find_restored(root, variables, tree, committed, nodes),
         files=sorted(hash_edit(b"", os.fsencode(path.relative_to(tree.top))) for path in files),
-        is_complete=coverage.is_complete,
+        is_complete=coverage.is_complete and not coverage.omitted,
         work=describe_work(root),
     )
 
