@@ -25,11 +25,20 @@ apply() {
     trap - INT TERM
 }
 
-# A pull request that applies at the same time can make the plan incomplete or stale, so plan again.
-concurrent='^kl: (another run is changing|since the plan,|any write makes|.* in a run that ended after this one began)'
+# A pull request that applies at the same time can lock the plan's objects, or make it incomplete or stale.
+met_another_apply() {
+    local errors='Error acquiring the state lock|Saved plan is stale'
+    local lines='^kl: (another run is changing|since the plan,|.* in a run that ended after this one began)'
+    if grep 'Error: ' "$notices" | grep -qvE "$errors"; then
+        return 1 # a failed apply is never repeated
+    fi
+    grep -qE "$errors|$lines" "$notices"
+}
+
 apply "$@"
-while grep -E "$concurrent" "$notices" >&2; do
-    [ $SECONDS -lt 1800 ] || { cat "$notices" >&2; exit 1; }
+while met_another_apply; do
+    cat "$notices" >&2
+    [ $SECONDS -lt 1800 ] || exit 1
     sleep 15
     apply "$@"
 done

@@ -188,3 +188,16 @@ def test_a_rollback_applies_while_a_colleague_holds_another_key(folder, backend)
     with alice.applying():
         bob.kl(f"{APPLY} -skip-reverts")
     assert not team.has("broken")
+
+
+@pytest.mark.costly
+def test_the_rollback_of_a_dependent_waits_for_a_colleagues_lock(folder, backend):
+    team = Team(folder, backend, 'R "fw" { input = [module.site["a"].build, "closed"] }' + SITES)
+    team.main.commit("main.tf", "closed", "open")
+    team.main.kl(APPLY)
+    alice, bob = team.clone("alice"), team.clone("bob")
+    alice.commit("releases/b", "old", "of-alice")
+    bob.edit("other.tf", "", 'R "other" {}')
+    bob.commit("main.tf", "open", "closed")
+    with alice.applying():
+        assert "Error acquiring the state lock" in bob.kl(f"{APPLY} -skip-reverts", 1)

@@ -281,3 +281,11 @@ def test_it_is_refused_elsewhere(terraform, line):
     done = kl(terraform).attempt(*line.replace("T.", "terraform_data.").split(), "-skip-reverts")
     assert done.exit_code != 0
     assert "-skip-reverts" in done.err
+
+
+@pytest.mark.costly
+def test_a_new_key_waits_for_the_merge_of_a_rename(folder, backend):
+    text = 'R "user" { for_each = toset(["a"]) }'
+    rename = ("main.tf", 'R "user"', 'moved {{\nfrom = T.user\nto = T.member\n}}\nR "member"')
+    _, _, bob = after_alice(folder, backend, rename, ("main.tf", '"a"', '"a", "b"'), text)
+    assert 'may need that of terraform_data.user["a"]' in bob.kl(SKIP, 1)

@@ -102,12 +102,17 @@ class LockedBlocks:
         return sorted(node.name for node in outputs if node not in kept and self._would_wait(node))
 
     def _may_roll_back(self, node: Node, cause: PlanCause) -> bool:
-        """Return whether a keyed block may have a receipt only because an edit restores old inputs.
+        """Return whether a block may have a receipt only because an edit restores old inputs.
 
         Only -skip-reverts can plan such a block without undoing what the running apply has saved.
         """
-        has_keys = is_keyed(self._root.configuration, node)
-        return self._request.skip_reverts and has_keys and cause.reason is Reason.STATE
+        if not (self._request.skip_reverts and cause.reason is Reason.STATE):
+            return False
+        # Neither the plan of a keyed block nor the probe before a refresh waits for a lock.
+        is_dependent = node.kind == "resource" and node not in self._blocks
+        return is_keyed(self._root.configuration, node) or (
+            is_dependent and self._request.refreshes
+        )
 
     def _would_wait(self, node: Node) -> bool:
         """Return whether the plan of a node includes something that another run may write."""

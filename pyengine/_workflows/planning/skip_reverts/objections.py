@@ -5,7 +5,12 @@ from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
 from pyengine._workflows import git
-from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of
+from pyengine._workflows.configuration.addresses import (
+    Node,
+    is_root_output,
+    node_of,
+    split_instance,
+)
 from pyengine._workflows.configuration.units import is_keyed, unit_instance, unit_of
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.concurrency.reverts.base.origins import Origin
@@ -146,6 +151,7 @@ def _find_need(root: RootModule, skipped: SkippedReverts, plan: Plan) -> tuple[s
     """Return the address of a remaining change, and of a left-out one that it may need."""
     for change in plan.managed:
         needed = [*_find_uncreated(root, skipped, plan, change), *_find_shifted(skipped, change)]
+        needed += _find_moved_siblings(root, skipped, change)
         needed += _find_users(root, skipped, change) if change.destroys else []
         if needed:
             return change.address, min(needed)
@@ -179,6 +185,27 @@ def _find_shifted(skipped: SkippedReverts, change: PlannedChange) -> Iterable[st
             is_sibling = address.startswith(counted[1]) and not address.startswith(counted[0])
             if is_sibling and other.actions in _RESIZING:
                 yield address
+
+
+def _find_moved_siblings(
+    root: RootModule, skipped: SkippedReverts, change: PlannedChange
+) -> Iterable[str]:
+    """Yield the siblings of a new instance that a colleague seems to have moved to a new block.
+
+    Terraform cannot move a whole resource twice, so the merged code would replace the new instance.
+    """
+    configuration = root.configuration
+    if change.actions != ("create",) or not configuration.repetition(change.node):
+        return
+    arrived = {
+        split_instance(address)[1]
+        for address, other in skipped.changes.items()
+        if other.node.type == change.node.type and other.node not in configuration
+    }
+    for address, other in skipped.changes.items():
+        has_left = other.node == change.node and other.actions == ("create",)
+        if has_left and split_instance(address)[1] in arrived:
+            yield address
 
 
 def _find_users(
