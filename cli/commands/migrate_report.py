@@ -133,6 +133,7 @@ def print_import(
     _warn_of_workspaces(names, batch.store.url)
     _print_leftovers(batch, results, copies)
     _warn_of_missing_history(results)
+    _warn_of_unexplained_locks(results)
     for error in importer.errors:
         print_notice(error)
     for line in gaps:
@@ -155,6 +156,16 @@ def warn_of_pulled_states(results: list[TransferResult]) -> None:
     """Name the imported files whose secrets the server may not recognize."""
     if states := [result.state for result in results if result.may_be_restamped]:
         print_notice(f"warning: {_RESTAMPED_WARNING} {escaped(shorten(states))}")
+
+
+def _warn_of_unexplained_locks(results: list[TransferResult]) -> None:
+    """Name every such state, because the user must check each lock."""
+    if states := [result.state for result in results if result.may_be_locked]:
+        print_notice(
+            "warning: a lock without a reason may be that of a running apply; unless you have"
+            " locked these workspaces yourself, wait for the apply to end, and import again:"
+            f" {escaped(', '.join(states))}"
+        )
 
 
 def _warn_of_missing_history(results: list[TransferResult]) -> None:

@@ -210,6 +210,21 @@ def test_a_migration_accepts_only_the_lock_of_a_person(mirror, hcp, lock, exit_c
     assert mirror.names() == ([] if exit_code else ["app"])
 
 
+@pytest.mark.variant
+def test_a_lock_without_a_reason_is_reported(mirror, hcp):
+    hcp.add("app", *history(1), lock=("users", None))
+    hcp.add("ci", *history(1), lock=("teams", ""))
+    hcp.add("frozen", *history(1), lock=("users", "Moving to Kilolock"))
+    hcp.add("idle", *history(1))
+    for _ in ("imported", "unchanged"):
+        printed = mirror.migrate("from", hcp.location).err
+        [warning] = (line for line in printed.splitlines() if "lock without a reason" in line)
+        assert [name.split("/")[-1] for name in warning.split(": ")[-1].split(", ")] == [
+            "app",
+            "ci",
+        ]
+
+
 @pytest.mark.costly
 @pytest.mark.parametrize("binary", ["terraform", "tofu"])
 def test_the_lock_of_a_local_apply_is_recognized(mirror, hcp, binary):

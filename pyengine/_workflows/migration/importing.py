@@ -157,8 +157,12 @@ class Importer:
             lambda key, result: begin(key, result).handle_missing(delete=self.delete_missing),
         )
         removed = {result.state for result in results if result.outcome == "removed"}
+        possibly_locked = {
+            entry.key for entries in files.values() for entry in entries if entry.may_be_locked
+        }
 
         async def import_state(key: str, result: TransferResult) -> None:
+            result.may_be_locked = key in possibly_locked
             stored = (self._stored.get((result.state, result.location, why)) for why in LEFT_OUT)
             known = next(filter(None, stored), None)
             if self.is_mirror and known and known.revision:

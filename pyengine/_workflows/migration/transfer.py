@@ -49,6 +49,8 @@ class TransferResult(Struct):
     is_empty: bool = False
     # The file may come from `terraform state pull`, and name a newer release than its writer.
     may_be_restamped: bool = False
+    # The source has a lock without a reason, which may be that of a running apply.
+    may_be_locked: bool = False
 
 
 class MigrationStatus(Struct):

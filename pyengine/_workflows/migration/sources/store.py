@@ -72,6 +72,8 @@ class Entry:
     # Why it cannot be imported, if it is a state.
     problem: str = ""
     presence: Presence = Presence.PRESENT
+    # The file has a lock that may be either Terraform's or a person's.
+    may_be_locked: bool = False
 
 
 @dataclass(frozen=True, slots=True)

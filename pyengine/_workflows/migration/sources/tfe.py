@@ -6,6 +6,7 @@ request of its own.
 """
 
 from collections.abc import Collection, Iterator
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Final
 
@@ -54,7 +55,8 @@ class TfeOrganization:
             raise service_error(f"the token sees no workspace in {self.url}")
         imported = keys_below(self.location(""), "", origins)
         for key in sorted(self._listed):
-            yield self._entry(key, is_imported=key in imported)
+            entry = self._entry(key, is_imported=key in imported)
+            yield replace(entry, may_be_locked=self._listed[key].has_unexplained_lock)
 
         unlisted = sorted(imported - self._listed.keys())
         are_gone = bool(unlisted) and self._api.shows_all_workspaces()

@@ -89,6 +89,14 @@ class Workspace(Struct):
             return None
         return "Terraform may hold the workspace's lock; if a person does, unlock it"
 
+    @property
+    def has_unexplained_lock(self) -> bool:
+        """Return whether a lock that passes for a person's may be that of a local apply.
+
+        Terraform sends its reason in an undocumented field, which a server may ignore.
+        """
+        return self.attributes.locked and not self.writer and not self.attributes.locked_reason
+
 
 class _VersionAttributes(Struct, rename="kebab"):
     created_at: Annotated[datetime, Meta(tz=True)]
