@@ -109,6 +109,7 @@ async def _install(conn: db.Connection, sql: SqlTree, statements: list[Statement
     await _deploy_objects(conn, sql, statements)
     warnings = await conn.execute("select kl_internal.connect_databases()")
     await _run(conn, tree.GRANTS, sql.functions[tree.GRANTS])
+    await _finish_restore(conn)
     deployed = await conn.execute(
         "insert into kl_internal.deployed_functions as d (checksum, release) values (%s, %s)"
         " on conflict (only_row) do update set checksum = excluded.checksum,"
@@ -142,6 +143,17 @@ async def _install(conn: db.Connection, sql: SqlTree, statements: list[Statement
         await _renew_derived(conn, gains_shapes=has_states and "0036_type_shapes" in applied)
     created = [statement for statement in statements if statement.kind != "comment"]
     return Outcome(applied, len(created), advice, tuple(w for (w,) in await warnings.fetchall()))
+
+
+async def _finish_restore(conn: db.Connection) -> None:
+    """Discard the cached results of a backup, which `kld restore` marks with an empty checksum.
+
+    The installer does this so that it also happens after an interrupted restore.
+    """
+    await conn.execute(
+        "select kl_internal.discard_cached_results()"
+        " from kl_internal.deployed_functions as deployed where deployed.checksum = ''"
+    )
 
 
 async def _renew_derived(conn: db.Connection, *, gains_shapes: bool) -> None:

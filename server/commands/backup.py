@@ -104,7 +104,8 @@ def restore(context: click.Context, file: Path) -> None:
     """Restore a backup from FILE into an empty database.
 
     Without a database URL, an embedded database is created in the data directory. Nothing is ever
-    overwritten. The restored states are checked for corruption.
+    overwritten. The restored states are checked for corruption. The cached results of plans are
+    discarded, because the cloud may have changed since the backup.
     """
     if not file.is_file():
         raise _failed(f"there is no file {file}")
@@ -185,7 +186,8 @@ def _load(conninfo: str, file: Path, data_dir: Path) -> None:
                 if not _UNPORTABLE_LINE.fullmatch(line):
                     target.stdin.write(line)
             if script.wait() == 0:
-                # If the next step is interrupted, the next start upgrades the schema.
+                # This makes the installer upgrade the schema and discard the cached results. If the
+                # next step is interrupted, the next start does so.
                 target.stdin.write(b"update kl_internal.deployed_functions set checksum = '';\n")
                 target.stdin.write(b"commit;\n")
         with suppress(BrokenPipeError):

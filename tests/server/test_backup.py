@@ -204,6 +204,7 @@ def test_going_back_to_any_moment_as_documented() -> None:
     text = PAGE.read_text(encoding="utf-8").partition("## Point-in-time recovery")[2]
     start, copy, go_back = re.findall(r"```sh\n(.*?)```", text, re.DOTALL)
     go_back, verify = go_back.rsplit("\n", 2)[:2]
+    go_back = go_back.replace("-d kilolock", "-d postgres")
     with _server_of_ones_own() as (shell, url):
         shell(start)
         with serving("--database-url", url) as (_, address):

@@ -73,3 +73,10 @@ def test_a_lock_covers_one_instance_and_prevents_its_reading(boxes):
     boxes.read(1, A, B)
     assert boxes.unread() == [A]
     boxes.narrowed_slice(B).lock(lock_info("third")).raise_for_status()
+
+
+@pytest.mark.variant
+def test_readings_are_discarded_after_a_recovery(boxes):
+    boxes.read(1, A, B)
+    boxes.backend.server.rows("select kl.discard_cached_results()")
+    assert boxes.unread() == [A, B]
