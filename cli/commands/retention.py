@@ -4,19 +4,18 @@ Neither can be undone. So both need the state's name on the command line, instea
 the current directory, and both only report what they would do unless -yes is given.
 """
 
-import sys
 from typing import Any, Final
 
 import click
 
 from cli.calls import call
 from cli.options import Command, Time, format_of, shared_options
-from cli.output import print_json, print_table
+from cli.output import print_json, print_notice, print_table
+from cli.secret_input import read_secret
 from cli.state_options import explicit_state, explicit_state_argument
-from pyengine import textfile
 from pyengine._workflows.configuration.addresses import node_of
-from pyengine._workflows.text import cell
-from pyengine.errors import EXIT_FAILED
+from pyengine._workflows.text import cell, escaped
+from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.wording import count
 
 
@@ -88,11 +87,47 @@ def scrub(ctx: click.Context, name: str | None, option_names: tuple[str, ...], *
     anywhere in the state. Requires the admin permission.
 
     Examples:
-      kl scrub prod         # list the rows that contain the string
-      kl scrub prod -yes    # replace it with (scrubbed)
+      kl scrub prod                  # list the rows that contain the string
+      kl scrub prod -yes             # replace it with (scrubbed)
+      kl scrub prod -yes <key.pem    # replace a key, also where it is indented
     """
     name = explicit_state(ctx, name, option_names)
-    text = _read_secret()
+    text = read_secret("String to search for")
+    # This comes first, because nothing identifies the objects once the string is replaced.
+    others = _find_other_secrets(ctx, name, text)
+    status = _scrub(ctx, name, text, yes=yes)
+    if others:
+        _print_other_secrets(others)
+    if others is None and "\n" in text:
+        print_notice(
+            "this server finds only exact copies of a string with several lines, so indented ones"
+            " may remain; upgrade the server, and run the command again"
+        )
+        return EXIT_FAILED
+    return status
+
+
+def _find_other_secrets(ctx: click.Context, name: str, text: str) -> list[dict[str, Any]] | None:
+    """Return the rows of kl.secrets_beside, or None if the server is too old."""
+    try:
+        return list(call(ctx, "secrets_beside", state=name, text=text))
+    except KilolockError as exc:
+        if exc.code != "server_too_old":
+            raise
+    return None
+
+
+def _print_other_secrets(others: list[dict[str, Any]]) -> None:
+    print_notice(
+        "the same objects have other sensitive attributes; if one has this secret in another"
+        " encoding, scrub its value too:"
+    )
+    for row in others:
+        print_notice(escaped(f"  {row['address']}: {', '.join(row['attributes'])}"))
+
+
+def _scrub(ctx: click.Context, name: str, text: str, *, yes: bool) -> int:
+    """Search for the string or replace it, print the result, and return the exit status."""
     # The function returns the rows that contain the string; with `apply`, those that still do.
     found = remaining = call(ctx, "scrub_state", state=name, text=text)
     if yes and found:
@@ -141,15 +176,6 @@ def _print_remaining(remaining: list[dict[str, Any]]) -> None:
         )
     if any(row["place"] == "names" for row in remaining):
         click.echo("addresses, keys and types are never replaced; kl prune removes old versions")
-
-
-def _read_secret() -> str:
-    """Read the secret from a prompt or a pipe. An argument would end up in the shell's history."""
-    if sys.stdin.isatty():
-        return str(click.prompt("String to search for", hide_input=True, err=True))
-    binary = getattr(sys.stdin, "buffer", None)
-    text = textfile.decode(binary.read(), "standard input") if binary else sys.stdin.read()
-    return text.removesuffix("\n").removesuffix("\r")
 
 
 COMMANDS: Final[tuple[click.Command, ...]] = (prune, scrub)

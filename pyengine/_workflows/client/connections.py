@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 # In the embedded database, only the owner may call these.
-_ADMIN_FUNCTIONS: Final = ("prune_state", "scrub_state")
+_ADMIN_FUNCTIONS: Final = ("prune_state", "scrub_state", "secrets_beside")
 
 
 class TerminatedError(Exception):

@@ -50,7 +50,7 @@ REPEATABLE_WRITES: Final = frozenset(
     announce_drift forget_readings lock_state record_comparisons settle_moves unlock_state
     fill_cache record_checkout record_finding record_switch
     import_provider_schemas mark_findings_announced sort_findings
-    record_clean_plans record_readings
+    record_clean_plans record_readings secrets_beside
     mark_failure_announced mark_mirror_failure record_failed_refresh
     needs_listing record_failed_listing record_listing unmanaged_news mark_unmanaged_announced
     """.split()  # noqa: SIM905

@@ -10,12 +10,6 @@ declare
     v_state kl_internal.states%rowtype;
     v_forms text[] := kl_internal.text_forms(p_text);
 begin
-    if length(p_text) >= 6 is not true then
-        raise exception using
-            errcode = 'KL001', detail = '{}',
-            message = 'the string to scrub needs at least 6 characters; a shorter one could match '
-                'unrelated values';
-    end if;
     for v_state in select s.* from kl_internal.find_with_deleted(p_state, 'admin') as s loop
         if p_apply then
             select s.* into v_state from kl_internal.states as s where s.id = v_state.id for update;
@@ -54,37 +48,8 @@ range of versions; to_no is null for the current version. The string is found li
 nested in JSON, but not as a number, in base64 or URL-encoded. Other states are not searched. Only
 values are replaced: place "names" is an object that has the string in its address, a key, a type or
 a sensitive path. Place "unmanaged" is a row of kl.unmanaged, which has it from the cloud.
+A string of several lines is found with any white space. A PEM block must have its END line.
 Locks: with p_apply, state row. Raises: KL001, KL101, KL102, KL201, KL206.';
-
--- Search patterns for a string in documents whose strings may be nested JSON: a substring common to
--- all escaped forms, as a prefilter, and a regular expression.
-create or replace function kl_internal.text_forms(p_text text)
-returns text[]
-language sql immutable
-set search_path = pg_catalog, pg_temp
-as $$
-    select array[
-        coalesce(substring(p_text, '[A-Za-z0-9 !#$%*,.:;=?@_-]{4,}'), ''),
-        string_agg(case
-            when c.char ~ '[A-Za-z0-9]' then c.char
-            when c.char ~ '[ !#$%*,.:;=?@_-]' then '\' || c.char
-            when c.char = '\' then '(?:\\\\)+'
-            when c.char = '"' then '\\+(?:"|u0022)'
-            else format('(?:\\*\%s|\\+(?:%s))', c.char, concat_ws(
-                '|', nullif(substr('btnvfr', ascii(c.char) - 7, 1), ''), u.escapes
-            ))
-        end, '' order by c.no)
-    ]
-    from regexp_split_to_table(p_text, '') with ordinality as c (char, no)
-    cross join lateral (
-        select string_agg(format('u(?:%s|%s)', h.hex, upper(h.hex)), '\\+' order by n.no)
-        from unnest(case
-            when ascii(c.char) < 65536 then array[ascii(c.char)]
-            else array[55232 + ascii(c.char) / 1024, 56320 + ascii(c.char) % 1024]  -- UTF-16
-        end) with ordinality as n (code, no)
-        cross join lateral lpad(to_hex(n.code), 4, '0') as h (hex)
-    ) as u (escapes);
-$$;
 
 -- Replace a string in the string values of a document; null if none has it. p_forms: see
 -- text_forms. Masking and Terraform rely on the names: keys, types, statuses and sensitive paths.

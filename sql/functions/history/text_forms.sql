@@ -1,0 +1,75 @@
+-- How kl.scrub_state recognizes a secret in documents whose strings may be nested JSON.
+
+-- The search patterns for a secret: a substring common to all its forms, as a prefilter, and a
+-- regular expression. Raises KL001 for a string that is unsafe to replace.
+create or replace function kl_internal.text_forms(p_text text)
+returns text[]
+language plpgsql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_text    text := p_text;
+    v_pem     text[];  -- the BEGIN line, the body and the END line
+    v_pattern text;
+begin
+    -- YAML indents and folds a text of several lines, and Windows changes its line endings.
+    if v_text ~ '[\r\n]' then
+        v_text := btrim(regexp_replace(v_text, '[ \t\r\n]+', E'\n', 'g'), E'\n');
+    end if;
+    if length(v_text) >= 6 is not true then
+        raise exception using
+            errcode = 'KL001', detail = '{}',
+            message = 'the string to scrub needs at least 6 characters; a shorter one could match '
+                'unrelated values';
+    end if;
+    -- Replacing only the start of a key would keep the rest, and hide it from the next search.
+    if regexp_count(p_text, '-----BEGIN ') > regexp_count(p_text, '-----END ') then
+        raise exception using
+            errcode = 'KL001', detail = '{}',
+            message = 'the string to scrub has a BEGIN line without an END line; pass the whole '
+                'key, as in: kl scrub STATE <key.pem';
+    end if;
+
+    v_pem := regexp_match(v_text, '^(-----BEGIN[^-]+-----\n)([^-]{32,})(\n-----END[^-]+-----)$');
+    if v_pem is null then
+        v_pattern := kl_internal.text_pattern(v_text);
+    else
+        -- Some APIs take only the body of a key.
+        v_text := v_pem[2];
+        v_pattern := format(
+            '(?:%s)?%s(?:%s)?', kl_internal.text_pattern(v_pem[1]),
+            kl_internal.text_pattern(v_text), kl_internal.text_pattern(v_pem[3])
+        );
+    end if;
+    return array[coalesce(substring(v_text, '[A-Za-z0-9 !#$%*,.:;=?@_-]{4,}'), ''), v_pattern];
+end;
+$$;
+
+-- A regular expression for a string at any depth of JSON escaping. A line feed stands for any
+-- white space, or none.
+create or replace function kl_internal.text_pattern(p_text text)
+returns text
+language sql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+    select
+        string_agg(case
+            when c.char ~ '[A-Za-z0-9]' then c.char
+            when c.char ~ '[ !#$%*,.:;=?@_-]' then '\' || c.char
+            when c.char = '\' then '(?:\\\\)+'
+            when c.char = '"' then '\\+(?:"|u0022)'
+            when c.char = E'\n' then '(?:\\* |\\+(?:[nrt]|u000[9aAdD]))*'
+            else format('(?:\\*\%s|\\+(?:%s))', c.char, concat_ws(
+                '|', nullif(substr('btnvfr', ascii(c.char) - 7, 1), ''), u.escapes
+            ))
+        end, '' order by c.no)
+    from regexp_split_to_table(p_text, '') with ordinality as c (char, no)
+    cross join lateral (
+        select string_agg(format('u(?:%s|%s)', h.hex, upper(h.hex)), '\\+' order by n.no)
+        from unnest(case
+            when ascii(c.char) < 65536 then array[ascii(c.char)]
+            else array[55232 + ascii(c.char) / 1024, 56320 + ascii(c.char) % 1024]  -- UTF-16
+        end) with ordinality as n (code, no)
+        cross join lateral lpad(to_hex(n.code), 4, '0') as h (hex)
+    ) as u (escapes);
+$$;
