@@ -29,7 +29,7 @@ READS: Final = frozenset(
     state_outline state_status stored_providers unconfigured_resources unmatched_receipts
     verify_state version_no expand_scope fetch_slice overlapping_changes unfinished_runs
     drift_news drift_to_plan findings_to_plan list_findings list_shared_arguments reverted_drift
-    review_keys secret_outputs unreviewed_changes
+    review_keys secret_outputs secrets_beside unreviewed_changes
     match_workspaces apply_has_saved changes_since_review current_version_id last_refreshes
     copied_imports list_imports list_policies require_importable plan_conflicts same_objects
     backend_states count_mirror import_findings imported_revisions imports_at
@@ -50,7 +50,7 @@ REPEATABLE_WRITES: Final = frozenset(
     announce_drift forget_readings lock_state record_comparisons settle_moves unlock_state
     fill_cache record_checkout record_finding record_switch
     import_provider_schemas mark_findings_announced sort_findings
-    record_clean_plans record_readings secrets_beside
+    record_clean_plans record_readings
     mark_failure_announced mark_mirror_failure record_failed_refresh
     needs_listing record_failed_listing record_listing unmanaged_news mark_unmanaged_announced
     """.split()  # noqa: SIM905

@@ -1,13 +1,10 @@
 -- A provider may store one secret in several encodings, as tls_private_key does. No search finds
 -- the others, so the user must learn where to look. Only top-level attributes are named, because
 -- the keys of a sensitive map may be secrets themselves.
---
--- The function is volatile so that, like kl.scrub_state, it searches a long history without the
--- time limit of readers.
 
 create or replace function kl.secrets_beside(p_state text, p_text text)
 returns table (address text, attributes text[])
-language plpgsql volatile security definer
+language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 set jit = off
 as $$
