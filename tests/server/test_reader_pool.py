@@ -163,7 +163,7 @@ def test_every_read_only_function_is_a_report_or_needed_by_writers(service):
         changes_since_review current_version_id overlapping_changes unfinished_runs
         copied_imports list_imports list_policies match_workspaces require_importable
         backend_states import_findings imported_revisions imports_at
-        is_failure_announced is_mirror_failure_announced refresh_source
+        is_failure_announced is_mirror_failure_announced refresh_source secrets_beside
         drift_news drift_to_plan findings_to_plan list_shared_arguments reverted_drift
     """
     functions = service.rows("select name from kl.functions where read_only")
