@@ -21,6 +21,7 @@ Each package imports only those below it:
     client/         calls a server or a database
     configuration/  reads Terraform files into a graph, and cuts it to a scope
     notices.py      marks warnings
+    pull_requests.py  reads the pull request of a job
     reporter.py     the interface to the user
     git/            queries the checkout
     text.py         formats names and values
