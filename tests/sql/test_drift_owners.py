@@ -121,6 +121,31 @@ def test_a_policy_that_is_set_empty_or_a_default_needs_no_owner(team, key):
 
 
 @pytest.mark.variant
+@pytest.mark.parametrize(
+    ("type_", "argument"),
+    [("aws_sqs_queue", "policy"), ("aws_opensearch_domain", "access_policies")],
+)
+def test_an_unchanged_policy_is_found_among_empty_ones(team, key, type_, argument):
+    team.apply(
+        aws(f"{type_}.absent"),
+        aws(f"{type_}.empty", **{argument: ""}),
+        aws(f"{type_}.open", id=key, marks=[argument], **{argument: policy("*")}),
+    )
+    assert team.refresh() == {f"{type_}.open": "changed"}
+
+
+@pytest.mark.variant
+def test_an_emptied_policy_is_a_finding_until_it_returns(team, key):
+    team.blocks["aws_secretsmanager_secret.db"] = ["policy"]
+    team.apply(secret(key, policy("partner")))
+    team.refresh(secret(key))
+    team.refresh()
+    assert team.news() == ["policy"]
+    team.refresh(secret(key, policy("partner")))
+    assert team.findings() == []
+
+
+@pytest.mark.variant
 def test_a_line_says_what_a_numbered_rule_allows(team, key):
     entry = {"rule_no": 1, "action": "allow", "cidr_block": ANYWHERE, "ipv6_cidr_block": ""}
     team.apply(aws("aws_network_acl.a", id=key, ingress=[]))

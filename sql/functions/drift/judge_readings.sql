@@ -36,6 +36,11 @@ declare
 begin
     perform kl_internal.index_claims(v_state_id);
     for v_item in
+        with policies as materialized (
+            select shared.type, shared.argument
+            from kl_internal.shared_arguments as shared
+            where kl_internal.is_plain_policy(shared.argument, shared.options)
+        )
         select
             reading, object, array[block.type, coalesce(object.provider, block.provider)] as kind
         from unnest(p_readings) as reading
@@ -43,13 +48,21 @@ begin
             v_state_id, coalesce(reading.live_id, reading.stored_id)
         ) as object
         cross join lateral kl_internal.block_of(v_state_id, object.block) as block
+        -- An unchanged object without findings can only have a part that lacks an owner: an
+        -- element, or a policy that is not empty (parts_to_judge.sql).
         where block.mode = 'managed' and (
             reading.live_id is distinct from reading.stored_id
             or block.type in (
                 select shared.type
                 from kl_internal.shared_arguments as shared
                 where shared.key is not null
-                    or kl_internal.is_plain_policy(shared.argument, shared.options)
+            )
+            or exists (
+                select
+                from policies as policy
+                where policy.type = block.type and not kl_internal.is_empty(
+                    kl_internal.real_attributes(v_state_id, object.id) -> policy.argument
+                )
             )
             or (select count(*) > 0 from kl_internal.watched_findings(v_state_id, object.path))
         )
