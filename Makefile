@@ -11,12 +11,14 @@ DIST ?= dist
 BIN := .venv/bin
 # Terraform and its providers spend much of a short run collecting garbage.
 PYTEST := GOGC=400 $(BIN)/python -m pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder
+# With KL_TEST_STRICT, a benchmark fails if it lacks a tool.
+MEASURE := KL_TEST_STRICT=1 $(BIN)/python -m pytest -m bench -s --durations=0 --durations-min=10
 # Without cached bytecode, each of the thousands of kl processes would compile its source again.
 unexport PYTHONDONTWRITEBYTECODE
 PROGRAMS := .venv/.kilolock-programs
 STAMP := .venv/.kilolock-setup
 
-.PHONY: help setup db serve remove-sample test test-slow test-matrix test-lowest test-wheel chaos lint lint-python format proto catalog verify demo big-demo drift-demo roots-demo bench sample shots docs surface dist constraints clean
+.PHONY: help setup db serve remove-sample test test-slow test-matrix test-lowest test-wheel chaos lint lint-python format proto catalog verify demo big-demo drift-demo roots-demo bench bench-record figures sample shots docs surface dist constraints clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -102,9 +104,14 @@ roots-demo: $(PROGRAMS) ## plan a repository of root modules, with the effects d
 chaos: setup ## inject faults under concurrent writes, and fuzz the parsers
 	$(BIN)/python -m pytest -m chaos tests/chaos -s $(PYTEST_ARGS)
 
-bench: setup ## measure, and fail with a list of the missed limits; KL_BENCH_LARGE=1 adds sizes that take hours
-	$(BIN)/python -m pytest -m bench tests/bench -s --durations=0 --durations-min=10 \
-		$(PYTEST_ARGS) 2>.venv/bench.log
+bench: setup ## compare counts and timings with tests/bench/recorded.toml; check growth and memory
+	$(MEASURE) tests/bench $(PYTEST_ARGS) 2>.venv/bench.log
+
+bench-record: setup ## run the same benchmarks, and rewrite that file
+	KL_BENCH_RECORD=1 $(MEASURE) tests/bench $(PYTEST_ARGS) 2>.venv/bench.log
+
+figures: setup ## print the figures of docs/reference/performance.md, without limits
+	$(MEASURE) tests/figures $(PYTEST_ARGS) 2>.venv/figures.log
 
 sample: setup ## record the sample company again; needs the AWS provider that .ci/get-tools installs
 	GOGC=800 $(BIN)/python -m examples.sample.record

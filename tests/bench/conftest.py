@@ -1,48 +1,77 @@
-"""The server that measurements use, and the list of misses that ends a run."""
+"""The fixtures of `make bench`, and the verdict that follows each benchmark."""
 
-from collections.abc import Iterator
-from functools import partial
+import os
 
 import pytest
 
-from tests.bench import misses
-from tests.support.clusters import Database, running_cluster
-from tests.support.measuring import fill_database, settle
-from tests.support.service import Server, running_server
+from tests.bench import record_file
+from tests.bench.meter import running_meter
+from tests.bench.results import Results
+from tests.bench.server_setup import WITHOUT_BACKGROUND_WORK
+from tests.support.clusters import running_cluster
+from tests.support.measuring import fill_database
+from tests.support.service import running_server
 
 
-def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
-    """Fail a run that has misses, and list them after all other output."""
-    has_benchmarks = any(item.get_closest_marker("bench") for item in session.items)
-    if not has_benchmarks or session.config.option.collectonly:
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item):
+    """Judge or record the results of a benchmark that has run to its end."""
+    yield
+    results = item.funcargs.get("results")
+    if results is None:
         return
-    is_complete = exitstatus == pytest.ExitCode.OK
-    if is_complete and misses.FOUND:
-        session.exitstatus = pytest.ExitCode.TESTS_FAILED
-    session.config.add_cleanup(partial(misses.show, is_complete=is_complete))
+    print(f"\n\n## {item.name}", flush=True)
+    results.show()
+    if results.exceeded_limits:
+        pytest.fail("\n".join(results.exceeded_limits), pytrace=False)
+    if os.environ.get("KL_BENCH_RECORD"):
+        record_file.write(item.name, results.new_record(record_file.read(item.name)))
+    if differences := results.differences_from(record_file.read(item.name)):
+        advice = "If that is intended, run make bench-record, and give the reason in the commit."
+        pytest.fail("\n".join([*differences, advice]), pytrace=False)
 
 
-@pytest.fixture(autouse=True)
-def heading(request: pytest.FixtureRequest) -> None:
-    """Name the benchmark above its tables, as docs/reference/performance.md does."""
-    print(f"\n\n## {request.node.name}", flush=True)
+@pytest.fixture
+def results(request):
+    assert request.node.name.isidentifier(), "use a loop instead of parameters"
+    return Results()
 
 
 @pytest.fixture(scope="session")
-def filled_database() -> Iterator[Database]:
-    """A filled database with the settings of `kld serve`, on disk."""
-    with running_cluster(durable=True) as cluster, cluster.clone() as database:
-        with running_server(database) as running:
-            fill_database(running)
+def quiet_cluster():
+    """A cluster in which only the sessions of clients do work."""
+    with running_cluster() as cluster:
+        cluster.execute(
+            "alter system set autovacuum = off",
+            "alter system set max_parallel_workers_per_gather = 0",
+            "select pg_reload_conf()",
+        )
+        yield cluster
+
+
+@pytest.fixture(scope="session")
+def filled_database(quiet_cluster):
+    with quiet_cluster.clone() as database:
+        with running_server(database, prelude=WITHOUT_BACKGROUND_WORK) as server:
+            fill_database(server)
         yield database
 
 
 @pytest.fixture
-def server(filled_database: Database) -> Iterator[Server]:
-    """A server on a copy of it, so that no figure depends on the benchmarks that ran before."""
-    with (
-        filled_database.cluster.clone(filled_database) as database,
-        running_server(database, KL_MAX_BODY="2G") as running,
-    ):
-        settle(running.superuser)  # a copy has no statistics of activity
+def database(filled_database):
+    """A copy for one benchmark, so that no result depends on those that ran before."""
+    with filled_database.cluster.clone(filled_database) as copy:
+        yield copy
+
+
+@pytest.fixture
+def server(database):
+    """A server for timings. It leaves the query cache to the benchmark."""
+    with running_server(database, prelude=WITHOUT_BACKGROUND_WORK) as running:
+        yield running
+
+
+@pytest.fixture
+def meter(database, results, tmp_path):
+    with running_meter(database, results, tmp_path.resolve()) as running:
         yield running

@@ -1,70 +1,58 @@
-"""What the search for reverts adds to a scoped plan, beside the baseline.
-
-The figures are CPU time of kl, git and Terraform, with kld and PostgreSQL.
-"""
+"""The counts of a scoped plan in a git checkout, where kl also searches for reverts."""
 
 import subprocess
 import uuid
-from contextlib import ExitStack
-from dataclasses import replace
-from statistics import median
 
 import pytest
 
-from tests.bench.baseline import MOST_SLOWDOWN, running_baseline
-from tests.bench.table import Table
-from tests.support.branches import shell
-from tests.support.clusters import running_cluster
-from tests.support.costs import cost, cpu_seconds, postmaster
-from tests.support.measuring import process_of, settle, sizes
-from tests.support.releases import LATEST, Checkout
-from tests.support.scoped_plans import kl
-from tests.support.service import running_server
-from tests.support.terraform import Terraform, programs
+from tests.bench.results import CONSTANT
+from tests.support.branches import Team, shell
+from tests.support.measuring import settle
+from tests.support.scoped_plans import run
 
 pytestmark = pytest.mark.bench
 
-_BLOCKS, _EDITED = 100, 10
-_ROUNDS = 9
+_BLOCKS, _EDITED = 20, 10
+_OPEN_BRANCHES = 5
 
 
-@pytest.mark.parametrize("runs", sizes(10, 1000, larger=[10_000]))
-def test_a_plan_after_many_runs(runs, tmp_path):
+def test_open_branches(meter):
+    """Each branch starts at the same commit, and edits its own file. The size counts the files."""
+    for size in (10, 100):
+        files = "".join(f'-- r{no}.tf --\nR "r{no}" {{ input = "old" }}\n' for no in range(size))
+        team = Team(meter.folder, meter.server.backend(), files)
+        own = team.clone("own")
+        own.commit("r0.tf", "old", "new")
+        settle(meter.server.superuser)
+        with meter.counting("kl plan -changed, no other branch", size, growth=CONSTANT):
+            assert "1 to change" in own.kl("plan -changed")
+
+        for number in range(1, _OPEN_BRANCHES + 1):
+            colleague = team.clone(f"colleague{number}")
+            colleague.commit(f"r{number}.tf", "old", "new")
+            colleague.kl(f"apply -f r{number}.tf -auto-approve")
+        settle(meter.server.superuser)
+        operation = f"kl plan -changed -skip-reverts, {_OPEN_BRANCHES} applied branches"
+        with meter.counting(operation, size, growth=CONSTANT):
+            printed = own.kl("plan -changed -skip-reverts")
+        assert "left out" in printed
+        assert "1 to change" in printed
+
+
+def test_a_plan_after_many_runs(meter):
     """The history has ten commits for each run. The runs are spread over all of it."""
-    (tmp_path / "release").mkdir()
-    release = Checkout(LATEST, tmp_path / "release")
-    with ExitStack() as stack:
-        cluster = stack.enter_context(running_cluster(durable=True))
-        servers = {
-            "now": stack.enter_context(running_server(stack.enter_context(cluster.clone()))),
-            "baseline": stack.enter_context(
-                running_baseline(stack.enter_context(cluster.empty_database()))
-            ),
-        }
-        clients = {}
-        for name, server in servers.items():
-            terraform = Terraform(tmp_path / name, programs()["terraform"])
-            terraform.use(server.backend("history").address)
-            clients[name] = kl(terraform)
-            if name == "baseline":
-                clients[name] = replace(clients[name], program=release.kl)
-            prepare(terraform, clients[name], server, runs, has_objects=name == "now")
-
-        table = Table()
-        for scope in ("-changed", "-f=edited.tf"):
-            turns = [
-                {name: cpu_of(clients[name], servers[name], scope) for name in servers}
-                for _ in range(_ROUNDS)
-            ]
-            table.note(f"{scope}, {runs:,} runs: CPU s", median(turn["now"] for turn in turns))
-            ratio = median(turn["now"] / turn["baseline"] for turn in turns)
-            table.ratio(f"{scope}, {runs:,} runs / baseline", ratio, MOST_SLOWDOWN)
-    table.show()
+    for runs in (20, 200):
+        backend = meter.server.backend()
+        terraform = meter.folder(backend)
+        prepare(terraform, backend, runs)
+        for line in ("plan -changed", "plan -f edited.tf"):
+            with meter.counting(f"kl {line}", runs, growth=CONSTANT):
+                assert "warning" not in run(terraform, line).err
 
 
-def prepare(terraform, client, server, runs, *, has_objects):
+def prepare(terraform, backend, runs):
     """Give a root module its runs and commits, and commit an edit of ten blocks."""
-    backend = server.backend("history")
+    server = backend.server
     blocks = [f'resource "terraform_data" "r{no}" {{ input = "v0" }}\n' for no in range(_BLOCKS)]
     terraform.write("".join(blocks[:_EDITED]), "edited.tf")
     terraform.apply("".join(blocks[_EDITED:]))
@@ -76,21 +64,20 @@ def prepare(terraform, client, server, runs, *, has_objects):
         block["instances"][0]["attributes"]["id"] = str(number)
         document["serial"] += 1
         address = f"terraform_data.{block['name']}"
-        run = {"state": backend.name, "apply_id": str(uuid.uuid4())}
+        apply = {"state": backend.name, "apply_id": str(uuid.uuid4())}
         source = {"base": commit, "uncommitted": []}
-        recorded = {"objects": [{"address": address}], "source": source} if has_objects else {}
+        recorded = {"objects": [{"address": address}], "source": source}
         server.call(
-            "begin_scoped_apply", **run, lane="full-trunk-fallback", slice="", actor="ann",
+            "begin_scoped_apply", **apply, lane="full-trunk-fallback", slice="", actor="ann",
             blocks=[address], git_commit=commit, **recorded,
         )  # fmt: skip
         backend.post(document).raise_for_status()
-        server.call("finish_scoped_apply", **run, status="committed")
+        server.call("finish_scoped_apply", **apply, status="committed")
     settle(server.superuser)
 
-    client("plan", "-changed")
+    run(terraform, "plan -changed")
     terraform.write("".join(blocks[:_EDITED]).replace("v0", "v1"), "edited.tf")
     shell(terraform.folder, "git add *.tf; git commit -qm edit")
-    assert "warning" not in client.attempt("plan", "-changed").err
 
 
 def add_commits(directory, count):
@@ -102,10 +89,3 @@ def add_commits(directory, count):
     command = ["git", "fast-import", "--quiet"]
     subprocess.run(command, cwd=directory, input=script.encode(), check=True)
     return shell(directory, "git reset -q --hard; git rev-list --reverse HEAD").split()
-
-
-def cpu_of(client, server, scope):
-    processes = [process_of(server), postmaster(server.superuser)]
-    before = sum(map(cpu_seconds, processes))
-    used = cost(client, "plan", scope, "-refresh=false").cpu
-    return used + sum(map(cpu_seconds, processes)) - before

@@ -1,43 +1,116 @@
-"""Ten times the input should cost about ten times as much."""
+"""Ten times the input may take about ten times the CPU time.
 
+These operations work inside one function call or in Python, where counts cannot see them grow.
+"""
+
+import json
 from functools import partial
+from itertools import count
 
 import pytest
 
-from tests.bench.table import Table
+from tests.bench.cpu_time import cpu_ratio
+from tests.bench.results import LINEAR
 from tests.support.documents import instance, resource, state
 from tests.support.engine import ask
-from tests.support.measuring import get_during_pages, milliseconds, settle
+from tests.support.findings import Team, aws, port
+from tests.support.measuring import fill_cache, settle
 
 pytestmark = pytest.mark.bench
 
+# Texts whose only secret comes last, after harmless names that the judge must look at.
+_TEXTS = {
+    "a script": lambda lines: 'export TOKEN="$TOKEN"\necho done\n' * lines + "DB_PASS=hunter2",
+    "YAML": lambda lines: "- name: a\n  password: ''\n  key: b\n" * lines + "token: hunter2",
+    "JSON": lambda lines: json.dumps(
+        [{"name": "TOKEN", "value": "$TOKEN"}] * lines + [{"token": "hunter2"}]
+    ),
+    "base64": lambda lines: "a2V5c2Vjkeyc2VjcmV0passdG9rZW4" * lines + " token=hunter2",
+}
+_FINDINGS = {
+    "rules": lambda size: {"ingress": [port(no) for no in range(size)]},
+    "tags": lambda size: {"tags": {f"key{no}": "value" for no in range(size)}},
+}
 
-def test_growth(server):
-    small, large = measure(server, 1000), measure(server, 10_000)
-    table = Table()
-    for name in small:
-        table.note(f"{name}: 1,000, ms", small[name])
-        table.ratio(f"{name}: 10,000 / 1,000", large[name] / small[name], 15)
-    table.show()
+
+@pytest.fixture
+def database(quiet_cluster):
+    with quiet_cluster.clone() as empty:
+        yield empty
 
 
-def test_growth_of_the_overview(server):
-    """Drawing many modules is work in Python, which must not hold up Terraform's requests."""
-    table, taken, small = Table(), {}, server.backend()
-    small.post(state(1, resource())).raise_for_status()
-    for size in (1000, 10_000):
-        backend = server.backend()
-        modules = (resource(module=f"module.m{no}") for no in range(size))
-        backend.post(state(1, *modules)).raise_for_status()
+@pytest.fixture
+def limit_growth(server, results):
+    def compare(name, size, prepare):
+        """`prepare` takes a size, and returns the operation to time."""
+        small, large = prepare(size), prepare(10 * size)
         settle(server.superuser)
-        page = f"/ui/state?name={backend.name}"
-        server.client.get(page).raise_for_status()
-        taken[size] = min(milliseconds(partial(server.client.get, page)) for _ in range(3))
-        table.note(f"overview of {size:,} modules, ms", taken[size])
-        busy = get_during_pages(server.client, small.path, page)
-        table.note(f"state GET during 16 overviews of {size:,} modules, ms", busy)
-    table.ratio("overview: 10,000 / 1,000", taken[10_000] / taken[1000], 15)
-    table.show()
+        ratio = cpu_ratio(server, large, small, rounds=3)
+        results.limit(f"{name}: {10 * size:,} / {size:,}", ratio, LINEAR)
+
+    return compare
+
+
+def test_growth_of_a_scope(server, limit_growth):
+    def prepare(size):
+        selectors = [{"kind": "resource_address", "value": f"a.absent{no}"} for no in range(size)]
+        return partial(ask, uploaded(server, chain(size)), "scope/expand", selectors=selectors)
+
+    limit_growth("absent selectors", 500, prepare)
+
+
+def test_growth_of_a_move(server, limit_growth):
+    def move(backend, numbers):
+        number = next(numbers)
+        moves = [{"address": f"module.m{number}", "to": f"module.m{number + 1}"}]
+        server.call("move_resources", state=backend.name, moves=moves, apply=True)
+
+    def prepare(size):
+        return partial(move, uploaded(server, chain(size)), count())
+
+    limit_growth("objects of a moved module", 300, prepare)
+
+
+def test_growth_of_the_overview(server, limit_growth):
+    def prepare(size):
+        backend = uploaded(server, [resource(module=f"module.m{no}") for no in range(size)])
+        return lambda: server.client.get(f"/ui/state?name={backend.name}").raise_for_status()
+
+    limit_growth("modules", 500, prepare)
+
+
+def test_growth_of_the_search_for_secrets(server, limit_growth):
+    def search(backend):
+        server.rows("select kl.reset_cache(%(name)s)", name=backend.name)
+        fill_cache(server.superuser)
+
+    def prepare(text, lines):
+        return partial(search, uploaded(server, [resource("a", instance({"text": text(lines)}))]))
+
+    for name, text in _TEXTS.items():
+        limit_growth(f"lines of {name}", 500, partial(prepare, text))
+    assert server.rows("select from kl.resources where attributes::text ~ 'hunter2'") == []
+
+
+def test_many_findings_of_one_object(server, limit_growth):
+    def list_both(team, size):
+        assert len(team.call("list_findings")) == size
+        assert len(team.call("list_drift")) == 1
+
+    def prepare(attributes, size):
+        team = Team(server.backend())
+        team.apply(aws("aws_security_group.web", **attributes(0)))
+        team.refresh(aws("aws_security_group.web", **attributes(size)))
+        return partial(list_both, team, size)
+
+    for name, attributes in _FINDINGS.items():
+        limit_growth(f"listed {name}", 50, partial(prepare, attributes))
+
+
+def uploaded(server, resources):
+    backend = server.backend()
+    backend.post(state(1, *resources)).raise_for_status()
+    return backend
 
 
 def chain(size):
@@ -47,20 +120,3 @@ def chain(size):
         resource(f"r{no}", instance({"id": no}, dependencies=needs[no]), module="module.m0")
         for no in range(size)
     ]
-
-
-def measure(server, size):
-    backend = server.backend()
-    backend.post(state(1, *chain(size))).raise_for_status()
-    settle(server.superuser)
-    selectors = [{"kind": "resource_address", "value": f"a.absent{no}"} for no in range(size)]
-    expand = partial(ask, backend, "scope/expand", selectors=selectors)
-
-    def move(no):
-        moves = [{"address": f"module.m{no}", "to": f"module.m{no + 1}"}]
-        server.call("move_resources", state=backend.name, moves=moves, apply=True)
-
-    return {
-        "expand absent selectors": min(milliseconds(expand) for _ in range(3)),
-        "move a module": min(milliseconds(partial(move, no)) for no in range(3)),
-    }

@@ -1,44 +1,23 @@
-"""Short commands against the baseline. Most of their time is imports."""
+"""The modules that short commands import, which takes most of their time."""
 
-import compileall
-import resource
-import statistics
+import re
 import sys
-from dataclasses import replace
 
 import pytest
 
-from tests.bench.table import Table
-from tests.support.releases import LATEST, ROOT, Checkout
-from tests.support.scoped_plans import CHAIN, applied, kl
+from tests.bench.results import MODULES
+from tests.support.scoped_plans import CHAIN, applied, run
 from tests.support.terraform import Folders, programs
 
 pytestmark = pytest.mark.bench
 
-ROUNDS = 21
-LIMIT = 1.05
 
-
-def test_startup(server, tmp_path):
-    (tmp_path / "release").mkdir()
-    release = Checkout(LATEST, tmp_path / "release")
-    for directory in (tmp_path / "release", ROOT / "cli", ROOT / "pyengine"):
-        compileall.compile_dir(directory, quiet=1)
-    current = (sys.executable, "-c", "from cli.main import main; main()")
-    terraform = Folders(tmp_path, programs()["terraform"])(server.backend("startup"))
+def test_startup(server, results, tmp_path):
+    """The standard library does not count, because it differs between Python versions."""
+    terraform = Folders(tmp_path, programs()["terraform"])(server.backend())
     applied(terraform, CHAIN)
-
-    def cpu_seconds(program, line):
-        before = resource.getrusage(resource.RUSAGE_CHILDREN)
-        done = replace(kl(terraform), program=program).attempt(*line.split())
-        after = resource.getrusage(resource.RUSAGE_CHILDREN)
-        assert done.exit_code == 0, done.err
-        return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
-
-    table = Table()
+    terraform.variables["PYTHONVERBOSE"] = "1"
     for line in ("--help", "list", "plan -target=terraform_data.other"):
-        pairs = [(cpu_seconds(current, line), cpu_seconds(release.kl, line)) for _ in range(ROUNDS)]
-        ratio = statistics.median(now / earlier for now, earlier in pairs)
-        table.note(f"kl {line}, CPU ms", statistics.median(now for now, _ in pairs) * 1000)
-        table.ratio(f"kl {line}, against the baseline", ratio, LIMIT)
-    table.show()
+        imported = set(re.findall(r"(?m)^import '([\w.]+)'", run(terraform, line).err))
+        counted = [name for name in imported if name.split(".")[0] not in sys.stdlib_module_names]
+        results.add(f"kl {line}", MODULES, size=1, value=len(counted))

@@ -4,8 +4,9 @@ import os
 import statistics
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
@@ -50,6 +51,26 @@ def process_of(server: Server) -> psutil.Process:
     return process
 
 
+@contextmanager
+def memory_rise(server: Server) -> Iterator[Callable[[], int]]:
+    """Watch the memory of the server's process, and return by how much it rose."""
+    process = process_of(server)
+    idle = process.memory_info().rss
+    seen, done = [idle], threading.Event()
+
+    def watch() -> None:
+        while not done.wait(0.02):
+            seen.append(process.memory_info().rss)
+
+    watcher = threading.Thread(target=watch)
+    watcher.start()
+    try:
+        yield lambda: max(seen) - idle
+    finally:
+        done.set()
+        watcher.join()
+
+
 def settle(conn: Connection) -> None:
     """Finish the background work after an upload, which would count as that of later requests."""
     pending = (
@@ -64,6 +85,27 @@ def settle(conn: Connection) -> None:
 
     wait_for(is_indexed, 3600)
     conn.execute("vacuum analyze")
+
+
+def fill_cache(conn: Connection) -> None:
+    """Do the background work of a server that leaves it undone."""
+    while conn.execute("select kl.fill_cache()").fetchone() != (0,):
+        pass
+
+
+def flush_statistics(server: Server) -> None:
+    """Bring PostgreSQL's counters up to date. Sessions report at once only when they end.
+
+    So this ends the sessions in the server's database, except the two of `server`. kld reconnects.
+    """
+    own = (server.superuser, server.kl_server)
+    end_others = """
+        select pg_terminate_backend(pid) from pg_stat_activity
+        where datname = current_database() and pid <> all (%(own)s)
+    """
+    wait_for(lambda: not server.rows(end_others, own=[conn.info.backend_pid for conn in own]))
+    for conn in own:
+        conn.execute("select pg_stat_force_next_flush()")
 
 
 def milliseconds(work: Callable[[], object]) -> float:

@@ -15,7 +15,6 @@ ALLOWED = {
 _NEEDS = {
     r"KL_TEST_PROVIDER_MIRROR|AWS provider|aws 4": "providers",
     r"KL_TEST_OLD_BINARIES": "old Terraform releases",
-    r"KL_BENCH_LARGE": "KL_BENCH_LARGE=1",
     r"tofu": "tofu",
     r"mount namespace": "root",
     r"npm install": "an OpenID Connect provider",

@@ -1,0 +1,43 @@
+"""The limits on memory."""
+
+import pytest
+
+from tests.support import big_state
+from tests.support.cloud import running_cloud
+from tests.support.company import ALIAS, cloud_variables
+from tests.support.costs import cost, peak_memory
+from tests.support.measuring import large_body, memory_rise, request
+from tests.support.scoped_plans import install_providers, kl
+from tests.support.terraform import Folders, programs
+
+pytestmark = pytest.mark.bench
+
+
+def test_memory_of_the_server(server, results):
+    body = large_body(10_000)
+    with memory_rise(server) as rise:
+        request(server, "POST", "large", body)
+        request(server, "GET", "large")
+    results.limit("memory for 10,000 objects / size of the state", rise() / len(body), 2.5)
+
+
+def test_memory_of_a_scoped_plan(server, results, tmp_path):
+    terraform = Folders(tmp_path, programs()["terraform"])()
+    big_state.create(terraform, server.backend(), files=100, resources_per_file=100)
+    big_state.edit(terraform, *big_state.ONE_BLOCK)
+    used = cost(kl(terraform), "plan", "-f", big_state.FILE)
+    results.limit("kl plan -f among 10,000 blocks, MiB", used.memory, 300)
+
+
+def test_memory_of_the_provider_relay(server, results, tmp_path):
+    terraform = Folders(tmp_path, programs()["terraform"])(server.backend())
+    install_providers(terraform, "aws")
+    for number in range(8):
+        topic = f'resource "aws_sns_topic" "a{number}" {{ provider = aws.a{number} }}\n'
+        terraform.write(ALIAS.replace('"us"', f'"a{number}"') + topic, f"a{number}.tf")
+    with running_cloud() as url:
+        terraform.variables.update(cloud_variables(url))
+        terraform("init")
+        kl(terraform)("plan")  # it caches the schema
+        ratio = peak_memory(kl(terraform), "plan") / peak_memory(terraform, "plan")
+    results.limit("kl plan / terraform plan with eight aliases", ratio, 1.2)

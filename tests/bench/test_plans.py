@@ -1,0 +1,68 @@
+"""The counts of scoped plans and applies."""
+
+import pytest
+
+from tests.bench.results import CONSTANT
+from tests.support import big_state, rest_root
+from tests.support.measuring import settle
+from tests.support.monorepo import Monorepo
+from tests.support.scoped_plans import run
+
+pytestmark = pytest.mark.bench
+
+_ONE_UPDATE = "0 to add, 1 to change, 0 to destroy"
+
+
+def test_one_edited_block(meter):
+    """The size is the number of blocks."""
+    for size in (100, 1000):
+        terraform = meter.folder()
+        big_state.create(terraform, meter.server.backend(), size // 10, resources_per_file=10)
+        settle(meter.server.superuser)
+        with meter.counting("kl plan -changed, first run", size, growth=CONSTANT):
+            run(terraform, "plan -changed")
+        # Until the statistics know the state's receipts, each lookup reads all of them.
+        meter.server.superuser.execute("analyze kl_internal.receipts")
+        with meter.counting("kl plan -changed, no edit", size, growth=CONSTANT):
+            run(terraform, "plan -changed")
+
+        big_state.edit(terraform, *big_state.ONE_BLOCK)
+        for line in (f"plan -f {big_state.FILE}", "plan -changed", "apply -changed -auto-approve"):
+            with meter.counting(f"kl {line}", size, growth=CONSTANT):
+                assert _ONE_UPDATE in run(terraform, line).out
+
+
+def test_one_edited_key(meter):
+    """The size is the number of keys. An apply must not read those of earlier applies again."""
+    for size in (10, 100):
+        terraform = meter.folder(meter.server.backend())
+        rest_root.create(terraform, meter.cloud, size)
+        run(terraform, "plan -changed -refresh")
+        settle(meter.server.superuser)
+        for number in (1, 2, 3):
+            rest_root.set_topic(terraform, f"r{number}", "new")
+            with meter.counting(f"kl apply -changed, edit {number}", size, growth=CONSTANT):
+                run(terraform, "apply -changed -auto-approve")
+            assert meter.cloud.objects[f"/repos/r{number}"]["topic"] == "new"
+
+
+def test_one_edited_root_module(meter):
+    """The size is the number of root modules. One of them reads the edited one."""
+    for size in (2, 20):
+        repository = Monorepo(meter.folder(), meter.server.url, f"roots{size}")
+        repository.root("network", 'R "a" { input = "old" }\noutput "name" { value = T.a.input }')
+        repository.root("app", 'READ(network)\nR "a" { input = O.network.name }')
+        for number in range(2, size):
+            repository.root(f"other{number}", 'R "a" {}')
+        repository.settle()
+        repository.clean()
+        settle(meter.server.superuser)
+        with meter.counting("kl plan -recursive, no edit", size):
+            assert repository.plan().planned == set()
+
+        repository.edit("network/main.tf", "old", "new")
+        with meter.counting("kl plan -recursive -values", size):
+            assert repository.plan("-values -out ../review.json").planned == {"network", "app"}
+        with meter.counting("kl apply -recursive with a review file", size):
+            done = repository.kl("apply -recursive ../review.json")
+        assert done.results == {"network": "applied", "app": "applied"}
