@@ -28,7 +28,7 @@ class _Tolerance:
     """How far a value may be from its record."""
 
     share: float = 0
-    # The share of a small count would not cover one more lookup.
+    # A small count varies by more than the share, because IDs and the order of rows are random.
     at_least: int = 0
 
     def around(self, value: float) -> float:
@@ -40,7 +40,7 @@ _TOLERANCES: Final = {
     TERRAFORM_RUNS: _Tolerance(),
     SERVER_CALLS: _Tolerance(),
     FUNCTION_CALLS: _Tolerance(0.05, at_least=5),
-    ROWS: _Tolerance(0.25, at_least=100),
+    ROWS: _Tolerance(0.25, at_least=1000),
     MODULES: _Tolerance(0.05),
     TIMING: _Tolerance(0.5),
 }

@@ -19,7 +19,9 @@ pytestmark = pytest.mark.bench
 
 _SMALL, _LARGE = 8, 80  # the eighth state is the first of Terraform 1.5
 _QUERIES = QUESTIONS | {
-    "the latest 20 changes": "select * from resource_changes order by created_at desc limit 20",
+    "the latest 20 changes": """
+        select * from resource_changes order by created_at desc, state_name, address limit 20
+    """,
     "providers": "select provider, version, count(*) from provider_versions group by 1, 2",
     "changed objects": "select state_name, address from drift where drift_kind = 'changed'",
     "a mistyped attribute": "select address from inventory where properties ? 'vpc_idd'",

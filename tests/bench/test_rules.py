@@ -12,21 +12,21 @@ pytestmark = pytest.mark.slow
 @pytest.mark.parametrize(
     ("measure", "value", "is_allowed"),
     [
-        (TERRAFORM_RUNS, 1000, True),
-        (TERRAFORM_RUNS, 1001, False),
-        (FUNCTION_CALLS, 1050, True),
-        (FUNCTION_CALLS, 1051, False),
-        (ROWS, 1250, True),
-        (ROWS, 1251, False),
-        (ROWS, 749, False),
-        (TIMING, 1501, False),
+        (TERRAFORM_RUNS, 10_000, True),
+        (TERRAFORM_RUNS, 10_010, False),
+        (FUNCTION_CALLS, 10_500, True),
+        (FUNCTION_CALLS, 10_510, False),
+        (ROWS, 12_500, True),
+        (ROWS, 12_510, False),
+        (ROWS, 7_490, False),
+        (TIMING, 15_010, False),
         (TIMING, 1, True),
     ],
 )
 def test_each_measure_has_its_tolerance(measure, value, is_allowed):
     results = Results()
     results.add("plan", measure, 10, value)
-    assert (results.differences_from({Key("plan", measure, 10): 1000}) == []) == is_allowed
+    assert (results.differences_from({Key("plan", measure, 10): 10_000}) == []) == is_allowed
 
 
 def test_a_new_or_missing_count_is_a_difference():
@@ -51,10 +51,10 @@ def test_limits_need_no_record():
 
 def test_a_new_record_ignores_noise():
     results = Results()
-    results.add("read", ROWS, 10, 1010)
-    results.add("write", ROWS, 10, 1200)
+    results.add("read", ROWS, 10, 10_100)
+    results.add("write", ROWS, 10, 12_000)
     read, write = Key("read", ROWS, 10), Key("write", ROWS, 10)
-    assert results.new_record({read: 1000, write: 1000}) == {read: 1000, write: 1200}
+    assert results.new_record({read: 10_000, write: 10_000}) == {read: 10_000, write: 12_000}
 
 
 def test_a_new_record_keeps_the_other_existing_benchmarks(tmp_path):

@@ -57,8 +57,6 @@ class DatedState:
     no: int
     # The number of modules, of 13 objects each.
     services: int = 10
-    # A factor for the number of versions.
-    history: int = 1
 
     @property
     def team(self) -> str:
@@ -127,7 +125,7 @@ def upload(server: Server, dated: DatedState) -> None:
 def versions(dated: DatedState) -> Iterator[Version]:
     """Yield the versions of a state that is not encrypted, from the oldest."""
     chance = random.Random(dated.no)
-    count = dated.history * (250 if dated.no % 30 == 13 else chance.randint(3, 9))
+    count = 250 if dated.no % 30 == 13 else chance.randint(3, 9)
     newest_age = 200 if dated.no % 6 == 2 else 8
     ages = sorted((chance.uniform(newest_age, 720) for _ in range(count)), reverse=True)
     # Every third service is added later.
