@@ -5,8 +5,13 @@ import uuid
 
 import pytest
 
+from pyengine._workflows.git import patches
+from pyengine._workflows.git.command import output
+from pyengine._workflows.git.history import Branch
+from pyengine._workflows.git.replay import Replays
+from pyengine._workflows.git.work_tree import read_work_tree
 from tests.bench.results import CONSTANT
-from tests.support.branches import Team, shell
+from tests.support.branches import BASE_PLAN, Team, shell
 from tests.support.measuring import settle
 from tests.support.scoped_plans import run
 
@@ -37,6 +42,44 @@ def test_open_branches(meter):
             printed = own.kl("plan -changed -skip-reverts")
         assert "left out" in printed
         assert "1 to change" in printed
+
+
+def test_open_branches_of_one_data_file(meter):
+    """One plan of the base judges all branches. The size counts the keys."""
+    text = 'R "key" { for_each = yamldecode(file("keys.yml")) }\n-- keys.yml --\n'
+    for size in (10, 100):
+        keys = "".join(f"k{number}: old\n" for number in range(size))
+        team = Team(meter.folder, meter.server.backend(), text + keys)
+        own, *colleagues = (team.clone(f"engineer{no}") for no in range(_OPEN_BRANCHES + 1))
+        for number, engineer in enumerate([own, *colleagues]):
+            engineer.commit("keys.yml", "", f"new{number}: new")
+        for number, colleague in enumerate(colleagues, 1):
+            colleague.kl(f"""apply '-target=T.key["new{number}"]' -auto-approve""")
+        settle(meter.server.superuser)
+        with meter.counting("kl plan -changed -skip-reverts", size, growth=CONSTANT):
+            printed = own.kl("plan -changed -skip-reverts")
+        assert printed.count(BASE_PLAN) == 1
+        assert "1 to add, 0 to change, 0 to destroy" in printed
+
+
+def test_the_replay_of_a_long_history(results, tmp_path, monkeypatch):
+    """A branch from the first commit was never merged, and all later commits edit input files."""
+    compared = []
+
+    def counted_output(*args, lines):
+        compared.extend(lines)
+        return output(*args, lines=lines)
+
+    monkeypatch.setattr(patches, "output", counted_output)
+    totals = []
+    for size in (1000, 10_000):
+        top = tmp_path / str(size)
+        top.mkdir()
+        branch = Branch(add_commits(top, size)[0], frozenset(["unmerged"]))
+        compared.clear()
+        assert not Replays().find_merged(read_work_tree(top), [branch], set)
+        totals.append(len(compared))
+    results.limit("compared commits: 10,000 / 1,000", totals[1] / totals[0], CONSTANT)
 
 
 def test_a_plan_after_many_runs(meter):

@@ -6,11 +6,19 @@ from tests.bench.results import CONSTANT
 from tests.support import big_state, rest_root
 from tests.support.measuring import settle
 from tests.support.monorepo import Monorepo
-from tests.support.scoped_plans import run
+from tests.support.rest_cloud import PROVIDER
+from tests.support.scoped_plans import install_providers, run
 
 pytestmark = pytest.mark.bench
 
 _ONE_UPDATE = "0 to add, 1 to change, 0 to destroy"
+_ONE_FILE_EACH = """
+resource "restapi_object" "repo" {
+  for_each = fileset("${path.module}/repos", "*")
+  path     = "/repos"
+  data     = jsonencode({ id = each.key, topic = file("${path.module}/repos/${each.key}") })
+}
+"""
 
 
 def test_one_edited_block(meter):
@@ -44,6 +52,26 @@ def test_one_edited_key(meter):
             with meter.counting(f"kl apply -changed, edit {number}", size, growth=CONSTANT):
                 run(terraform, "apply -changed -auto-approve")
             assert meter.cloud.objects[f"/repos/r{number}"]["topic"] == "new"
+
+
+def test_one_edited_file_of_a_fileset(meter):
+    """The size is the number of files, each of which describes one object."""
+    for size in (30, 300):
+        terraform = meter.folder(meter.server.backend())
+        install_providers(terraform, "restapi")
+        terraform.write(PROVIDER % meter.cloud.url, "provider.tf")
+        terraform.write(_ONE_FILE_EACH)
+        (terraform.folder / "repos").mkdir()
+        for number in range(size):
+            terraform.write("old", f"repos/r{number}")
+        terraform("init")
+        terraform.apply()
+        run(terraform, "plan -changed -refresh")
+        settle(meter.server.superuser)
+
+        terraform.write("new", "repos/r1")
+        with meter.counting("kl plan -changed -refresh", size, growth=CONSTANT):
+            assert _ONE_UPDATE in run(terraform, "plan -changed -refresh").out
 
 
 def test_one_edited_root_module(meter):

@@ -17,6 +17,7 @@ Before Terraform starts:
 While it runs, and afterwards:
 
 - terraform_output.py passes on its output, in which diagnosis.py finds the failed addresses.
+- staleness.py names the runs that have made a plan stale.
 - missing_version.py examines an apply that succeeded without saving a state.
 - withheld_outputs.py computes the outputs that a scoped apply did not write.
 - failures.py records why it did not succeed, and announces that.

@@ -10,12 +10,12 @@ call. A node is an item's address.
   names the nodes. `provider_graph` resolves providers, and `statements` follows `moved` blocks. The
   modules come from `installed` after `init`, or from `checkout` without it.
 - Cutting: `cut` chooses the items to keep, and `scratch` writes them into a `shadow` of the file
-  system.
+  system. `side_effects` knows the blocks whose plan does more than read.
 - Values: `evaluation` computes simple expressions, with `variables` and `conversion`. A cut never
   depends on them.
 - Changes: `fingerprints` hashes the inputs of each block. `computed_paths`, `named_files` and
   `data_files` connect blocks to the files that they read. `file_sets` and `listed_values` do so for
-  `fileset`.
+  `fileset`. `block_texts` hashes only a block's own text.
 - Reads: `value_flow` follows an argument to its inputs, with `value_leaves`, `value_parts` and
   `function_reads`. `secret_flow` follows secrets with it.
 - Other states: `remote_states` finds the outputs that are read, and `remote_state_urls` the states.
