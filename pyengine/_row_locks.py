@@ -36,6 +36,7 @@ LOCK_THE_STATE: Final = frozenset(
         "set_tag",
         "settle_moves",
         "sort_findings",
+        "undo_change",
         "unlock_state",
         "unset_tag",
     }

@@ -55,8 +55,8 @@ def edit(ctx: click.Context, address: str, patch: BinaryIO | None, *, dry_run: b
         raise KilolockError("invalid_request", "the JSON is nested too deeply to edit") from None
     _print_result(ctx, result)
     if result["new_version_id"] and format_of(ctx) != "json":
-        # By then, "previous" may mean a colleague's write.
-        undo = ["kl", "rollback", f"-state={state}", f"-to={reading.version_id}", address]
+        # By then, "last" may mean a colleague's write.
+        undo = ["kl", "rollback", f"-state={state}", f"-undo={result['new_version_id']}"]
         print_notice(f"to undo the edit, run: {shlex.join(undo)}")
 
 

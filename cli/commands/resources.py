@@ -34,7 +34,8 @@ def state() -> None:
     """Inspect and modify the resources in a state.
 
     An ADDRESS is an instance, a resource or a module. Nothing in the cloud is touched. Each change
-    creates a new version, so kl rollback can undo it, which also changes only the state.
+    creates a new version, which kl rollback -undo takes back. Undo a move between states with
+    another move.
 
     Examples:
       kl state list module.network
@@ -136,8 +137,24 @@ def history(ctx: click.Context, address: str) -> None:
         click.echo(("\n" if position else "") + cell(heading))
         print_table(
             ("version", "status", "written", "by", "source", "until", "changed"),
-            [_history_line(entry) for entry in contents],
+            [line for entry in contents for line in _history_lines(entry)],
         )
+
+
+def _history_lines(entry: dict[str, Any]) -> list[tuple[object, ...]]:
+    """Return the line of an entry. Its removal is another change, with a line of its own."""
+    if entry["status"] != "removed":
+        return [_history_line(entry)]
+    removal = (
+        f"v{entry['delete_version_no']}",
+        "removed",
+        entry["deleted_at"],
+        entry["delete_actor"],
+        entry["delete_source"],
+        None,
+        None,
+    )
+    return [removal, _history_line(entry | {"status": "superseded"})]
 
 
 def _history_line(entry: dict[str, Any]) -> tuple[object, ...]:
@@ -230,22 +247,36 @@ state.add_command(push)
 @_optional_addresses
 @state_option
 @click.option(
-    "-to", required=True, metavar="REF", type=VERSION, help=f"The version to restore: {VERSIONS}."
+    "-undo", metavar="REF", help="The change to undo: vN from kl history, a version ID, or last."
 )
+@click.option("-to", metavar="REF", type=VERSION, help=f"The version to restore: {VERSIONS}.")
 @_dry_run
 @shared_options
 @click.pass_context
-def rollback(ctx: click.Context, addresses: tuple[str, ...], to: str, *, dry_run: bool) -> None:
-    """Roll a state back to an earlier version, with its outputs.
+def rollback(
+    ctx: click.Context,
+    addresses: tuple[str, ...],
+    undo: str | None,
+    to: str | None,
+    *,
+    dry_run: bool,
+) -> None:
+    """Undo one change of a state, or restore an earlier version.
+
+    -undo keeps all later changes, and fails if one of them overlaps. -to drops them, so Terraform
+    forgets the objects that were created since.
 
     With ADDRESS, only these resources, modules or outputs are rolled back. The result is a new
     version of the state. Only the state changes: nothing in the cloud is touched. To undo an apply,
     revert the configuration and apply that.
 
     Examples:
-      kl rollback -to previous -dry-run          # preview undoing the last change
-      kl rollback -to v7 aws_db_instance.main    # only one resource
+      kl rollback -undo last -dry-run            # preview undoing the last change
+      kl rollback -undo v8                       # keep what came after v8
+      kl rollback -to v7 aws_db_instance.main    # one resource as it was in v7
     """
+    if (undo is None) == (to is None):
+        raise click.UsageError("give either -undo REF or -to REF", ctx)
     state, slice_name = slice_of(ctx)
     if slice_name and not addresses:
         raise click.UsageError(
@@ -253,9 +284,15 @@ def rollback(ctx: click.Context, addresses: tuple[str, ...], to: str, *, dry_run
             f" add -state {state} to roll back the whole state",
             ctx,
         )
-    result = call(
-        ctx, "rollback_state", state=state, to=to, addresses=addresses or None, apply=not dry_run
-    )
+    arguments: dict[str, Any] = {
+        "state": state,
+        "addresses": addresses or None,
+        "apply": not dry_run,
+    }
+    if undo is None:
+        result = call(ctx, "rollback_state", to=to, **arguments)
+    else:
+        result = call(ctx, "undo_change", change=undo, **arguments)
     _print_result(ctx, result)
 
 
@@ -275,7 +312,9 @@ def _print_result(ctx: click.Context, result: dict[str, Any]) -> None:
         if item.get("action") != "no-op"
     ]
     if objects:
-        columns = [name for name in ("action", "address", "to") if name in objects[0]]
+        columns = [
+            name for name in ("action", "address", "to") if any(item.get(name) for item in objects)
+        ]
         print_table(columns, [[item[name] for name in columns] for item in objects])
     print_list("dependents", [title(item) for item in preview["dependents"]], "-json")
     for state_key, locks_key in (("state", "conflicts"), ("to_state", "to_conflicts")):
@@ -293,7 +332,9 @@ def _summary(result: dict[str, Any], objects: list[dict[str, Any]]) -> str:
         return "nothing differs"
     preview = result["preview"]
     outcome = _PAST_TENSE[preview["operation"]]
-    if {item.get("action") for item in objects} == {"remove"}:
+    if version_no := preview.get("undone_version_no"):
+        outcome += f" to undo v{version_no} by {preview['undone_actor']}"
+    elif {item.get("action") for item in objects} == {"remove"}:
         outcome = "removed (not there at that version)"
     if preview.get("to_state"):
         outcome += f" to {preview['to_state']}"

@@ -133,7 +133,9 @@ def test_a_resource_now_and_over_time(at: Kl, name: str, put: Put) -> None:
     assert found == [(4, "restored"), (2, "removed"), (1, "superseded")]
     lines = at("state", "history", "-state", name, "terraform_data.a").lines
     assert lines[0] == "terraform_data.a"
-    assert lines[3].split()[-2:] == ["v3", "size"]
+    assert lines[3].split()[:2] == ["v3", "removed"]
+    assert lines[4].split()[:2] == ["v2", "superseded"]
+    assert lines[4].split()[-2:] == ["v3", "size"]
 
 
 def test_graph(at: Kl, name: str, put: Put) -> None:

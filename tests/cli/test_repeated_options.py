@@ -30,7 +30,7 @@ SCALARS = {
     "kl refresh": (
         "-concurrency -jobs -lock-timeout -older-than -parallelism -root -timeout -webhook"
     ),
-    "kl rollback": "-to",
+    "kl rollback": "-to -undo",
     "kl show": "-root",
     "kl slice create": "-name",
     "kl state edit": "-patch",

@@ -2,7 +2,7 @@
 -- of the same release.
 --
 -- This works because no row has a foreign key to another state. Only renames, state_reads,
--- upstreams, pending_moves, sensitive_marks and resource_cache name another state.
+-- upstreams, moves, pending_moves, sensitive_marks and resource_cache name another state.
 
 -- The tables with rows of states, in an order in which they can be filled.
 create or replace view kl_internal.state_tables as

@@ -188,6 +188,7 @@ begin
         delete from kl_internal.removed_marks as m where m.state_id = p_state_id;
         delete from kl_internal.clean_plans as plan where plan.state_id = p_state_id;
         delete from kl_internal.plan_readings as reading where reading.state_id = p_state_id;
+        delete from kl_internal.moves as move where move.state_id = p_state_id;
         delete from kl_internal.run_objects as planned where planned.state_id = p_state_id;
         perform kl_internal.drop_cache(p_state_id);
     end if;

@@ -62,6 +62,7 @@ begin
         from unnest(v_moved.ids, v_moved.addresses) as m (id, address)
         join kl_internal.objects as o on o.state_id = v_from.id and o.id = m.id;
         perform kl_internal.record_moves(v_from, v_to, v_moved.ids, v_moved.addresses);
+        perform kl_internal.record_move_ends(v_from, v_to, v_moved.ids, v_moved.addresses);
     end if;
     if v_from.id = v_to.id then
         perform kl_internal.stage_moved(v_from.id, v_moved.ids, v_moved.addresses, v_dependents);

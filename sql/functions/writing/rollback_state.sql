@@ -14,10 +14,10 @@ declare
     v_head    kl_internal.document_head;
     v_version kl_internal.state_versions%rowtype;
     v_closed  bigint[];
+    v_opened  bigint[];
     v_objects jsonb;
     v_actions text[];
     v_missing text[];
-    v_partly  text[];
 begin
     select v.* into v_version
     from kl_internal.state_versions as v
@@ -37,7 +37,7 @@ begin
     with changes as materialized (
         select
             o.id, coalesce(o.path, t.path) as path, coalesce(o.address, t.address) as address,
-            coalesce(o.deposed, t.deposed) as deposed,
+            coalesce(o.deposed, t.deposed) as deposed, t.id as old_id,
             case
                 when t.id is null then 'remove'
                 when o.id is null then 'restore'
@@ -51,6 +51,7 @@ begin
     )
     select
         coalesce(array_agg(c.id) filter (where c.action in ('replace', 'remove')), '{}'),
+        coalesce(array_agg(c.old_id) filter (where c.action in ('replace', 'restore')), '{}'),
         coalesce(
             jsonb_agg(
                 jsonb_build_object(
@@ -69,7 +70,7 @@ begin
                 where f.path <@ kl_internal.range_below(kl_internal.address_path(a.address))
             )
         )
-    into v_closed, v_objects, v_actions, v_missing
+    into v_closed, v_opened, v_objects, v_actions, v_missing
     from changes as c;
     if v_missing <> '{}' then
         raise exception using
@@ -77,34 +78,9 @@ begin
             message = format('%s is neither in the state nor in version %s', v_missing[1], p_to);
     end if;
 
-    insert into kl_internal.staged_objects (
-        digest, block, dependencies, address, index_key, deposed, provider, body, unmarked
-    )
-    select
-        t.digest, t.block, t.dependencies, t.address, t.index_key, t.deposed, t.provider, t.body,
-        u.unmarked
-    from kl_internal.objects_at(v_state.id, v_version.version_no, v_paths) as t
-    cross join lateral kl_internal.unmarked(t.state_id, t.opened_no, t.unmarked) as u
-    where t.closed_no is not null and not exists (
-        select
-        from kl_internal.objects as o
-        where o.state_id = v_state.id and o.closed_no is null and o.path = t.path
-            and o.digest = t.digest
-    );
-    v_partly := array(
-        select s.address
-        from kl_internal.staged_objects as s
-        where s.xact = pg_current_xact_id() and strpos(s.body::text, '(scrubbed)') > 0
-        order by s.address
-    );
-    if v_partly <> '{}' then
-        raise exception using
-            errcode = 'KL202', detail = json_build_object('addresses', v_partly),
-            message = format(
-                'kl scrub has replaced a part of %s in version %s, so it cannot be restored; to '
-                    'roll back other resources, give their '
-                    'addresses', array_to_string(v_partly[:10], ', '), p_to
-            );
+    perform kl_internal.stage_restored(v_state.id, v_opened, p_to);
+    if p_addresses is not null then
+        perform kl_internal.refuse_half_of_move(v_state, v_paths, v_opened);
     end if;
     return kl_internal.finish_operation(
         v_state, 'rollback', v_closed, p_apply, jsonb_build_object(
@@ -112,6 +88,9 @@ begin
             'objects', v_objects,
             'action', case when cardinality(v_actions) = 1 then v_actions[1] else 'replace' end,
             'to_serial', v_version.serial, 'to_version_id', v_version.id,
+            'warnings', kl_internal.rollback_warnings(
+                v_state, v_version.version_no, v_paths, v_opened, v_closed
+            ),
             'dependents', kl_internal.list_objects(
                 v_state.id, kl_internal.dependents_of(v_state.id, v_closed)
             )
@@ -128,5 +107,7 @@ p_to: a version as for kl.version_no. p_addresses: instances, resources, modules
 the whole state with its outputs. The result is one new version. If nothing differs, no version is
 written, and committed_serial is null. Without p_apply this is a dry run, and the permission
 state:read is enough. Objects with a string that kl.scrub_state replaced cannot be restored.
+Nor can an object that has moved to an address outside p_addresses. To keep later changes, use
+kl.undo_change.
 Locks: state row. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL202, KL203, KL206, KL301,
 KL303.';

@@ -1,0 +1,147 @@
+-- Find where the real object of an old content is now. If a repair gave it a second address, the
+-- next apply would destroy it through the address that the configuration lacks.
+
+-- A content and all later ones of the same object (inventory/predecessors.sql).
+create or replace function kl_internal.later_contents(p_state_id uuid, p_id bigint)
+returns table (id bigint, version_no bigint, closed_no bigint, path text, address text)
+language plpgsql stable rows 2
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set jit = off
+as $$
+begin
+    return query
+    with recursive chain (id) as (
+        select p_id
+        union
+        select link.id
+        from chain
+        cross join lateral kl_internal.links_from(p_state_id, chain.id) as link
+        where link.relation <> 'successor'
+    )
+    select object.id, object.opened_no, object.closed_no, object.path, object.address
+    from chain
+    cross join lateral kl_internal.object_of(p_state_id, chain.id) as object;
+end;
+$$;
+
+-- The other addresses at which this state has the objects p_restored, apart from p_closed.
+-- It compares all that was written since. Older objects are found through the query cache, so that
+-- the cost does not grow with the state.
+create or replace function kl_internal.second_addresses(
+    p_state_id uuid,
+    p_restored bigint[],
+    p_closed   bigint[]
+)
+returns table (address text, other_address text, actor text)
+language sql stable
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set jit = off
+as $$
+    with restored as materialized (
+        select old.*, object.closed_no, ending.created_at as closed_at
+        from kl_internal.identities_of(p_state_id, p_restored) as old
+        cross join lateral kl_internal.object_of(p_state_id, old.id) as object
+        cross join lateral kl_internal.version_of(p_state_id, object.closed_no) as ending
+        -- An object that is still at its address gets no further one.
+        where old.mode = 'managed' and not exists (
+            select
+            from kl_internal.open_object(p_state_id, old.path) as present
+            cross join lateral kl_internal.object_identity(p_state_id, present.id) as same
+            where coalesce(same.unique_id, same.object_id) = coalesce(old.unique_id, old.object_id)
+        )
+    ),
+    candidates as (
+        select written.id
+        from (
+            select object.id, object.closed_no
+            from kl_internal.objects as object
+            where object.state_id = p_state_id
+                and object.opened_no >= (select min(restored.closed_no) from restored)
+            order by object.opened_no
+            offset 0  -- by version, and not through all current objects
+        ) as written
+        where written.closed_no is null
+        union
+        select cached.id
+        from restored
+        cross join lateral (
+            select cached.state_id, cached.id
+            from kl_internal.resource_cache as cached
+            where cached.resource_id = restored.document #>> '{attributes,id}'
+                and (restored.unique_id = restored.object_id or restored.arn is not null)
+            offset 0  -- by ID, and not through the whole state
+        ) as cached
+        where cached.state_id = p_state_id
+        except
+        select unnest(p_closed)
+    )
+    select restored.address, other.address, version.actor
+    from restored
+    join kl_internal.identities_of(p_state_id, array(table candidates)) as other
+        on other.kind = restored.kind
+        and coalesce(other.unique_id, other.parent || '/' || other.object_id)
+            = coalesce(restored.unique_id, restored.parent || '/' || restored.object_id)
+    cross join lateral kl_internal.object_of(p_state_id, other.id) as object
+    cross join lateral kl_internal.version_of(p_state_id, object.opened_no) as version
+    where object.closed_no is null and other.address <> restored.address
+        and (other.creation_mark <> restored.creation_mark) is not true
+        and coalesce(
+            other.unique_id = restored.unique_id, other.arn = restored.arn,
+            -- A mere name may repeat in another account, or among objects that existed together.
+            other.provider = restored.provider and other.first_seen_at >= restored.closed_at
+        );
+$$;
+
+-- Warnings about the objects p_restored that have moved to another state, or that one manages.
+create or replace function kl_internal.warn_of_other_states(p_state_id uuid, p_restored bigint[])
+returns text[]
+language sql stable
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set jit = off
+as $$
+    with absent as materialized (
+        select old.id, old.address
+        from unnest(p_restored) as restored (id)
+        cross join lateral kl_internal.object_of(p_state_id, restored.id) as old
+        where not exists (
+            select
+            from kl_internal.later_contents(p_state_id, old.id) as later
+            where later.closed_no is null
+        )
+    ),
+    places (address, state, other_address) as (
+        select absent.address, move.other_state, move.to_address
+        from absent
+        cross join lateral kl_internal.later_contents(p_state_id, absent.id) as later
+        cross join lateral kl_internal.moves_from(p_state_id, later.address) as move
+        where move.version_no = later.closed_no and move.other_state is not null
+        union
+        select old.address, kl_internal.short_name(state), other.address
+        from kl_internal.identities_of(p_state_id, array(select absent.id from absent)) as old
+        cross join lateral (
+            select cached.state_id, cached.id
+            from kl_internal.identifier_cache as cached
+            where cached.identifier in (old.object_id, old.arn) and cached.role = 'own'
+            offset 0  -- forces an index lookup, whatever the row estimates
+        ) as cached
+        join kl_internal.states as state on state.id = cached.state_id
+        cross join lateral kl_internal.object_of(cached.state_id, cached.id) as other
+        cross join lateral kl_internal.object_identity(cached.state_id, cached.id) as identity
+        where old.mode = 'managed' and identity.kind = old.kind and other.closed_no is null
+            and state.id <> p_state_id and state.deleted_at is null
+            and kl_internal.may('state:read', state.environment_id, state.name)
+    )
+    select array(
+        select format(
+            'the state %s may also manage %s; keep each object in only one state', place.state,
+            kl_internal.name_some(array_agg(place.address || ' as ' || place.other_address))
+        )
+        from places as place
+        group by place.state
+        order by place.state
+    );
+$$;

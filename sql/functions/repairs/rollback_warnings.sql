@@ -1,0 +1,153 @@
+-- What kl.rollback_state tells about the work that came after its version p_to_no.
+-- p_restored and p_closed: the objects that it opens and closes.
+
+create or replace function kl_internal.rollback_warnings(
+    p_state    kl_internal.states,
+    p_to_no    bigint,
+    p_paths    kl_internal.paths,
+    p_restored bigint[],
+    p_closed   bigint[]
+)
+returns text[]
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if p_restored || p_closed = '{}' then
+        return '{}';
+    end if;
+    return kl_internal.warn_of_other_states(p_state.id, p_restored)
+        || array(
+            select 'the next apply may destroy an object that has two addresses: '
+                || kl_internal.name_some(array_agg(twin.address || ' and ' || twin.other_address))
+            from kl_internal.second_addresses(p_state.id, p_restored, p_closed) as twin
+            where p_paths <> '{(,)}'
+            having count(*) > 0
+        )
+        || array(
+            select format(
+                'this does not return %s to the state %s; kl state mv -to-state does',
+                kl_internal.name_some(array_agg(move.to_address)), move.other_state
+            )
+            from kl_internal.moves as move
+            cross join lateral kl_internal.open_object(
+                p_state.id, kl_internal.address_path(move.to_address)
+            ) as arrived
+            where move.state_id = p_state.id and move.version_no > p_to_no and move.has_arrived
+                and arrived.id in (select unnest(p_closed))
+            group by move.other_state
+        )
+        || array(
+            select format(
+                'these outputs still differ from v%s: %s', p_to_no,
+                kl_internal.name_some(array_agg(coalesce(present.address, old.address)))
+            )
+            from kl_internal.open_objects(p_state.id, outputs.paths) as present
+            full join kl_internal.objects_at(p_state.id, p_to_no, outputs.paths) as old
+                on old.path = present.path
+            where present.digest is distinct from old.digest
+            having count(*) > 0
+        )
+        || kl_internal.warn_of_several_changes(p_state, p_to_no, p_restored || p_closed)
+    from (
+        select kl_internal.paths(kl_internal.path_range(E'output\x02', E'output\x03')) - p_paths
+    ) as outputs (paths);
+end;
+$$;
+
+-- If several changes have written the objects p_ids, name the safer command and the later changes.
+create or replace function kl_internal.warn_of_several_changes(
+    p_state kl_internal.states,
+    p_to_no bigint,
+    p_ids   bigint[]
+)
+returns text[]
+language sql stable
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set jit = off
+as $$
+    with changes as materialized (
+        select
+            max(version.version_no) as version_no, min(version.actor) as actor,
+            array_agg(object.address) as addresses,
+            row_number() over (order by min(version.version_no)) as position,
+            count(*) over () as total
+        from kl_internal.objects_ever_at(p_state.id, array(
+            select distinct object.path
+            from unnest(p_ids) as given (id)
+            cross join lateral kl_internal.object_of(p_state.id, given.id) as object
+        )) as object
+        cross join lateral (values (object.opened_no), (object.closed_no)) as write (no)
+        cross join lateral kl_internal.version_of(p_state.id, write.no) as version
+        where write.no > p_to_no and not kl_internal.is_refresh(version)
+        group by version.run_id, case when version.run_id is null then version.version_no end
+    )
+    select array(
+        select case
+            when change.position = 1 then format(
+                'this undoes %s changes; to undo only the first, use: kl rollback -state %s '
+                    '-undo v%s',
+                change.total, kl_internal.shell_word(kl_internal.short_name(p_state)),
+                change.version_no
+            )
+            else format(
+                'it also undoes v%s by %s: %s', change.version_no, change.actor,
+                kl_internal.name_some(change.addresses)
+            )
+        end
+        from changes as change
+        where change.total > 1
+        order by change.position
+    );
+$$;
+
+-- Raises: KL001 if a move has taken one of p_restored out of the paths that are rolled back.
+create or replace function kl_internal.refuse_half_of_move(
+    p_state    kl_internal.states,
+    p_paths    kl_internal.paths,
+    p_restored bigint[]
+)
+returns void
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_addresses text[];
+    v_phrases   text[];
+    v_pairs     text;
+begin
+    select
+        array_agg(distinct old.address), array_agg(old.address || ' to ' || later.address),
+        string_agg(distinct concat_ws(
+            ' ', kl_internal.shell_word(later.address), kl_internal.shell_word(old.address)
+        ), ' ')
+    into v_addresses, v_phrases, v_pairs
+    from unnest(p_restored) as restored (id)
+    cross join lateral kl_internal.object_of(p_state.id, restored.id) as old
+    cross join lateral kl_internal.block_of(p_state.id, old.block) as block
+    cross join lateral kl_internal.later_contents(p_state.id, old.id) as later
+    where block.mode = 'managed' and later.closed_no is null and not p_paths @> later.path;
+    if v_addresses is not null then
+        raise exception using
+            errcode = 'KL001', detail = json_build_object('addresses', v_addresses),
+            message = format(
+                'a move has taken %s, so one object would have two addresses; name both '
+                    'addresses, or run: kl state mv -state %s %s',
+                kl_internal.name_some(v_phrases),
+                kl_internal.shell_word(kl_internal.short_name(p_state)), v_pairs
+            );
+    end if;
+end;
+$$;
+
+-- The first ten distinct names, for a message.
+create or replace function kl_internal.name_some(p_names text[])
+returns text
+language sql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+    select array_to_string((array_agg(given.name order by given.name collate "C"))[:10], ', ')
+        || case when count(*) > 10 then format(' and %s more', count(*) - 10) else '' end
+    from (select distinct unnest(p_names)) as given (name);
+$$;
