@@ -33,6 +33,11 @@ from pyengine._workflows.planning.concurrency.reverts.search import (
     only_for,
     with_superseded,
 )
+from pyengine._workflows.planning.concurrency.reverts.state_moves import (
+    StateMove,
+    find_reverted_moves,
+    warn_of_reverted_moves,
+)
 from pyengine._workflows.planning.concurrency.reverts.ways_out import name_ways_out
 from pyengine._workflows.planning.guards import links, policies
 from pyengine._workflows.planning.guards.judging import Case, judge
@@ -63,9 +68,10 @@ class SavedPlan(Case):
         reverts: Sequence[Revert],
         plan_links: Sequence[Link],
         policy_report: Report,
+        reverted_moves: Sequence[StateMove],
     ) -> None:
         self.invocation, self.request, self.root = root.invocation, request, root
-        self.plan, self.reverts = plan, reverts
+        self.plan, self.reverts, self.reverted_moves = plan, reverts, reverted_moves
         self.links, self.policies = plan_links, policy_report
 
 
@@ -113,11 +119,15 @@ def _judge_and_apply(
         for warning in warn_of_refusal(root, plan):
             root.reporter.notice(warning)
 
-    for warning in policy_report.lines() + warn_of_reverts(reverts) + warnings(plan_links):
+    reverted_moves = find_reverted_moves(root, plan, manifest.reverted_moves if manifest else ())
+    revert_warnings = warn_of_reverts(reverts) + warn_of_reverted_moves(reverted_moves)
+    for warning in policy_report.lines() + revert_warnings + warnings(plan_links):
         root.reporter.notice(warning)
     # The manifest does not say which flag chose the scope, and here they all have the same guards.
     request = Request("apply", flags, changed=bool(manifest and not manifest.is_plain))
-    verdict = judge(SavedPlan(root, request, plan, reverts, plan_links, policy_report))
+    verdict = judge(
+        SavedPlan(root, request, plan, reverts, plan_links, policy_report, reverted_moves)
+    )
     guard_notices.report_warnings(root, verdict)
     if refusal := verdict.refusal:
         if manifest and refusal.guard is Guard.REVERT:

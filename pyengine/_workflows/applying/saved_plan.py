@@ -88,6 +88,8 @@ class Manifest(Struct, frozen=True):
     reverted_objects: list[str] | None = None
     # Those with `Revert.is_superseded`.
     superseded_objects: list[str] = []
+    # The new address of each `state mv` that the plan undoes.
+    reverted_moves: list[str] = []
     # For a saved plan: its variable flags without their values, for the commands in notices.
     variable_flags: list[str] | None = None
     # With -skip-reverts: the instances that the plan has not seen, and that its outputs must not.
@@ -128,6 +130,7 @@ def describe(
         has_own_targets=bool(last.cut and last.cut.targets),
         reverted_runs={revert.run.run_id: revert.is_missing for revert in planned.reverts},
         reverted_objects=sorted(objects_of(planned.reverts)),
+        reverted_moves=[move.new_address for move in planned.reverted_moves],
         superseded_objects=sorted(
             objects_of(each for each in planned.reverts if each.is_superseded)
         ),
@@ -234,6 +237,7 @@ def save(
             inventory=None,
             reverted_objects=None,
             superseded_objects=[],
+            reverted_moves=[],
             hidden=[],
             block_texts=None,
         )

@@ -31,6 +31,11 @@ from pyengine._workflows.planning.concurrency.reverts.source import (
     describe_source,
     describe_work,
 )
+from pyengine._workflows.planning.concurrency.reverts.state_moves import (
+    StateMove,
+    find_reverted_moves,
+    warn_of_reverted_moves,
+)
 from pyengine._workflows.planning.concurrency.reverts.ways_out import (
     name_ways_out,
     repeat_variables,
@@ -80,6 +85,7 @@ class Planned:
     policies: Report
     # The runs whose changes the plan may undo.
     reverts: list[Revert]
+    reverted_moves: list[StateMove]
     # The edits that an apply of the plan records.
     source: Source | None
     # With -skip-reverts: the IDs of the runs whose changes it has left alone.
@@ -95,6 +101,7 @@ class NewPlan(Case):
         self.invocation, self.request, self.root = root.invocation, request, root
         self.last, self.plan, self.objection = planned.last, planned.last.plan, planned.objection
         self.links, self.policies, self.reverts = planned.links, planned.policies, planned.reverts
+        self.reverted_moves = planned.reverted_moves
 
 
 def plan_request(planner: Planner, request: Request) -> Planned:
@@ -127,6 +134,9 @@ def plan_request(planner: Planner, request: Request) -> Planned:
     else:
         reverts, notices = _judge_reverts(root, variables, request, origins, last)
         objection = None
+    left_out = last.cut.hidden if last.cut and last.cut.skips_reverts else ()
+    reverted_moves = find_reverted_moves(root, last.plan, left_out)
+    notices += warn_of_reverted_moves(reverted_moves)
     coverage = strategy.coverage(last)
     planned = Planned(
         strategy,
@@ -138,6 +148,7 @@ def plan_request(planner: Planner, request: Request) -> Planned:
         version_no,
         _check_policies(root, request, last),
         reverts,
+        reverted_moves,
         source=describe_source(root, variables, last, coverage) if request.will_apply else None,
         skipped_runs=sorted(skipped.run_ids) if skipped else None,
         has_pending_outputs=bool(skipped and skipped.has_pending_outputs),

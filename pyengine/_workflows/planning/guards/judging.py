@@ -18,6 +18,10 @@ from pyengine._workflows.invocation import Invocation
 from pyengine._workflows.planning.concurrency.changes import name_overlap
 from pyengine._workflows.planning.concurrency.reverts.messages import name_stopping_reverts
 from pyengine._workflows.planning.concurrency.reverts.search import Revert
+from pyengine._workflows.planning.concurrency.reverts.state_moves import (
+    StateMove,
+    name_stopping_moves,
+)
 from pyengine._workflows.planning.guards.accounts import find_wrong_account
 from pyengine._workflows.planning.guards.verdict import (
     OFF,
@@ -65,6 +69,7 @@ class Case:
     root: RootModule
     plan: Plan
     reverts: Sequence[Revert]
+    reverted_moves: Sequence[StateMove]
     # The final round of a new plan, and what its strategy has against it.
     last: Round
     objection: Objection | None
@@ -196,6 +201,8 @@ def _check_account(case: Case) -> str | None:
 def _check_reverts(case: Case) -> str | None:
     if not case.request.stops_at_reverts:
         return None
+    if objection := name_stopping_moves(case.root, case.reverted_moves):
+        return objection
     can_skip = not (case.request.is_recursive or case.request.targets)
     return name_stopping_reverts(case.root, case.reverts, can_skip=can_skip)
 

@@ -10,6 +10,7 @@ from functools import cached_property, partial
 
 from pyengine._workflows.conflicts.links import OVERRIDE, Link, find_refusal, warnings
 from pyengine._workflows.planning.concurrency.reverts.search import Revert
+from pyengine._workflows.planning.concurrency.reverts.state_moves import StateMove
 from pyengine._workflows.planning.entry import Planned
 from pyengine._workflows.planning.guards.judging import Case, Step
 from pyengine._workflows.planning.guards.policies import check_plan
@@ -77,17 +78,20 @@ class PlannedRoot(Case):
         last: Round,
         objection: Objection | None,
         reverts: Sequence[Revert],
+        reverted_moves: Sequence[StateMove],
     ) -> None:
         self.invocation, self.request, self.root = module.invocation, task.request, module
         self.last, self.plan, self.objection = last, last.plan, objection
-        self.reverts = reverts
+        self.reverts, self.reverted_moves = reverts, reverted_moves
 
 
 class RootToApply(PlannedRoot):
     """The plan of a root that is about to be applied, beside the review and the other roots."""
 
     def __init__(self, task: RootTask, module: RootModule, planned: Planned) -> None:
-        super().__init__(task, module, planned.last, planned.objection, planned.reverts)
+        super().__init__(
+            task, module, planned.last, planned.objection, planned.reverts, planned.reverted_moves
+        )
         self._task, self._own_links = task, planned.links
 
         # The checks that run also yield these parts of the root's outcome.

@@ -25,6 +25,10 @@ from pyengine._workflows.notices import as_warning
 from pyengine._workflows.planning.affected_states import reader_notices
 from pyengine._workflows.planning.concurrency.reverts.messages import warn_of_reverts
 from pyengine._workflows.planning.concurrency.reverts.search import find_reverts
+from pyengine._workflows.planning.concurrency.reverts.state_moves import (
+    find_reverted_moves,
+    warn_of_reverted_moves,
+)
 from pyengine._workflows.planning.entry import plan_request
 from pyengine._workflows.planning.guards.judging import judge
 from pyengine._workflows.planning.guards.links import find_links, read_moves
@@ -131,7 +135,10 @@ class RootPlan:
         for notice in self._add_values(outcome, planned.last, show, Previewed()):
             outcome.notices.append(notice)
             self.task.reporter.notice(notice)
-        verdict = judge(PlannedRoot(task, module, planned.last, planned.objection, planned.reverts))
+        case = PlannedRoot(
+            task, module, planned.last, planned.objection, planned.reverts, planned.reverted_moves
+        )
+        verdict = judge(case)
         if verdict.refusal:
             return self._stop(verdict.refusal.reason)
         for warning in verdict.unreported_warnings:
@@ -215,12 +222,14 @@ class RootPlan:
         outcome.notices += self._add_values(outcome, last, show, previewed)
         variables = Variables(module.directory, task.request.flags)
         reverts = find_reverts(module, variables, last.plan, with_doubts=task.request.names_doubts)
-        verdict = judge(PlannedRoot(task, module, last, None, reverts))
+        reverted_moves = find_reverted_moves(module, last.plan)
+        verdict = judge(PlannedRoot(task, module, last, None, reverts, reverted_moves))
         if verdict.refusal:
             return self._stop(verdict.refusal.reason)
         for warning in verdict.unreported_warnings:
             outcome.notices.append(as_warning(warning.reason))
         outcome.notices += warn_of_reverts(reverts, outcome.masked_addresses)
+        outcome.notices += warn_of_reverted_moves(reverted_moves, outcome.masked_addresses)
         outcome.notices += warn_of_reverted_drift(module, last.plan, outcome.masked_addresses)
         outcome.notices += reader_notices(module, last.plan, task.request.states_of_run)
         for notice in outcome.notices:
