@@ -142,6 +142,6 @@ def test_refused_references(run, put):
 @pytest.mark.variant
 def test_a_pruned_change_is_refused(name, place, run, put):
     put(state(1, thing("a")), state(2))
-    with place.database.connect() as conn:
+    with place.database.connect("postgres") as conn:
         conn.execute("select kl.prune_state(%s, '0 seconds', p_apply => true)", (name,))
     assert "v1, which kl prune removed" in run("rollback -undo v2", 1).err
