@@ -500,6 +500,26 @@ create table kl_internal.migrations (
     constraint migrations_pkey primary key (name)
 );
 
+-- Both ends of each state mv of an instance. It outlives the pruning of that version. A move
+-- between states has a row in each. See functions/repairs/recorded_moves.sql.
+create table kl_internal.moves (
+    state_id      uuid not null,
+    version_no    bigint not null,
+    id            bigint not null generated always as identity,
+    from_address  text not null,
+    to_address    text not null,
+    -- The name of the other state at the time. Null for a move within this state.
+    other_state   text,
+    -- The object came from the other state.
+    has_arrived   boolean not null default false,
+    -- A release before 0.13 made the move, so it stops no apply.
+    is_inherited  boolean not null default false,
+    constraint moves_pkey primary key (state_id, version_no, id),
+    constraint moves_state_id_fkey foreign key (state_id) references kl_internal.states(id) on
+        delete cascade
+);
+create index moves_from_idx on kl_internal.moves (state_id, hashtext(from_address));
+
 -- The tolerated fields that a webhook has named. See functions/drift/drift_news.sql.
 create table kl_internal.named_fields (
     state_id  uuid not null,
