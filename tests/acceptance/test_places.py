@@ -145,7 +145,10 @@ def test_unmanaged_objects_survive_a_move_and_a_backup(newest_cluster, other_clu
     def everything(database):
         with database.connect("kl_query") as conn:
             views = ("unmanaged", "listings", "unmanaged_rules")
-            return [fetch_rows(conn, f"select v::text from {view} v order by 1") for view in views]
+            return [
+                fetch_rows(conn, f'select v::text collate "C" from {view} v order by 1')
+                for view in views
+            ]
 
     with (
         newest_cluster.clone() as main,
