@@ -34,6 +34,7 @@ def test_an_old_checkout_stops(team, bob):
     printed = bob.kl(APPLY, 1)
     assert f"moved {OLD} to {NEW}" in printed
     assert STOP in printed
+    assert f"'{NEW}' '{OLD}'" in printed
     assert team.has("volume")
 
 

@@ -145,3 +145,34 @@ def test_a_pruned_change_is_refused(name, place, run, put):
     with place.database.connect("postgres") as conn:
         conn.execute("select kl.prune_state(%s, '0 seconds', p_apply => true)", (name,))
     assert "v1, which kl prune removed" in run("rollback -undo v2", 1).err
+
+
+@pytest.mark.variant
+def test_the_safer_command_keeps_to_the_given_addresses(run, put):
+    put(state(1, thing("a")), state(2, thing("a", dependencies=[B]), thing("b")))
+    put(state(3, thing("b")))
+    assert b"-undo" not in run(f"rollback -to v1 {A} -dry-run").out
+    put(state(4, thing("a", "again"), thing("b")))
+    assert f"-undo v3 {A} -dry-run" in run(f"rollback -to v1 {A} -dry-run").out.decode()
+
+
+@pytest.mark.variant
+def test_the_objects_that_an_undo_forgets_are_named(run, put):
+    put(state(1, thing("a")), state(2, thing("a"), thing("b")))
+    assert f"Terraform forgets them: {B}" in run("rollback -undo last -dry-run").out.decode()
+
+
+@pytest.mark.variant
+def test_a_later_move_of_the_module_is_named(run, put):
+    put(state(1, *(thing(name) | {"module": "module.old"} for name in "ab")))
+    run(f"state rm module.old.{A}")
+    assert b"siblings" not in run("rollback -undo v2 -dry-run").out
+    run("state mv module.old module.new")
+    assert f"move them too: module.old.{A}" in run("rollback -undo v2").out.decode()
+
+
+@pytest.mark.variant
+def test_a_value_that_is_back_does_not_block_the_rest(run, put, stored):
+    put(state(1, thing("a"), thing("b")), state(2, thing("a", size=0)), state(3, thing("a")))
+    run("rollback -undo v2")
+    assert stored() == [thing("a"), thing("b")]

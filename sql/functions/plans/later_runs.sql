@@ -31,7 +31,7 @@ begin
             and later.source -> 'is_complete' = 'true'
             and (
                 (later.source -> 'files') @> (earlier.source -> 'files')
-                -- The run of a pull request records all its edits, even those that it does not read.
+                -- The run of a pull request records all its edits, even unread ones.
                 or later.source #>> '{work,pull_request}' is not null
             )
         order by later.finished_at desc

@@ -48,7 +48,9 @@ begin
             where present.digest is distinct from old.digest
             having count(*) > 0
         )
-        || kl_internal.warn_of_several_changes(p_state, p_to_no, p_restored || p_closed)
+        || kl_internal.warn_of_several_changes(
+            p_state, p_to_no, p_restored || p_closed, p_paths <> '{(,)}'
+        )
     from (
         select kl_internal.paths(kl_internal.path_range(E'output\x02', E'output\x03')) - p_paths
     ) as outputs (paths);
@@ -56,10 +58,12 @@ end;
 $$;
 
 -- If several changes have written the objects p_ids, name the safer command and the later changes.
+-- p_is_narrowed: the user has given addresses, so that command must not reach other objects either.
 create or replace function kl_internal.warn_of_several_changes(
-    p_state kl_internal.states,
-    p_to_no bigint,
-    p_ids   bigint[]
+    p_state       kl_internal.states,
+    p_to_no       bigint,
+    p_ids         bigint[],
+    p_is_narrowed boolean
 )
 returns text[]
 language sql stable
@@ -67,29 +71,45 @@ set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- a cached plan may date from when the table was small
 set jit = off
 as $$
-    with changes as materialized (
+    with writes as (
         select
-            max(version.version_no) as version_no, min(version.actor) as actor,
-            array_agg(object.address) as addresses,
-            row_number() over (order by min(version.version_no)) as position,
-            count(*) over () as total
+            object.path, object.address, write.no,
+            min(object.id) filter (where object.closed_no = write.no) as closed_id,
+            min(object.id) filter (where object.opened_no = write.no) as opened_id
         from kl_internal.objects_ever_at(p_state.id, array(
             select distinct object.path
             from unnest(p_ids) as given (id)
             cross join lateral kl_internal.object_of(p_state.id, given.id) as object
         )) as object
         cross join lateral (values (object.opened_no), (object.closed_no)) as write (no)
+        where write.no > p_to_no
+        group by object.path, object.address, write.no
+    ),
+    changes as materialized (
+        select
+            max(version.version_no) as version_no, min(version.actor) as actor,
+            array_agg(distinct write.address) as addresses,
+            row_number() over (order by min(version.version_no)) as position,
+            count(*) over () as total
+        from writes as write
         cross join lateral kl_internal.version_of(p_state.id, write.no) as version
-        where write.no > p_to_no and not kl_internal.is_refresh(version)
+        where not kl_internal.is_refresh(version) and not (
+            p_is_narrowed and not starts_with(write.address, 'output.')
+            and kl_internal.is_incidental(version, write.path, write.closed_id, write.opened_id)
+        )
         group by version.run_id, case when version.run_id is null then version.version_no end
     )
     select array(
         select case
             when change.position = 1 then format(
                 'this undoes %s changes; to undo only the first, use: kl rollback -state %s '
-                    '-undo v%s',
+                    '-undo v%s%s -dry-run',
                 change.total, kl_internal.shell_word(kl_internal.short_name(p_state)),
-                change.version_no
+                change.version_no, (
+                    select string_agg(' ' || kl_internal.shell_word(written.address), '')
+                    from unnest(change.addresses) as written (address)
+                    where p_is_narrowed
+                )
             )
             else format(
                 'it also undoes v%s by %s: %s', change.version_no, change.actor,

@@ -4,6 +4,7 @@
 -- current c back to b, and leaves d. If v3 had edited c, the undo would be refused.
 --
 -- undo_steps.sql finds what the change did, and undo_refusals.sql whether that can be taken back.
+-- undo_warnings.sql names what the user must still check.
 
 create or replace function kl.undo_change(
     p_state     text,
@@ -36,7 +37,7 @@ begin
         array_remove(array_agg(step.old_id) filter (where step.kind <> 'moved'), null)
     into v_steps, v_replaced, v_restored
     from unnest(v_selected) as step
-    where step.kind not in ('bookkeeping', 'superseded');
+    where step.kind not in ('bookkeeping', 'superseded', 'restored');
 
     perform kl_internal.refuse_later_writes(v_state.id, v_saves, v_steps);
     perform kl_internal.refuse_occupied(v_state.id, v_steps, v_replaced);
@@ -60,7 +61,9 @@ begin
             'dependents', kl_internal.list_objects(
                 v_state.id, kl_internal.dependents_of(v_state.id, v_replaced)
             ),
-            'warnings', kl_internal.warn_of_kept(v_selected)
+            'warnings', kl_internal.warn_of_kept(v_selected, v_before.version_no)
+                || kl_internal.warn_of_cloud(v_state.id, v_saves, v_steps)
+                || kl_internal.warn_of_later_moves(v_state.id, v_saves, v_steps)
                 || kl_internal.warn_of_other_states(v_state.id, v_restored)
         )
     );
@@ -261,22 +264,4 @@ as $$
         end
     )
     from listed;
-$$;
-
--- Warnings about the parts of the change that stay.
-create or replace function kl_internal.warn_of_kept(p_steps kl_internal.undo_step[])
-returns text[]
-language sql stable
-set search_path = pg_catalog, pg_temp
-as $$
-    select array(
-        select case step.kind
-            when 'superseded' then 'changed again later, so the current value stays: '
-            else 'changed only as bookkeeping, so the current attributes stay: '
-        end || kl_internal.name_some(array_agg(coalesce(step.new_address, step.old_address)))
-        from unnest(p_steps) as step
-        where step.kind in ('bookkeeping', 'superseded')
-        group by step.kind
-        order by step.kind desc
-    );
 $$;

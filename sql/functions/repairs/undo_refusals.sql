@@ -96,8 +96,8 @@ begin
             errcode = 'KL307',
             detail = json_build_object('addresses', v_addresses, 'actors', v_actors),
             message = format(
-                'later changes have written %s; name only the other addresses, or undo those '
-                    'changes first',
+                'later changes have written %s; name only the other addresses, and take back a '
+                    'move with kl state mv',
                 kl_internal.name_some(v_phrases)
             );
     end if;

@@ -8,6 +8,7 @@
 --     moved        only moved it                                 moves the current content back
 --     relinked     changed only its dependencies or provider,    restores the old content
 --                  and nothing has written it since
+--     restored     updated it, and it has its old content again  leaves it
 --     bookkeeping  changed it in another way that is no update   leaves it
 --     superseded   written an output or a data source that has   leaves it
 --                  changed again
@@ -70,6 +71,8 @@ as $$
                 then 'superseded'
             when old.id is null then 'added'
             when new.id is null then 'removed'
+            when pair.is_edited and old.path = new.path and present.digest = old.digest
+                then 'restored'
             when pair.is_edited or block.mode = 'output' or old.deposed is distinct from new.deposed
                 then 'edited'
             when old.address <> new.address then 'moved'

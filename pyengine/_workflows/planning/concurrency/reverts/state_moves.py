@@ -79,11 +79,12 @@ def name_stopping_moves(root: RootModule, moves: Sequence[StateMove]) -> str | N
     if not stopping:
         return None
     actors = shorten(sorted({move.actor for move in stopping}))
+    pairs = [address for move in stopping for address in (move.new_address, move.address)]
+    move_back = shlex.join(["kl", "state", "mv", "-state", root.state.name, *pairs])
     return (
         f"this plan would undo a state mv by {actors}; get the commit that has the new addresses,"
-        " or plan only other blocks with -f or -target. If the move is abandoned, take it back with"
-        f" kl state mv -state {shlex.quote(root.state.name)} NEW OLD. To create the objects again"
-        f" deliberately, use {ALLOW_REVERTS}"
+        " or plan only other blocks with -f or -target. To create the objects again deliberately,"
+        f" use {ALLOW_REVERTS}. If the move is abandoned, run: {move_back}"
     )
 
 

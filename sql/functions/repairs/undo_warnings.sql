@@ -1,0 +1,86 @@
+-- What kl.undo_change tells about an undo that it does not refuse.
+
+-- Warnings about the parts of the change that stay.
+create or replace function kl_internal.warn_of_kept(
+    p_steps     kl_internal.undo_step[],
+    p_before_no bigint
+)
+returns text[]
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select array(
+        select case step.kind
+            when 'superseded' then 'changed again later, so the current value stays: '
+            else format(
+                'changed only as bookkeeping, so the current attributes stay (-to v%s with the '
+                    'address restores them): ', p_before_no
+            )
+        end || kl_internal.name_some(array_agg(coalesce(step.new_address, step.old_address)))
+        from unnest(p_steps) as step
+        where step.kind in ('bookkeeping', 'superseded')
+        group by step.kind
+        order by step.kind desc
+    );
+$$;
+
+-- An apply has also changed the cloud, and an undo does not take that back.
+create or replace function kl_internal.warn_of_cloud(
+    p_state_id uuid,
+    p_saves    int8multirange,
+    p_steps    kl_internal.undo_step[]
+)
+returns text[]
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select array(
+        select case step.kind
+            when 'added' then 'these stay in the cloud, and Terraform forgets them: '
+            else 'that change was an apply, so these may no longer exist in the cloud: '
+        end || kl_internal.name_some(array_agg(coalesce(step.new_address, step.old_address)))
+        from unnest(p_steps) as step
+        cross join kl_internal.version_of(p_state_id, lower(p_saves)) as version
+        where step.mode = 'managed'
+            and (step.kind = 'added' or step.kind = 'removed' and version.source = 'apply')
+        group by step.kind
+        order by step.kind
+    );
+$$;
+
+-- A restored object gets its old address, although its resource or module may have been renamed.
+create or replace function kl_internal.warn_of_later_moves(
+    p_state_id uuid,
+    p_saves    int8multirange,
+    p_steps    kl_internal.undo_step[]
+)
+returns text[]
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    with restored as (
+        select
+            step.old_address as address,
+            -- Its outermost module call, or else its resource.
+            coalesce(
+                substring(step.old_address from '^module\.[^.[]+'),
+                split_part(step.old_address, '[', 1)
+            ) as container
+        from unnest(p_steps) as step
+        where step.kind = 'removed' and step.mode = 'managed'
+    )
+    select array(
+        select 'a later state mv has moved their siblings, so check that kl plan does not destroy '
+            || 'these, and move them too: ' || kl_internal.name_some(array_agg(restored.address))
+        from restored
+        where exists (
+            select
+            from kl_internal.moves as move
+            where move.state_id = p_state_id and move.version_no >= upper(p_saves)
+                and not move.has_arrived
+                and kl_internal.address_path(move.from_address)
+                    <@ kl_internal.range_below(kl_internal.address_path(restored.container))
+        )
+        having count(*) > 0
+    );
+$$;
