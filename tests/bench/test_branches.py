@@ -89,7 +89,7 @@ def test_a_plan_after_many_runs(meter):
         terraform = meter.folder(backend)
         prepare(terraform, backend, runs)
         for line in ("plan -changed", "plan -f edited.tf"):
-            with meter.counting(f"kl {line}", runs, growth=CONSTANT):
+            with meter.counting(f"kl {line}", runs, growth=CONSTANT, sql_growth=CONSTANT):
                 assert "warning" not in run(terraform, line).err
 
 

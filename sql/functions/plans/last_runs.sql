@@ -88,7 +88,7 @@ begin
         end::json,
         by_run.addresses, whose.only_warns
     from by_run
-    join kl_internal.apply_runs as run on run.state_id = v_state_id and run.id = by_run.run_id
+    cross join lateral kl_internal.run_of(v_state_id, by_run.run_id) as run
     cross join lateral kl_internal.whose_run(run, p_actor, p_is_unnamed_job, p_work::jsonb) as whose
     where run.git_commit is not null
     order by by_run.version_no desc, by_run.is_certain desc;
