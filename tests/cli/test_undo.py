@@ -176,3 +176,19 @@ def test_a_value_that_is_back_does_not_block_the_rest(run, put, stored):
     put(state(1, thing("a"), thing("b")), state(2, thing("a", size=0)), state(3, thing("a")))
     run("rollback -undo v2")
     assert stored() == [thing("a"), thing("b")]
+
+
+@pytest.mark.variant
+def test_the_new_address_of_a_move_alone_warns(run, put):
+    put(state(1, thing("a")), state(2, thing("b", "a")))
+    assert f"its addresses: {A} and {B}" in run(f"rollback -to v1 {B} -dry-run").out.decode()
+    assert b"forgets" not in run(f"rollback -to v1 {A} {B}").out
+
+
+@pytest.mark.variant
+def test_the_advice_after_a_rollback_brings_later_work_back(run, put, stored):
+    put(state(1, thing("a")), state(2), state(3, thing("b")))
+    assert b"take this back with -undo v4, and then use" in run("rollback -to v1").out
+    run("rollback -undo v4")
+    run("rollback -undo v2")
+    assert stored() == [thing("a"), thing("b")]

@@ -6,7 +6,8 @@ create or replace function kl_internal.rollback_warnings(
     p_to_no    bigint,
     p_paths    kl_internal.paths,
     p_restored bigint[],
-    p_closed   bigint[]
+    p_closed   bigint[],
+    p_apply    boolean
 )
 returns text[]
 language plpgsql stable
@@ -17,6 +18,7 @@ begin
         return '{}';
     end if;
     return kl_internal.warn_of_other_states(p_state.id, p_restored)
+        || kl_internal.warn_of_moved_in(p_state.id, p_to_no, p_paths, p_closed)
         || array(
             select 'the next apply may destroy an object that has two addresses: '
                 || kl_internal.name_some(array_agg(twin.address || ' and ' || twin.other_address))
@@ -49,12 +51,39 @@ begin
             having count(*) > 0
         )
         || kl_internal.warn_of_several_changes(
-            p_state, p_to_no, p_restored || p_closed, p_paths <> '{(,)}'
+            p_state, p_to_no, p_restored || p_closed, p_paths <> '{(,)}', p_apply
         )
     from (
         select kl_internal.paths(kl_internal.path_range(E'output\x02', E'output\x03')) - p_paths
     ) as outputs (paths);
 end;
+$$;
+
+-- With only the new address of a moved object, a rollback leaves that object no address at all.
+create or replace function kl_internal.warn_of_moved_in(
+    p_state_id uuid,
+    p_to_no    bigint,
+    p_paths    kl_internal.paths,
+    p_closed   bigint[]
+)
+returns text[]
+language sql stable
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set jit = off
+as $$
+    select array(
+        select 'Terraform forgets a moved object unless you name both of its addresses: '
+            || kl_internal.name_some(array_agg(link.previous_address || ' and ' || content.address))
+        from unnest(p_closed) as closed (id)
+        cross join lateral kl_internal.object_of(p_state_id, closed.id) as object
+        cross join lateral kl_internal.objects_ever_at(p_state_id, array[object.path]) as content
+        cross join lateral kl_internal.link_to(p_state_id, content.id) as link
+        where p_paths <> '{(,)}' and content.opened_no > p_to_no
+            and link.relation = 'moved' and link.previous_id is not null
+            and not p_paths @> kl_internal.address_path(link.previous_address)
+        having count(*) > 0
+    );
 $$;
 
 -- If several changes have written the objects p_ids, name the safer command and the later changes.
@@ -63,7 +92,8 @@ create or replace function kl_internal.warn_of_several_changes(
     p_state       kl_internal.states,
     p_to_no       bigint,
     p_ids         bigint[],
-    p_is_narrowed boolean
+    p_is_narrowed boolean,
+    p_apply       boolean
 )
 returns text[]
 language sql stable
@@ -102,9 +132,13 @@ as $$
     select array(
         select case
             when change.position = 1 then format(
-                'this undoes %s changes; to undo only the first, use: kl rollback -state %s '
+                'this undoes %s changes; to undo only the first, %suse: kl rollback -state %s '
                     '-undo v%s%s -dry-run',
-                change.total, kl_internal.shell_word(kl_internal.short_name(p_state)),
+                change.total,
+                case when p_apply then
+                    format('take this back with -undo v%s, and then ', p_state.version_no + 1)
+                end,
+                kl_internal.shell_word(kl_internal.short_name(p_state)),
                 change.version_no, (
                     select string_agg(' ' || kl_internal.shell_word(written.address), '')
                     from unnest(change.addresses) as written (address)

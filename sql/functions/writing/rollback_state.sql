@@ -89,7 +89,7 @@ begin
             'action', case when cardinality(v_actions) = 1 then v_actions[1] else 'replace' end,
             'to_serial', v_version.serial, 'to_version_id', v_version.id,
             'warnings', kl_internal.rollback_warnings(
-                v_state, v_version.version_no, v_paths, v_opened, v_closed
+                v_state, v_version.version_no, v_paths, v_opened, v_closed, p_apply
             ),
             'dependents', kl_internal.list_objects(
                 v_state.id, kl_internal.dependents_of(v_state.id, v_closed)
