@@ -94,7 +94,8 @@ class RootModule:
     @cached_property
     def git_refusal(self) -> str | None:
         """Return git's reason if the directory is in a checkout that git cannot read."""
-        if self.work_tree or not repository_of(self.directory):
+        top = repository_of(self.directory)
+        if self.work_tree or not top or _is_empty_directory(top / ".git"):
             return None
         return find_refusal(self.directory)
 
@@ -163,3 +164,10 @@ def variables_to_repeat(
         if not any(parsed.fact(node, "const") for node in parsed.root("var")):
             return []
     return variables
+
+
+def _is_empty_directory(path: Path) -> bool:
+    try:
+        return not any(path.iterdir())
+    except OSError:
+        return False
