@@ -99,7 +99,8 @@ def test_an_example_parses(kl, monkeypatch, example):
         "review.json",
     ):
         Path(name).touch()
-    done = kl(*shlex.split(example, comments=True)[1:])
+    words = shlex.split(example, comments=True)[1:]
+    done = kl(*(word for word in words if not word.startswith("<")))  # the shell reads "<file"
     assert (done.exit_code, done.err, len(reached)) == (0, "", 1)
 
 
