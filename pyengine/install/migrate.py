@@ -150,10 +150,13 @@ async def _finish_restore(conn: db.Connection) -> None:
 
     The installer does this so that it also happens after an interrupted restore.
     """
-    await conn.execute(
-        "select kl_internal.discard_cached_results()"
-        " from kl_internal.deployed_functions as deployed where deployed.checksum = ''"
+    is_restored = await db.fetch_value(
+        conn,
+        "select exists (select from kl_internal.deployed_functions as deployed"
+        " where deployed.checksum = '')",
     )
+    if is_restored:
+        await conn.execute("select kl_internal.discard_cached_results()")
 
 
 async def _renew_derived(conn: db.Connection, *, gains_shapes: bool) -> None:
