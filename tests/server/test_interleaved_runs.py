@@ -46,7 +46,7 @@ def test_two_applies_on_slices(each_service):
     page = backend.request("GET", "/ui/changes", {"name": backend.name}).text
     assert "early" in page
     assert "alien" not in page
-    assert "-to v1 ADDRESS" in page
+    assert "-undo v4" in page
     assert backend.request("GET", "/ui/history", {"name": backend.name}).status_code == 200
 
 
