@@ -227,9 +227,10 @@ def test_an_interrupt_ends_a_command(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "pipe")
     with (
         start("state", "push", str(tmp_path / "pipe"), "-state", "x", env={}) as process,
-        (tmp_path / "pipe").open("wb"),  # waits until kl has opened it
+        (tmp_path / "pipe").open("wb") as pipe,  # waits until kl has opened it
     ):
         process.send_signal(signal.SIGINT)
+        pipe.close()  # Python handles a signal that comes just before a read only after that read
         assert process.wait() == 130
 
 
