@@ -1,6 +1,7 @@
 """Run the examples of the rules for scoped plans and for root modules.
 
-Each page has its own configuration. The tests add only the backend blocks, which the pages assume.
+The pages have their own configurations, except that cached-results.md uses the one of
+scope-rules.md. The tests add only the backend blocks, which the pages assume.
 """
 
 from collections.abc import Iterator
@@ -45,7 +46,10 @@ def reader(tmp_path: Path, newest_cluster: Cluster) -> Iterator[Reader]:
 @pytest.mark.costly
 def test_plan_rules(reader: Reader) -> None:
     reader.write("backend.tf", BACKEND.replace("NAME", "prod"))
-    reader.read("docs/plan-and-apply/scoped-plan-rules.md")
+    reader.read(
+        "docs/plan-and-apply/scope-rules.md",
+        {"dependencies": lambda: reader.read("docs/plan-and-apply/cached-results.md")},
+    )
 
 
 def _add_roots(reader: Reader) -> None:

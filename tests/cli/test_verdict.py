@@ -21,7 +21,7 @@ from pyengine._workflows.planning.guards.verdict import (
 )
 from pyengine._workflows.policies.report import Report
 
-MANUAL = Path(__file__).parents[2] / "docs/plan-and-apply/scoped-plan-rules.md"
+MANUAL = Path(__file__).parents[2] / "docs/plan-and-apply/guards.md"
 PASSING = dict.fromkeys(Guard, lambda: None)
 
 

@@ -1,6 +1,7 @@
--- A review names attributes, but no values. If a colleague changes a reviewed attribute before the
--- review is applied, undoing that change stays within the review, although no reviewer saw it. So
--- the review records the version that it saw, and the apply looks for later changes of its objects.
+-- A review file does not bind the old values of its changes, even with -values. If a colleague
+-- changes a reviewed attribute before the review is applied, undoing that change stays within the
+-- review, although no reviewer saw it. So the review records the version that it saw, and the apply
+-- looks for later changes of its objects. overlapping_changes.sql uses the same comparison.
 --
 -- Only kl apply tells the server which blocks its plan changed. In a version from a plain
 -- terraform apply, refreshed values look like changes, so they count as well.

@@ -10,7 +10,7 @@ before it starts: when Terraform saves, the infrastructure has changed, so rejec
 would only lose the record of it. Plain Terraform therefore bypasses all guards.
 
 To add a guard, add a member of `Guard` and its rule here, its check in judging.py, its row in
-docs/plan-and-apply/scoped-plan-rules.md, and its place and its test in
+docs/plan-and-apply/guards.md, and its place and its test in
 tests/cli/test_guard_selection.py. A flag that overrides it belongs in cli/commands/apply.py.
 """
 
