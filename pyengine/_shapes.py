@@ -1,7 +1,8 @@
-"""Reduce the output of `terraform providers schema -json` to what masking needs.
+"""Reduce the output of `terraform providers schema -json` to what masking and typed views need.
 
-A shape has only names, nesting and the sensitive flag. The comment of kl.import_provider_schemas
-has its grammar. `kl provider import` and the catalog's generator both start here.
+A shape has only names, nesting and the sensitive flag. The attribute types say which SQL type a
+column gets, and which blocks are single. The comment of kl.import_provider_schemas has both
+grammars. `kl provider import` and the catalog's generator both start here.
 """
 
 import re
@@ -19,13 +20,15 @@ _Nesting: TypeAlias = Literal["single", "group", "list", "set", "map"]
 _COMMAND: Final = "terraform providers schema -json"
 
 
-class TypeShapes(Struct):
+class TypeShapes(Struct, omit_defaults=True):
     """A resource type or data source, with a shape for each release of its provider."""
 
     source: str
     mode: str
     type: str
     shapes: list[Shape]
+    # Also one for each release. A data source has none, because it gets no typed view.
+    attribute_types: list[Shape] = []
 
 
 class _Attribute(Struct):
@@ -47,6 +50,7 @@ class _Block(Struct):
 class _NestedBlock(Struct):
     nesting_mode: _Nesting
     block: _Block
+    max_items: int = 0
 
 
 class _Schema(Struct):
@@ -84,7 +88,8 @@ def _types(document: _Document) -> Iterator[TypeShapes]:
         by_mode = {"managed": provider.resource_schemas, "data": provider.data_source_schemas}
         for mode, schemas in by_mode.items():
             for name, schema in schemas.items():
-                yield TypeShapes(source, mode, name, [_block_shape(schema.block)])
+                types = [_types_in_block(schema.block)] if mode == "managed" else []
+                yield TypeShapes(source, mode, name, [_block_shape(schema.block)], types)
 
 
 def _block_shape(block: _Block) -> Shape:
@@ -119,6 +124,37 @@ def _nested(nesting: str, element: Shape) -> Shape:
     if nesting in ("list", "set"):
         return [element]
     return {"*": element} if nesting == "map" else element
+
+
+def _types_in_block(block: _Block) -> Shape:
+    types: dict[str, Shape] = {}
+    for name, attribute in block.attributes.items():
+        if inner := attribute.nested_type:
+            types[name] = _nested_types(_NestedBlock(inner.nesting_mode, _Block(inner.attributes)))
+        else:
+            types[name] = _reduced_type(attribute.type)
+    for name, nested in block.block_types.items():
+        types[name] = _nested_types(nested)
+    return types
+
+
+def _nested_types(nested: _NestedBlock) -> Shape:
+    if nested.nesting_mode in ("single", "group"):
+        return _types_in_block(nested.block)
+    if nested.nesting_mode in ("list", "set") and nested.max_items == 1:
+        return [_types_in_block(nested.block)]
+    return "any"
+
+
+def _reduced_type(kind: object) -> Shape:
+    match kind:
+        case "string" | "number" | "bool":
+            return str(kind)
+        case ["list" | "set", "string"]:
+            return ["string"]
+        case ["object", dict(fields), *_]:
+            return {name: _reduced_type(field) for name, field in fields.items()}
+    return "any"
 
 
 def _refused(message: str) -> KilolockError:

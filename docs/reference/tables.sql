@@ -71,6 +71,17 @@ create index apply_runs_id_idx on kl_internal.apply_runs (id);
 create index apply_runs_unfinished_idx on kl_internal.apply_runs (state_id, slice) where slice is
         not null;
 
+-- The types of attributes, from the catalog and from kl provider import. They decide the columns of
+-- typed views (functions/typed_views), and never what is masked. Rows are only added.
+create table kl_internal.attribute_types (
+    type      text not null,
+    -- of releases
+    digest    uuid not null,
+    -- an array; kl.import_provider_schemas has its grammar
+    releases  jsonb not null,
+    constraint attribute_types_pkey primary key (type, digest)
+);
+
 -- The names of the arguments that a resource block sets, as kl last read them in its root module.
 create table kl_internal.block_arguments (
     state_id     uuid not null,
@@ -1205,6 +1216,32 @@ create table kl_internal.type_shapes (
 );
 create index type_shapes_names_idx on kl_internal.type_shapes using gin
         (jsonb_path_query_array(shapes, '$[*].keyvalue()."key"'::jsonpath)) with (fastupdate=off);
+
+-- The columns of those views that show attributes. Rows are only added.
+create table kl_internal.typed_columns (
+    type      text not null,
+    name      text not null,
+    -- orders the columns
+    no        integer not null,
+    sql_type  text not null,
+    -- identify the attribute: {metadata_options,http_tokens}
+    keys      text[] not null,
+    -- the same with indexes: ["metadata_options", 0, "http_tokens"]
+    steps     jsonb not null,
+    constraint typed_columns_pkey primary key (type, name),
+    constraint typed_columns_view_fkey foreign key (type) references kl_internal.typed_views(type)
+);
+
+-- The views that kld views has created. A backup lacks schema types, so a restore needs this table.
+create table kl_internal.typed_views (
+    type            text not null,
+    -- differs from the type only if that is too long
+    name            text not null,
+    -- the type and its synonyms
+    included_types  text[] not null,
+    constraint typed_views_pkey primary key (type),
+    constraint typed_views_name_key unique (name)
+);
 
 -- A user's rule that sets unmanaged objects aside. In each pattern, * stands for any characters.
 create table kl_internal.unmanaged_rules (

@@ -1,7 +1,7 @@
 """The catalog: what every database gets from the schemas of the common providers.
 
-Their shapes serve masking. Their computed attributes tell an edit from what a provider reports.
-`make catalog` writes both files with _generate_catalog.py.
+Their shapes serve masking, and their types the typed views. Their computed attributes tell an edit
+from what a provider reports. `make catalog` writes both files with _generate_catalog.py.
 """
 
 import gzip

@@ -115,17 +115,23 @@ def _write(path: Path, types: object) -> None:
 
 
 def join(types: Iterable[TypeShapes]) -> list[TypeShapes]:
-    """Return each type once, with its first shape and what each later one adds."""
-    joined: dict[tuple[str, str, str], list[Shape]] = {}
+    """Return each type once, with its first release and what each later one adds."""
+    joined: dict[tuple[str, str, str], TypeShapes] = {}
     for each in types:
-        shapes = joined.setdefault((each.source, each.mode, each.type), [])
+        key = (each.source, each.mode, each.type)
+        known = joined.setdefault(key, TypeShapes(*key, []))
         secrets = _UNFLAGGED_IN_OCI if each.type.startswith("oci_") else _UNFLAGGED
-        added: Shape | None = _flagged(each.shapes[0], each.type, secrets)
-        for known in shapes:
-            added = _without(added, known)
-        if added is not None:
-            shapes.append(added)
-    return [TypeShapes(*key, joined[key]) for key in sorted(joined)]
+        _add_release(known.shapes, _flagged(each.shapes[0], each.type, secrets))
+        for release in each.attribute_types:
+            _add_release(known.attribute_types, release)
+    return [joined[key] for key in sorted(joined)]
+
+
+def _add_release(releases: list[Shape], added: Shape | None) -> None:
+    for known in releases:
+        added = _without(added, known)
+    if added is not None:
+        releases.append(added)
 
 
 def _flagged(shape: Shape, block: str, secrets: set[str]) -> Shape:

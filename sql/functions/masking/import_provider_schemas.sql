@@ -30,7 +30,10 @@ comment on function kl.import_provider_schemas(jsonb) is
 kl provider import calls it. p_types: an array of objects with source (HOST/NAMESPACE/TYPE), mode
 (managed or data), type, and shapes, an array with one shape for each release. A shape is true
 (sensitive), false (a string, number or bool), "any", [SHAPE] (a list or set), {"*": SHAPE} (a map)
-or {"NAME": SHAPE, ...}. Needs state:write for the whole installation, and is recorded in kl.events.
+or {"NAME": SHAPE, ...}. The optional array attribute_types decides the columns of typed views. It
+has {"NAME": TYPE, ...} for each release. A TYPE is "bool", "number", "string", ["string"] (a list
+or set), {"NAME": TYPE, ...} (an object), [{"NAME": TYPE, ...}] (a list of one block) or "any".
+Needs state:write for the whole installation, and is recorded in kl.events.
 Raises: KL001, KL002, KL101, KL102.';
 
 create or replace function kl_internal.require_shapes(p_types jsonb)
@@ -45,6 +48,8 @@ declare
         && (@.mode == "managed" || @.mode == "data")
         && !exists(@.shapes[*] ? (@.type() != "object"))
     )';
+    v_valid_types   constant jsonpath :=
+        'strict $ ? (!exists(@.attribute_types[*] ? (@.type() != "object")))';
     v_invalid_shape constant jsonpath := 'strict $.shapes[*].** ? (
         @.type() == "null" || @.type() == "number" || @.type() == "string" && @ != "any"
         || @.type() == "array" && @.size() != 1
@@ -54,6 +59,7 @@ begin
         select
         from kl_internal.members(p_types) as given
         where (given.value @? v_valid_type and not given.value @? v_invalid_shape) is not true
+            or given.value ? 'attribute_types' and not given.value @? v_valid_types
     ) then
         raise exception using
             errcode = 'KL001', detail = '{}',
@@ -62,7 +68,7 @@ begin
 end;
 $$;
 
--- Store the types of an import or of the catalog, and return the number of new ones.
+-- Store the types of an import or of the catalog, and return the number of new shapes.
 create or replace function kl_internal.add_shapes(p_types jsonb, p_is_imported boolean)
 returns integer
 language plpgsql volatile
@@ -74,6 +80,12 @@ declare
 begin
     -- This waits for the fillers of the cache (fill_state), and for other imports.
     lock table kl_internal.resource_schemas in share row exclusive mode;
+    insert into kl_internal.attribute_types (type, digest, releases)
+    select given.type, kl_internal.text_digest(given.attribute_types::text), given.attribute_types
+    from jsonb_to_recordset(p_types) as given (mode text, type text, attribute_types jsonb)
+    where given.mode = 'managed' and given.attribute_types <> '[]'
+    on conflict do nothing;
+
     with added as (
         insert into kl_internal.type_shapes (type, mode, source, digest, is_imported, marks, shapes)
         select

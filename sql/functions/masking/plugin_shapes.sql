@@ -54,20 +54,26 @@ begin
             when member.nesting is null then kl_internal.type_shape(member.type)
             else kl_internal.nested_shape(member.name, member.nesting, member.block, p_values)
         end), '{}')
-        from (
-            select
-                attribute.value ->> 'name', attribute.value -> 'type',
-                attribute.value #>> '{nested_type,nesting}', attribute.value -> 'nested_type'
-            from kl_internal.members(p_block -> 'attributes') as attribute
-            union all
-            select
-                nested.value ->> 'type_name', null, coalesce(nested.value ->> 'nesting', 'SINGLE'),
-                nested.value -> 'block'
-            from kl_internal.members(p_block -> 'block_types') as nested
-        ) as member (name, type, nesting, block)
+        from kl_internal.schema_members(p_block) as member
         where member.name is not null
     );
 end;
+$$;
+
+-- The attributes and nested blocks of a block. A member has either a type or a nesting. Inlined.
+create or replace function kl_internal.schema_members(p_block jsonb)
+returns table (name text, type jsonb, nesting text, block jsonb, max_items jsonb)
+language sql immutable parallel safe
+as $$
+    select
+        attribute.value ->> 'name', attribute.value -> 'type',
+        attribute.value #>> '{nested_type,nesting}', attribute.value -> 'nested_type', null
+    from kl_internal.members(p_block -> 'attributes') as attribute
+    union all
+    select
+        nested.value ->> 'type_name', null, coalesce(nested.value ->> 'nesting', 'SINGLE'),
+        nested.value -> 'block', nested.value -> 'max_items'
+    from kl_internal.members(p_block -> 'block_types') as nested;
 $$;
 
 create or replace function kl_internal.nested_shape(
