@@ -9,20 +9,23 @@ result means.
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
+from itertools import product
 from typing import Any, Final
 
 from msgspec import Struct
 from pglast import ast
 from pglast.enums import A_Expr_Kind, BoolExprType, JoinType
 
-from pyengine._statement_paths import Step, find_paths
+from pyengine._statement_paths import Path, Step, find_paths
 from pyengine._statement_tree import (
+    TYPED_PREFIX,
     Placed,
     array_elements,
     constant_of,
     function_name,
     operator_of,
     own_tables,
+    source_name,
 )
 
 _DOCUMENTS: Final = ("attributes", "properties", "previous_attributes")
@@ -45,12 +48,15 @@ class Scan(Struct):
 
 
 class NamedPath(Struct):
-    """A path, with the scan that it reads. The first four fields are those of `Path`."""
+    """A path, with the scan that it reads. The first five fields are those of `Path`."""
 
     steps: tuple[Step, ...]
     is_lax: bool
     is_compared: bool
     is_optional: bool
+    is_null_test: bool
+    # The column at which the statement starts.
+    column: str
     sources: list[str]
     types: list[str] | None
     states: list[str] | None
@@ -94,7 +100,10 @@ def find_scans(nodes: Sequence[Placed]) -> list[Scan]:
 
 def find_types(nodes: Sequence[Placed]) -> set[str]:
     """Return the constants that a statement compares with a column of resource types."""
+    scans = find_scans(nodes)
     columns = set(_TYPE_COLUMNS) - _defined_names(nodes)
+    if any(_is_typed(scan.source) for scan in scans):  # there, type is an attribute
+        columns.discard("type")
     found: set[str] = set()
     for node, _ in nodes:
         if isinstance(node, ast.A_Expr) and operator_of(node) in ("=", "<>"):
@@ -105,7 +114,7 @@ def find_types(nodes: Sequence[Placed]) -> set[str]:
             continue
         if _column_name(column) in columns:
             found.update(values or ())
-    for scan in find_scans(nodes):  # there, the statement's own columns do not matter
+    for scan in scans:  # there, the statement's own columns do not matter
         if scan.source in _WITH_DOCUMENTS:
             found.update(scan.types or ())
     return set(filter(_TYPE_NAME.fullmatch, found))
@@ -138,6 +147,7 @@ def find_named_paths(nodes: Sequence[Placed], scans: Sequence[Scan]) -> list[Nam
             for some_types in _apart(types) if is_needed_in_each else [types]:
                 found = NamedPath(
                     *path,
+                    column=name,
                     sources=sorted({origin.source for origin in origins}),
                     types=some_types,
                     states=_union([origin.states for origin in origins]),
@@ -146,6 +156,67 @@ def find_named_paths(nodes: Sequence[Placed], scans: Sequence[Scan]) -> list[Nam
                 if found not in named:
                     named.append(found)
     return named
+
+
+def find_typed_paths(nodes: Sequence[Placed], scans: Sequence[Scan]) -> list[NamedPath]:
+    """Return a path for each column that may belong to a typed view. Its first step is the column.
+
+    Only the database knows a view's columns, so it drops the others (notices/typed_reads.sql).
+    """
+    if not any(_is_typed(scan.source) for scan in scans):
+        return []
+    starred = _starred_views(nodes)
+    named: list[NamedPath] = []
+    for node, parents in nodes:
+        if name := _column_name(node):
+            paths, qualifier = find_paths(node, parents, (name,)), _qualifier(node)
+        elif isinstance(node, ast.JoinExpr):
+            paths, qualifier = [Path((each.sval,)) for each in node.usingClause or ()], None
+        else:
+            continue
+        items = _items_in_reach(qualifier, parents)
+        if any(item.source is None for item in items):
+            items += starred
+        for path, item in product(paths, items):
+            found = NamedPath(
+                *path,
+                column=str(path.steps[0]),
+                sources=[str(item.source)],
+                types=None,
+                states=item.required("state_name"),
+                is_clear=True,
+            )
+            if _is_typed(item.source) and found not in named:
+                named.append(found)
+    return named
+
+
+def _is_typed(source: str | None) -> bool:
+    return source is not None and source.startswith(TYPED_PREFIX)
+
+
+def _starred_views(nodes: Sequence[Placed]) -> list[_Item]:
+    """Return the items whose columns a subquery passes on without naming them."""
+    items = []
+    for node, parents in nodes:
+        match node:
+            case ast.ColumnRef(fields=(*_, ast.A_Star())) if len(parents) > 2:
+                items += _items_in_reach(_qualifier(node), parents)
+    return items
+
+
+def _items_in_reach(qualifier: str | None, parents: tuple[Any, ...]) -> list[_Item]:
+    """Return the items of the enclosing queries from which a column may come."""
+    items = []
+    for depth, query in reversed(list(enumerate(parents))):
+        if isinstance(query, ast.CommonTableExpr):
+            break
+        if isinstance(query, ast.SelectStmt):
+            found = _items_of(query, parents[:depth])
+            items += [item for item in found if qualifier in (None, item.alias)]
+        if items and qualifier:
+            break
+    return items
 
 
 def _is_branch(node: Any) -> bool:  # noqa: ANN401
@@ -197,7 +268,7 @@ def _flatten(entry: Any, tables: set[str | None]) -> list[_Item]:  # noqa: ANN40
     name = source = None
     if isinstance(entry, ast.RangeVar):
         name = entry.relname
-        source = name if entry.schemaname or name not in tables else None
+        source = source_name(entry) if entry.schemaname or name not in tables else None
     elif isinstance(entry, ast.RangeFunction) and entry.functions:
         name = source = function_name(entry.functions[0][0])
     if alias := getattr(entry, "alias", None):

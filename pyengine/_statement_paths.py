@@ -7,7 +7,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 import msgspec
 from pglast import ast
 
-from pyengine._statement_tree import array_elements, constant_of, function_name, operator_of
+from pyengine._statement_tree import array_elements, constant_of, function_name, operator_of, walk
 
 # A key, or an index into a list.
 Step: TypeAlias = str | int
@@ -30,13 +30,21 @@ class Path(NamedTuple):
     is_compared: bool = True
     # The statement expects that some objects lack the attribute.
     is_optional: bool = False
+    # It tests the value with IS NULL or IS NOT NULL, and does not allow for an empty list.
+    is_null_test: bool = False
 
 
-def find_paths(document: ast.Node, parents: tuple[Any, ...]) -> list[Path]:
-    """Return the paths that the expressions around a document name with constants."""
-    steps: tuple[Step, ...] = ()
+def find_paths(
+    document: ast.Node, parents: tuple[Any, ...], steps: tuple[Step, ...] = ()
+) -> list[Path]:
+    """Return the paths that the expressions around a document name with constants.
+
+    `steps` lead to the document, if it is the column of a typed view.
+    """
     node, above = document, list(parents)
     if isinstance(above[-1], ast.TypeCast) and _is_json(above[-1].typeName):
+        if steps:  # no schema knows the JSON inside a string
+            return [Path(steps)]
         node = above.pop()
     while above and (taken := _steps_taken(node, above[-1])):
         steps += taken
@@ -47,7 +55,14 @@ def find_paths(document: ast.Node, parents: tuple[Any, ...]) -> list[Path]:
         is_counted = function_name(above[-1]) == "jsonb_array_length"
         needs_no_value = is_counted or isinstance(above[-1], ast.NullTest)
         is_compared = not (needs_no_value or _is_only_shown(node, above))
-        paths = [Path(steps, is_compared=is_compared, is_optional=_has_alternative(above[-1]))]
+        paths = [
+            Path(
+                steps,
+                is_compared=is_compared,
+                is_optional=_has_alternative(node, above[-1]),
+                is_null_test=_only_tests_null(above),
+            )
+        ]
     return [path for path in paths if 0 < len(path.steps) <= _MOST_STEPS]
 
 
@@ -135,11 +150,23 @@ def _accessed(accessors: str) -> tuple[Step, ...]:
     return tuple(plain or quoted or 0 for plain, quoted in re.findall(_ACCESSOR, accessors))
 
 
-def _has_alternative(user: Any) -> bool:  # noqa: ANN401
+def _has_alternative(value: Any, user: Any) -> bool:  # noqa: ANN401
     """Return whether coalesce has another expression for the objects that lack an attribute."""
     if not isinstance(user, ast.CoalesceExpr):
         return False
-    return sum(isinstance(argument, ast.A_Expr) for argument in user.args or ()) > 1
+    kind = ast.ColumnRef if isinstance(value, ast.ColumnRef) else ast.A_Expr
+    return sum(isinstance(argument, kind) for argument in user.args or ()) > 1
+
+
+def _only_tests_null(parents: list[Any]) -> bool:
+    """Return whether a value is tested for null, and no condition beside it for an empty list."""
+    if not isinstance(parents[-1], ast.NullTest):
+        return False
+    beside = walk(parents[-2]) if isinstance(parents[-2], ast.BoolExpr) else ()
+    return not any(
+        constant_of(node) == "[]" or function_name(node) == "jsonb_array_length"
+        for node, _ in beside
+    )
 
 
 def _is_only_shown(value: Any, parents: list[Any]) -> bool:  # noqa: ANN401

@@ -14,8 +14,15 @@ from msgspec import Struct
 from pglast import ast
 from pglast.enums import SetOperation
 
-from pyengine._statement_names import NamedPath, Scan, find_named_paths, find_scans, find_types
-from pyengine._statement_tree import function_name, own_tables, walk
+from pyengine._statement_names import (
+    NamedPath,
+    Scan,
+    find_named_paths,
+    find_scans,
+    find_typed_paths,
+    find_types,
+)
+from pyengine._statement_tree import function_name, own_tables, source_name, walk
 
 # The columns that hold all attributes of an object.
 _DOCUMENTS: Final = ("attributes", "properties")
@@ -28,7 +35,7 @@ _PATH_START: Final = re.compile(r'\$(?:\."?([\w-]++)(?:"|(?!\s*\()))?')
 class Reads(Struct):
     """The argument p_reads of kl.query_notices."""
 
-    # The names of views, tables and functions, without their schema.
+    # The names of views, tables and functions. Only typed views have their schema.
     sources: set[str] = set()
     columns: set[str] = set()
     # The attributes that are taken from a document by their names.
@@ -40,13 +47,19 @@ class Reads(Struct):
     scans: list[Scan] = []
     types: set[str] = set()
     paths: list[NamedPath] = []
+    typed_paths: list[NamedPath] = []
 
 
 def find_reads(statement: ast.Node) -> Reads:
     """Return what a parsed query reads."""
     nodes = list(walk(statement))
     scans = find_scans(nodes)
-    reads = Reads(scans=scans, types=find_types(nodes), paths=find_named_paths(nodes, scans))
+    reads = Reads(
+        scans=scans,
+        types=find_types(nodes),
+        paths=find_named_paths(nodes, scans),
+        typed_paths=find_typed_paths(nodes, scans),
+    )
     rows = {name for node, _ in nodes if (name := _name_of_rows(node))}
     passed_on = [ref for node, _ in nodes for ref in _passed_on(node)]
     # Only these can carry a column of a view to a star further out.
@@ -58,8 +71,8 @@ def find_reads(statement: ast.Node) -> Reads:
 
     for node, parents in nodes:
         match node:
-            case ast.RangeVar(relname=str(name)):
-                reads.sources.add(name)
+            case ast.RangeVar():
+                reads.sources.add(source_name(node))
             case ast.FuncCall():
                 reads.sources.add(function_name(node))
             case ast.JoinExpr():

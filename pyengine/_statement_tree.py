@@ -9,6 +9,7 @@ from pglast import ast
 # A node with the nodes above it, the outermost first.
 Placed: TypeAlias = tuple[Any, tuple[Any, ...]]
 
+TYPED_PREFIX: Final = "types."
 _PLAIN_ARRAY: Final = re.compile(r"\s*\{([^{}\\]*)\}\s*")
 _ELEMENT: Final = re.compile(r'"([^"]*)"|([^,"\s](?:[^,"]*[^,"\s])?)')
 
@@ -28,6 +29,12 @@ def walk(statement: ast.Node) -> Iterator[Placed]:
 def function_name(call: Any) -> str:  # noqa: ANN401
     """Return the name of a called function without its schema, or "" for any other node."""
     return str(call.funcname[-1].sval) if isinstance(call, ast.FuncCall) and call.funcname else ""
+
+
+def source_name(relation: ast.RangeVar) -> str:
+    """Return the name of a view or a table. Only a typed view keeps its schema."""
+    prefix = TYPED_PREFIX if relation.schemaname == "types" else ""
+    return f"{prefix}{relation.relname}"
 
 
 def operator_of(expression: Any) -> str:  # noqa: ANN401

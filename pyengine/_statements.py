@@ -14,6 +14,7 @@ from pglast import ast
 
 from pyengine import db
 from pyengine._statement_reads import Reads, find_reads
+from pyengine._statement_tree import TYPED_PREFIX
 from pyengine.errors import BY_SQLSTATE, KilolockError
 
 EXPLAIN: Final = re.compile(r"(\s|--[^\n]*\n|/\*.*?\*/)*explain\b", re.IGNORECASE | re.DOTALL)
@@ -22,11 +23,7 @@ _START: Final = "select * from ("
 _INCOMPLETE: Final = "01KL1"  # the SQLSTATE of a warning that a result leaves something out
 _MOST_WARNINGS: Final = 10
 _MOST_STATES: Final = 10
-_USE_A_VIEW: Final = (
-    "resource types are not tables, so use:"
-    " select address, properties from {view} where type = '{type}'"
-)
-_MAY_HAVE_NAMES: Final = re.compile(r"properties|attributes|\btype\b", re.IGNORECASE)
+_MAY_HAVE_NAMES: Final = re.compile(r"properties|attributes|\btypes?\b", re.IGNORECASE)
 # Web pages have these in place of spaces, and PostgreSQL reads them as letters. The other
 # alternatives skip strings, quoted names and comments.
 _ODD_SPACE: Final = re.compile(
@@ -53,7 +50,7 @@ def require_storable(text: str) -> None:
 async def describe(conn: db.Connection, text: str, view: str = "inventory") -> list[psycopg.Column]:
     """Return the columns of a query, without reading a row.
 
-    If it reads from a resource type, raise `query_failed` with the right query on `view`.
+    If a missing relation is named like a resource type, raise `query_failed` with the remedy.
     """
     query = f"{_START}{cut_end(text)}\n) as q limit 0"
     try:
@@ -61,23 +58,32 @@ async def describe(conn: db.Connection, text: str, view: str = "inventory") -> l
             # Only the protocol of prepared statements refuses a second statement.
             cursor = await conn.execute(query.encode(), prepare=True)
     except psycopg.errors.UndefinedTable as exc:
-        if resource_type := await _find_meant_type(conn, exc):
-            advice = _USE_A_VIEW.format(view=view, type=resource_type)
+        if advice := await _advise_view(conn, exc, view):
             raise describe_error(exc, text, advice) from exc
         raise
     return cursor.description or []
 
 
-async def _find_meant_type(conn: db.Connection, exc: psycopg.Error) -> str | None:
-    """Return the resource type that a missing relation is, or resembles."""
-    name = re.search(r'(\w+)"', exc.diag.message_primary or "")
+async def _advise_view(conn: db.Connection, exc: psycopg.Error, view: str) -> str | None:
+    """Return how to query the resource type that a missing relation is, or resembles."""
+    name = re.search(r'(types\.)?(\w+)"', exc.diag.message_primary or "")
     if name is None:
         return None
     try:
-        nearest: str | None = await db.fetch_value(conn, "select kl.nearest_type(%s)", (name[1],))
+        cursor = await conn.execute(
+            "select meant, kl.typed_view(meant) from kl.nearest_type(%s) as meant", (name[2],)
+        )
     except psycopg.Error:  # the statement's own error matters more
         return None
-    return nearest
+    [(meant, typed_view)] = await cursor.fetchall()
+    if meant is None:
+        return "an administrator creates the typed views with: kld views" if name[1] else None
+    query = f"select address, properties from {view} where type = '{meant}'"  # noqa: S608 - advice
+    if view != "inventory":
+        return f"resource types are not tables, so use: {query}"
+    if typed_view:
+        return f"the view of the type {meant} is {typed_view}"
+    return f"the type {meant} has no view yet; create it with `kld views {meant}`, or use: {query}"
 
 
 async def avoid_rescans(conn: db.Connection, query: str) -> None:
@@ -225,6 +231,8 @@ def describe_error(exc: psycopg.Error, text: str, advice: str | None = None) -> 
         message += "; narrow the query, or raise KL_QUERY_SECONDS (on the server, if you use one)"
     elif advice := advice or describe_odd_space(text):
         message += f"; {advice}"
+    elif isinstance(exc, psycopg.errors.UndefinedColumn) and TYPED_PREFIX in text:
+        message += "; type_attributes lists the columns of typed views, in typed_column"
     details: dict[str, Any] = {"sqlstate": exc.sqlstate, "hint": exc.diag.message_hint}
     if position := exc.diag.statement_position:
         before = text[: int(position) - 1 - (0 if EXPLAIN.match(text) else len(_START))]

@@ -158,6 +158,7 @@ def _print_next_steps(ctx: click.Context, source: str) -> None:
         f"\nThe mirror has {count(totals['states'], 'state')} with"
         f" {count(totals['objects'], 'object')}{accounts}.\n"
         f"Query:   kl query '{_QUERY}'\n"
+        "Views:   run kld views, to get a view with typed columns for each resource type\n"
         f"Web UI:  {web}"
     )
 

@@ -281,7 +281,8 @@ def import_(ctx: click.Context, file: BinaryIO) -> None:
 
     FILE is the output of terraform providers schema -json, or - for standard input. Attributes that
     a schema knows and does not call sensitive become visible in all states, and this cannot be
-    undone. It needs state:write for the whole installation.
+    undone. kld views takes its columns from these schemas, too. The import needs state:write for
+    the whole installation.
 
     Examples:
       kl provider import schemas.json

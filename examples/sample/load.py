@@ -12,6 +12,7 @@ from typing import Final
 
 from examples.sample.recording import BUCKET, replay
 from pyengine import db, embedded, install, settings
+from pyengine._typed_views import renew_views
 from pyengine.errors import KilolockError
 
 _INTRODUCTION: Final = """
@@ -51,6 +52,7 @@ async def _prepare(data_dir: Path) -> bool:
             # After Ctrl-C, asyncio only stops at the next await. So no state is left half loaded.
             with _private_server(data_dir) as url:
                 replay(url)
+            await renew_views(postgresql.conninfo(embedded.SUPERUSER))
         async with await db.connect(postgresql.conninfo("kl_server")) as conn:
             return bool(await db.fetch_value(conn, _HAS_SAMPLE, [f"{BUCKET}/"]))
 

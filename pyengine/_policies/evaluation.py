@@ -16,7 +16,7 @@ from pyengine._policies.messages import (
     Policy,
     PolicyResult,
 )
-from pyengine._policies.statements import require_policy
+from pyengine._policies.statements import PLANNED_VIEWS, find_views_read, require_policy
 from pyengine.errors import KilolockError
 from pyengine.places import Places
 from pyengine.query import QueryDoor
@@ -43,14 +43,6 @@ _UNREAD_STATES: Final = """
         and gap.affects_present and gap.cause not in ('encrypted', 'no schema', 'old Terraform')
     group by gap.cause
     order by gap.cause
-"""
-_HAS_READ_PLANNED_VIEW: Final = """
-    select exists (
-        select from pg_locks as held
-        where held.pid = pg_backend_pid() and held.relation in (
-            'kl.planned_resources'::regclass, 'kl.planned_changes'::regclass
-        )
-    )
 """
 _SELECTS_DATA_SOURCES: Final = re.compile(r"\bmode\s*(=|in\s*\()\s*'data'", re.IGNORECASE)
 
@@ -101,7 +93,7 @@ async def find_gaps(door: QueryDoor, statement: str, environment: str) -> list[s
             await conn.execute(
                 f"prepare policy as {_statements.cut_end(statement)}".encode(), prepare=True
             )
-            sees_plans = await db.fetch_value(conn, _HAS_READ_PLANNED_VIEW)
+            sees_plans = not PLANNED_VIEWS.isdisjoint(await find_views_read(conn))
         warnings = await _statements.find_gaps(conn, statement, environment)
     if not sees_plans:
         warnings.append(

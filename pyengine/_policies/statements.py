@@ -8,6 +8,16 @@ import psycopg
 from pyengine import _statements, db
 from pyengine.errors import KilolockError
 
+PLANNED_VIEWS: Final = frozenset({"planned_resources", "planned_changes"})
+# Every typed view reads this one.
+_TYPED_OBJECTS: Final = "typed_objects"
+_VIEWS_READ: Final = """
+    select view.relname
+    from pg_locks as held
+    join pg_class as view on view.oid = held.relation
+    where held.pid = pg_backend_pid()
+        and view.relnamespace in ('kl'::regnamespace, 'kl_internal'::regnamespace)
+"""
 _COLUMNS: Final = ("state_name", "address", "message")
 _COMMENTS: Final = ("SQL_COMMENT", "C_COMMENT")
 _WRITES: Final = ("INSERT", "UPDATE", "DELETE_P", "MERGE", "INTO", "SHARE")
@@ -15,7 +25,7 @@ _OPEN, _CLOSE, _SEMICOLON = "ASCII_40", "ASCII_41", "ASCII_59"
 
 
 async def require_policy(conn: db.Connection, statement: str) -> None:
-    """Raise `query_refused` or `query_failed`, unless a statement selects the three columns."""
+    """Raise `query_refused` or `query_failed`, unless a statement can be a policy."""
     _statements.require_storable(statement)
     try:
         columns = await _statements.describe(conn, statement, "planned_resources")
@@ -32,6 +42,19 @@ async def require_policy(conn: db.Connection, statement: str) -> None:
                 f"the result {problem} the column {column}; a policy returns state_name, address"
                 " and message",
             )
+    views = await find_views_read(conn)
+    if _TYPED_OBJECTS in views and PLANNED_VIEWS.isdisjoint(views):
+        raise _refused(
+            statement,
+            "a typed view has only stored objects, so this policy would never see a plan; read"
+            " planned_resources with a condition on type",
+        )
+
+
+async def find_views_read(conn: db.Connection) -> set[str]:
+    """Return our views and tables that the transaction has read, also through a user's views."""
+    cursor = await conn.execute(_VIEWS_READ)
+    return {name for (name,) in await cursor.fetchall()}
 
 
 def _refused(statement: str, reason: str) -> KilolockError:

@@ -21,6 +21,7 @@ from server.commands.policies import policy
 from server.commands.rules import rule
 from server.commands.tokens import token
 from server.commands.usage import describe_usage_error
+from server.commands.views import views
 
 
 def main(args: Sequence[str] | None = None) -> None:
@@ -75,6 +76,7 @@ kld.add_command(rule)
 kld.add_command(policy)
 kld.add_command(workspace)
 kld.add_command(environment)
+kld.add_command(views)
 kld.add_command(doctor)
 kld.add_command(backup)
 kld.add_command(restore)

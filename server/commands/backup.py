@@ -15,6 +15,7 @@ from typing import IO, Final
 import click
 
 from pyengine import db, install, programs
+from pyengine._typed_views import restore_views
 from pyengine.embedded import SUPERUSER, embedded
 from pyengine.errors import KilolockError
 from pyengine.install import format_1
@@ -132,6 +133,7 @@ async def _restore(settings: Settings, file: Path) -> tuple[int, tuple[str, ...]
         # This grants all privileges, and installs the functions of this release.
         migrate = install.migrate_embedded(server) if server else install.migrate(conninfo)
         warnings = (await migrate).warnings
+        warnings += tuple(await restore_views(conn))
         return await _verify(conn), warnings
 
 

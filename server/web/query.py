@@ -38,7 +38,9 @@ _GROUPS: Final = {
 }
 _OTHERS: Final = "Contents"
 _ATTRIBUTES: Final = """\
-select path, json_type, objects, objects_set, objects_masked, expression
+select
+    typed_view, typed_column, sql_type,
+    path, json_type, objects, objects_set, objects_masked, expression
 from type_attributes
 where type = '{}'
 order by path"""

@@ -22,7 +22,7 @@ declare
         'incomplete_notices', 'query_notices', 'inventory_at', 'inventory_gaps', 'list_findings',
         'begin_check', 'list_policies', 'policy_rows', 'run_policy', 'unchecked_values',
         'count_unmanaged', 'list_unmanaged', 'list_unmanaged_rules', 'unmanaged_gaps',
-        'name_notices', 'nearest_type',
+        'name_notices', 'nearest_type', 'typed_view',
         'drift_history', 'known_path', 'list_current_drift'  -- names of format 1
     ];
     v_for_secrets constant text[] := array['reveal'];
@@ -48,6 +48,16 @@ begin
         where d.classid = 'pg_rewrite'::regclass and d.refclassid = 'pg_proc'::regclass
             and v.relnamespace in ('kl'::regnamespace, 'kl_internal'::regnamespace)
             and p.pronamespace in ('kl'::regnamespace, 'kl_internal'::regnamespace)
+
+        union
+
+        -- The same for the typed views, which may be created later (typed_views/typed_values.sql).
+        select format('grant execute on function %s to kl_server, kl_analyst', object.signature)
+        from kl_internal.deployed_objects as object
+        where object.schema = 'kl_internal' and object.name in (
+            'block_field', 'as_boolean', 'as_numeric', 'as_text', 'as_jsonb', 'as_text_array',
+            'unreadable_columns'
+        )
 
         union
 

@@ -150,7 +150,7 @@ def test_a_mistake_in_a_condition_is_named(server, condition, warning):
         ("select properties ->> 'colur' from inventory", "the nearest name is colour"),
         (
             "select properties -> 'policy' -> 'Statement' from inventory",
-            "if it holds JSON, read (properties #>> '{policy}')::jsonb",
+            "if it holds JSON, read nullif(properties #>> '{policy}', '(sensitive value)')::jsonb",
         ),
         (
             "select from inventory where properties ->> 'https_traffic_only_enabled' = 'false'",

@@ -25,7 +25,7 @@ LATEST = "b86680a"  # the quick tests upgrade only this release
 RELEASES = sorted(path.name.partition(".")[0] for path in RECORDS.glob("*.json.xz"))
 # Every CI run tests these on each PostgreSQL, with users' views, and from a backup.
 FULLY_TESTED = (FORMAT_1, LATEST)
-# It upgrades these once. Each ended a round of changes to the stored data.
+# It upgrades these once. Each is the last release with its format of stored data.
 FORMATS = (
     *FULLY_TESTED,
     FORMAT_2,

@@ -59,7 +59,7 @@ comment on column kl.inventory.arn is 'The attribute arn, masked.';
 comment on column kl.inventory.attributes is
 'The attributes as Terraform stored them, with secrets masked.';
 comment on column kl.inventory.properties is
-'The attributes without nulls and empty strings, so that an unset argument is null.';
+'The attributes without nulls and empty strings. An unset list or block can still be [].';
 comment on column kl.inventory.account is
 'The AWS account, Azure subscription or Google project. Null if it is not known.';
 comment on column kl.inventory.region is

@@ -5,7 +5,10 @@ select
     counted.type, kl_internal.dotted_path(counted.steps) as path,
     coalesce(counted.json_type, 'unknown') as json_type, counted.objects, counted.objects_set,
     counted.objects_masked,
-    kl_internal.reading_expression(counted.steps, counted.json_type) as expression
+    kl_internal.reading_expression(array[counted.type], counted.steps, counted.json_type)
+        as expression,
+    'types.' || quote_ident(view.name) as typed_view, quote_ident(shown.name) as typed_column,
+    shown.sql_type
 from (
     select
         object.type, jsonb_build_array(field.key) || field.below as steps,
@@ -31,7 +34,12 @@ from (
         then kl_internal.is_attribute(object.type, jsonb_build_array(field.key) || field.below)
         else true
     end
-) as counted;
+) as counted
+left join kl_internal.typed_views as view on view.type = counted.type
+left join kl_internal.typed_columns as shown
+    on shown.type = counted.type
+    and to_jsonb(shown.keys)
+        = jsonb_path_query_array(counted.steps, '$[*] ? (@.type() == "string")');
 
 comment on view kl.type_attributes is
 'One row for each type and attribute path in kl.inventory, with the expression that reads it.
@@ -49,7 +57,13 @@ comment on column kl.type_attributes.objects_set is
 comment on column kl.type_attributes.objects_masked is
 'The number of objects in which it is masked, as a whole or in part.';
 comment on column kl.type_attributes.expression is
-'The SQL that reads it from a row of kl.inventory.';
+'The SQL that reads it from a row of kl.inventory. A number is numeric, or null if it is masked. A
+field of a block that can repeat is an array of all its values: compare it with VALUE = any (...).';
+comment on column kl.type_attributes.typed_view is
+'The typed view of the type, such as types.aws_instance. Null until kld views has created it.';
+comment on column kl.type_attributes.typed_column is
+'The attribute''s column in that view. Null if it has none, as in a block that can repeat.';
+comment on column kl.type_attributes.sql_type is 'The type of that column.';
 
 -- Inlined.
 create or replace function kl_internal.value_summary(p_value jsonb)
@@ -119,21 +133,4 @@ begin
             and jsonb_typeof(p_steps -> (step.no - 1)) = 'string'
     );
 end;
-$$;
-
--- Lists and maps are read as JSON, and other values as text.
-create or replace function kl_internal.reading_expression(p_steps jsonb, p_json_type text)
-returns text
-language sql immutable parallel safe
-set search_path = pg_catalog, pg_temp
-as $$
-    select format(
-        'properties %s%s %L',
-        case jsonb_array_length(p_steps) when 1 then '->' else '#>' end,
-        case when p_json_type in ('array', 'object') then '' else '>' end,
-        case jsonb_array_length(p_steps)
-            when 1 then p_steps ->> 0
-            else array(select jsonb_array_elements_text(p_steps))::text
-        end
-    );
 $$;

@@ -34,6 +34,7 @@ declare
     v_states  uuid[];
     v_objects kl_internal.object_group[];
 begin
+    p_reads := kl_internal.as_inventory_reads(p_reads);
     -- Elsewhere, as in kl.outputs, the column type may mean something else.
     if p_reads -> 'types' <> '[]' and p_reads -> 'sources' ?| v_typed
         and not p_reads -> 'sources' ? 'outputs'
@@ -130,6 +131,9 @@ begin
     if v_mistake is not null then
         return next v_mistake;
     elsif p_path @> '{"is_clear": true}' then
+        if p_path @> '{"is_null_test": true}' then
+            return query select kl_internal.describe_null_test(p_path, p_objects, p_state_ids);
+        end if;
         if kl_internal.strings_of(p_path -> 'types') is null then
             p_objects := kl_internal.count_uneven(p_path, p_objects, p_state_ids);
         end if;

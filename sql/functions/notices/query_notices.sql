@@ -15,7 +15,8 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
     v_read      constant text[] := kl_internal.relations_read();
-    v_sources   constant text[] := array(select jsonb_array_elements_text(p_reads -> 'sources'));
+    v_reads     constant jsonb := kl_internal.as_inventory_reads(p_reads);
+    v_sources   constant text[] := array(select jsonb_array_elements_text(v_reads -> 'sources'));
     v_columns   constant text[] := array(select jsonb_array_elements_text(p_reads -> 'columns'));
     -- The text does not show what a user's own view or function reads.
     v_is_opaque constant boolean := p_reads is null or kl_internal.has_own_code(v_read, v_sources);
@@ -26,7 +27,8 @@ declare
         else v_sources && '{state_versions, state_history, resource_timeline}'
             or v_columns && '{first_seen_at, changed_at}'
             or 'created_at' = any (v_columns) and v_sources && '{states, resources, outputs}'
-            or v_has_rows and v_sources && '{states, resources, inventory, inventory_at}'
+            -- Not v_sources, because a typed view has no times.
+            or v_has_rows and p_reads -> 'sources' ?| '{states, resources, inventory, inventory_at}'
     end;
     v_has_runs  constant boolean := v_read && '{kl.apply_runs, kl.failed_applies, kl.resource_runs}'
         or v_columns && '{run_id, create_run_id}' and v_sources && '{
@@ -35,10 +37,10 @@ declare
     v_states    text[];
     v_types     text[];
 begin
-    return query select kl.name_notices(p_reads, p_environment);
+    return query select kl.name_notices(v_reads, p_environment);
     if not v_is_opaque then
         select focus.states, focus.types into v_states, v_types
-        from kl_internal.query_focus(p_reads, v_has_ages) as focus;
+        from kl_internal.query_focus(v_reads, v_has_ages) as focus;
     end if;
     if current_setting('kl.periods_checked', true) = 'on' then
         if v_is_opaque or v_sources && '{inventory_history, resource_history, resource_changes}'
@@ -56,7 +58,7 @@ begin
         from kl_internal.describe_gaps(
             v_subject, p_environment,
             case when not v_is_opaque
-                then kl_internal.attributes_read(v_sources, v_columns, p_reads)
+                then kl_internal.attributes_read(v_sources, v_columns, v_reads)
             end,
             v_has_ages, v_states, v_types
         ) as gap (words);
@@ -93,9 +95,10 @@ states whose drift or runs are unknown, for outdated mirrors, for the states wit
 their root module, and for each row of kl.unmanaged_gaps.
 p_environment: as for kl.incomplete_notices.
 p_reads: what the statement names, as kl query passes it: {"sources", "columns", "attributes",
-"whole_documents", "whole_rows", "scans", "types", "paths"}. Without it, the statement may have read
-any column, and no name is checked. The causes of kl.incomplete_states are left out if the
-transaction has read that view. Call it once, because its own reads count in a further call.
+"whole_documents", "whole_rows", "scans", "types", "paths", "typed_paths"}. Without it, the
+statement may have read any column, and no name is checked. The causes of kl.incomplete_states are
+left out if the transaction has read that view. Call it once, because its own reads count in a
+further call.
 Raises: KL101, KL102, KL206.';
 
 create or replace function kl.query_notice(p_environment text default null)

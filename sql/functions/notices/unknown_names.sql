@@ -137,21 +137,20 @@ begin
         and kl_internal.is_known_attribute(v_steps ->> 0, p_state_ids, p_has_data_sources)
     then
         return null;
+    elsif v_result.outcome = 'list' then
+        return kl_internal.describe_missing_index(p_path, v_result.depth, v_types, p_objects);
     elsif p_has_past and v_result.outcome = 'lacking' then
         if kl_internal.had_path(v_named, v_steps, v_result.depth) then
             return null;
         end if;
     end if;
-    return kl_internal.describe_mistake(
-        v_named, v_steps, v_result.depth, v_result.outcome, v_result.blocks
-    );
+    return kl_internal.describe_mistake(p_path, v_result.depth, v_result.outcome, v_result.blocks);
 end;
 $$;
 
 -- p_depth: the number of steps that were right. p_blocks: the blocks that lack the next one.
 create or replace function kl_internal.describe_mistake(
-    p_types   text[],
-    p_steps   jsonb,
+    p_path    jsonb,
     p_depth   integer,
     p_outcome text,
     p_blocks  jsonb
@@ -161,29 +160,27 @@ language plpgsql immutable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_steps  constant text[] := kl_internal.strings_of(p_steps);
-    v_whole  constant text := kl_internal.dotted_path(p_steps);
-    v_parent constant text := kl_internal.dotted_path(p_steps, p_depth);
+    v_steps  constant jsonb := p_path -> 'steps';
+    v_keys   constant text[] := kl_internal.strings_of(v_steps);
+    v_whole  constant text := kl_internal.dotted_path(v_steps);
+    v_parent constant text := kl_internal.dotted_path(v_steps, p_depth);
 begin
-    if p_outcome = 'list' then
-        return format(
-            '%s is a list, so %s finds nothing; add an index, as in properties #>> %L',
-            v_parent, v_whole, v_steps[:p_depth] || '{0}' || v_steps[p_depth + 1:]
-        );
-    elsif p_outcome = 'single' then
+    if p_outcome = 'single' then
         return format(
             '%s is a single value, so %s finds nothing; if it holds JSON, read'
-                ' (properties #>> %L)::jsonb',
-            v_parent, v_whole, v_steps[:p_depth]
+                ' nullif(%I #>> %L, ''(sensitive value)'')::jsonb',
+            v_parent, v_whole, coalesce(p_path ->> 'column', 'properties'),
+            v_keys[coalesce((p_path ->> 'column_depth')::integer, 0) + 1:p_depth]
         );
-    elsif p_depth > 0 and jsonb_typeof(p_steps -> p_depth) = 'number' then
+    elsif p_depth > 0 and jsonb_typeof(v_steps -> p_depth) = 'number' then
         return format('%s is no list, so %s finds nothing; remove the index', v_parent, v_whole);
     end if;
     return format(
-        'no object%s has the attribute %s; %s', ' of ' || kl_internal.first_names(p_types),
-        kl_internal.dotted_path(p_steps, p_depth + 1),
+        'no object%s has the attribute %s; %s',
+        ' of ' || kl_internal.first_names(kl_internal.strings_of(p_path -> 'types')),
+        kl_internal.dotted_path(v_steps, p_depth + 1),
         coalesce(
-            'the nearest name is ' || kl_internal.nearest_name(v_steps[p_depth + 1], array(
+            'the nearest name is ' || kl_internal.nearest_name(v_keys[p_depth + 1], array(
                 select distinct jsonb_object_keys(block)
                 from jsonb_array_elements(p_blocks) as block
             )),

@@ -1,5 +1,5 @@
 -- The rule: an argument refers to another object of the same state and provider configuration if it
--- equals that object's id or name, and a word of the argument's name ends that object's type:
+-- equals that object's id or name, and the argument's name has the last word of that object's type:
 --
 --     argument              value    object with that name
 --     bucket                shop     aws_s3_bucket.files        a reference

@@ -16,8 +16,8 @@ comment on view kl.resource_references is
 'One row for each attribute that contains the identifier of another managed object, in any state.
 
 A bare name counts within one state and provider configuration, if it is the other object''s id or
-name, and a word of the argument ends that object''s type, as with bucket or QueueName. Masked
-values are not matched.';
+name, and the argument''s name contains the last word of that object''s type. For example, QueueName
+can refer to an aws_sqs_queue. Masked values are not matched.';
 comment on column kl.resource_references.state_id is
 'The state of the object that has the attribute.';
 comment on column kl.resource_references.state_name is

@@ -1,0 +1,174 @@
+-- A typed view, types.TYPE, is kl.inventory for one type, with a column for each attribute.
+-- Only kld views and kld restore call these functions, as kl_owner, so no request ever runs DDL.
+
+-- Create the view of a type, or add the columns that it lacks. Each call needs its own transaction,
+-- because a replaced view stays locked until the commit.
+-- outcome: created, extended, unchanged, "no schema", or skipped. Raises: KL001.
+create or replace function kl_internal.renew_typed_view(
+    p_type       text,
+    out outcome  text,
+    out warnings text[]
+)
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set jit = off
+as $$
+declare
+    v_view    constant kl_internal.typed_views :=
+        (p_type, kl_internal.usable_name(p_type), kl_internal.included_types(p_type));
+    v_untyped constant text[] := kl_internal.untyped_attributes(v_view.included_types);
+    v_before  text;
+    v_exists  boolean;
+begin
+    warnings := '{}';
+    if not exists (select from kl_internal.known_types(v_view.included_types, 'id')) then
+        outcome := 'no schema';
+        return;
+    elsif v_view.name is null then
+        raise invalid_name using message = 'the name is unusable for a view; query inventory';
+    end if;
+
+    lock table kl_internal.typed_views in share row exclusive mode;  -- two commands take turns
+    perform kl_internal.prepare_types_schema();
+    v_before := kl_internal.typed_view_query(p_type);
+    v_exists := to_regclass(format('types.%I', v_view.name)) is not null;
+    if v_exists and v_before is null then
+        raise duplicate_table using message = format(
+            'types.%I exists, but kld views did not create it; rename it', v_view.name
+        );
+    end if;
+
+    insert into kl_internal.typed_views values (v_view.*)
+    on conflict (type) do update set included_types = excluded.included_types;
+    warnings := array(select kl_internal.add_typed_columns(v_view));
+    if v_untyped <> '{}' then
+        warnings := warnings || format(
+            'no column for %s, because an older kl imported no types; repeat kl provider import',
+            kl_internal.first_names(v_untyped)
+        );
+    end if;
+
+    -- Replacing a view can cancel the queries on a replica, even if nothing changes.
+    if v_exists and v_before = kl_internal.typed_view_query(p_type) then
+        outcome := 'unchanged';
+    else
+        perform kl_internal.write_typed_view(v_view);
+        outcome := case when v_exists then 'extended' else 'created' end;
+    end if;
+exception
+    when lock_not_available then
+        outcome := 'skipped';
+        warnings := array['the view is busy, because a transaction uses it; repeat the command'];
+    -- Besides the two above: an administrator has altered the view, or given it another owner.
+    when invalid_name or duplicate_table or invalid_table_definition or wrong_object_type
+        or insufficient_privilege
+    then
+        outcome := 'skipped';
+        warnings := array[sqlerrm];
+end;
+$$;
+
+-- The owner of a schema can replace anything in it, and so forge an audit. Raises: KL001.
+create or replace function kl_internal.prepare_types_schema()
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_owner constant name := (
+        select pg_get_userbyid(schema.nspowner)
+        from pg_namespace as schema
+        where schema.nspname = 'types'
+    );
+begin
+    if v_owner is null and not has_database_privilege(current_database(), 'create') then
+        raise exception using
+            errcode = 'KL001', detail = '{}',
+            message = format(
+                'cannot create the schema types; the owner of the database must run: grant create'
+                    ' on database %I to kl_owner', current_database()
+            );
+    elsif v_owner is null then
+        create schema types;
+        comment on schema types is 'One view for each resource type. kld views adds missing ones.';
+    elsif v_owner <> 'kl_owner' then
+        raise exception using
+            errcode = 'KL001', detail = '{}',
+            message = format(
+                'the schema types belongs to the role %s, not to kl_owner; rename it, and run:'
+                    ' kld views', v_owner
+            );
+    end if;
+    if not has_schema_privilege('kl_analyst', 'types', 'usage') then
+        grant usage on schema types to kl_analyst, kl_server;
+    end if;
+end;
+$$;
+
+create or replace function kl_internal.write_typed_view(p_view kl_internal.typed_views)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '100ms'  -- further queries of the view would queue behind us
+as $$
+declare
+    v_name   constant text := format('types.%I', p_view.name);
+    v_column record;
+begin
+    execute format(
+        'create or replace view %s as %s', v_name, kl_internal.typed_view_query(p_view.type)
+    );
+    execute format('grant select on %s to kl_analyst, kl_server', v_name);
+    execute format('comment on view %s is %L', v_name, format(
+        'The rows of kl.inventory of the type %s.', array_to_string(p_view.included_types, ' or ')
+    ));
+    for v_column in
+        select shown.name, format('The attribute %s.', array_to_string(shown.keys, '.')) as comment
+        from kl_internal.typed_columns as shown
+        where shown.type = p_view.type and shown.name <> array_to_string(shown.keys, '__')
+        union all
+        select '_unreadable', 'The columns whose value is masked, or does not fit the column.'
+    loop
+        execute format('comment on column %s.%I is %L', v_name, v_column.name, v_column.comment);
+    end loop;
+end;
+$$;
+
+-- The query of a recorded view, or null. typed_values.sql has everything that it uses.
+create or replace function kl_internal.typed_view_query(p_type text)
+returns text
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_columns constant text := (
+        select string_agg(
+            format(
+                ', kl_internal.as_%s(%s) as %I', replace(shown.sql_type, '[]', '_array'),
+                case cardinality(shown.keys)
+                    when 1 then format('object.properties -> %L', shown.keys[1])
+                    else format('kl_internal.block_field(object.properties, %L)', shown.keys)
+                end,
+                shown.name
+            ),
+            '' order by shown.no
+        )
+        from kl_internal.typed_columns as shown
+        where shown.type = p_type
+    );
+begin
+    return (
+        select format(
+            'select object.state_name, object.address, object.account, object.region, object.tags,'
+                ' object.state_id as _state_id, object.type as _type,'
+                ' object.deposed_key as _deposed_key,'
+                ' kl_internal.unreadable_columns(%L, object.properties) as _unreadable%s'
+                ' from kl_internal.typed_objects as object where object.type = any (%L)',
+            view.type, v_columns, view.included_types
+        )
+        from kl_internal.typed_views as view
+        where view.type = p_type
+    );
+end;
+$$;

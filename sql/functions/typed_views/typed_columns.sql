@@ -1,0 +1,139 @@
+-- Record the columns that a view lacks, and return a warning for each attribute that it cannot show
+-- as the schemas say. Analysts' own views depend on the recorded columns, so those never change.
+create or replace function kl_internal.add_typed_columns(p_view kl_internal.typed_views)
+returns setof text
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_max_columns constant integer := 1500;  -- PostgreSQL allows 1,600
+    v_count       integer := (
+        select count(*) from kl_internal.typed_columns as shown where shown.type = p_view.type
+    );
+    v_wanted      record;
+    v_omitted     text[] := '{}';
+begin
+    for v_wanted in
+        select wanted.*, shown.sql_type as shown_type
+        from kl_internal.wanted_columns(p_view.included_types) as wanted
+        left join kl_internal.typed_columns as shown
+            on shown.type = p_view.type and shown.name = wanted.name and shown.keys = wanted.keys
+        order by cardinality(wanted.keys), wanted.keys collate "C"
+    loop
+        if v_wanted.shown_type is null then
+            insert into kl_internal.typed_columns (type, name, no, sql_type, keys, steps)
+            select
+                p_view.type, v_wanted.name, v_count + 1, v_wanted.sql_type, v_wanted.keys,
+                v_wanted.steps
+            where v_wanted.name is not null and v_count < v_max_columns
+            on conflict do nothing;
+            if found then
+                v_count := v_count + 1;
+            else
+                v_omitted := v_omitted || left(array_to_string(v_wanted.keys, '.'), 100);
+            end if;
+        elsif v_wanted.shown_type not in ('jsonb', v_wanted.sql_type) then
+            return next format(
+                'the provider''s releases disagree on the type of %s. The column stays %s: other'
+                    ' values are null, and _unreadable names the column; read them from inventory',
+                v_wanted.name, v_wanted.shown_type
+            );
+        end if;
+    end loop;
+    if v_omitted <> '{}' then
+        return next format(
+            'no column for %s, because the name is unusable or taken, or the view has %s'
+                ' attributes; read them from inventory',
+            kl_internal.first_names(v_omitted), v_max_columns
+        );
+    end if;
+end;
+$$;
+
+-- The columns that all known releases call for: one for each attribute, and one for each field of a
+-- single block. Without a limit of three levels, some types would exceed PostgreSQL's columns.
+create or replace function kl_internal.wanted_columns(p_types text[])
+returns table (name text, sql_type text, keys text[], steps jsonb)
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    return query
+    with recursive fields (keys, steps, type) as (
+        select '{}'::text[], '[]'::jsonb, release from kl_internal.known_types(p_types) as release
+        union all
+        select
+            block.keys || member.key,
+            block.steps || case jsonb_typeof(block.type)
+                when 'array' then jsonb_build_array(0, member.key)
+                else jsonb_build_array(member.key)
+            end,
+            member.value
+        from fields as block
+        cross join lateral kl_internal.members(coalesce(block.type -> 0, block.type)) as member
+        where cardinality(block.keys) < 3 and member.key is not null
+    )
+    select
+        kl_internal.column_name(field.keys),
+        case
+            when every(field.type = '"bool"') then 'boolean'
+            when every(field.type = '"number"') then 'numeric'
+            when every(field.type = '"string"') then 'text'
+            when every(field.type = '["string"]') then 'text[]'
+            else 'jsonb'
+        end,
+        field.keys, (array_agg(field.steps order by field.steps))[1]
+    from fields as field
+    where field.keys <> '{}'
+    group by field.keys;
+end;
+$$;
+
+-- Our other columns start with an underscore, which no usable name does. Inlined.
+create or replace function kl_internal.column_name(p_keys text[])
+returns text
+language sql stable
+as $$
+    select case
+        when p_keys in ('{state_name}', '{address}', '{account}', '{region}', '{tags}')
+            then p_keys[1] || '_'
+        else kl_internal.usable_name(array_to_string(p_keys, '__'))
+    end;
+$$;
+
+-- The name for a view or a column, or null if it has characters that no provider uses. PostgreSQL
+-- would cut it after 63 bytes, where similar names differ, so a digest replaces its middle.
+create or replace function kl_internal.usable_name(p_name text)
+returns text
+language plpgsql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if p_name !~ '^[A-Za-z0-9][A-Za-z0-9_-]*$' then
+        return null;
+    elsif length(p_name) <= 63 then
+        return p_name;
+    end if;
+    return concat_ws(
+        '_', left(p_name, 24), left(kl_internal.text_digest(p_name)::text, 6), right(p_name, 31)
+    );
+end;
+$$;
+
+-- The attributes that only an import knows which has stored no types, as kl before 0.13.1 did.
+create or replace function kl_internal.untyped_attributes(p_types text[])
+returns text[]
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    return array(
+        select jsonb_object_keys(jsonb_array_elements(known.shapes))
+        from kl_internal.type_shapes as known
+        where known.type = any (p_types) and known.mode = 'managed' and known.is_imported
+        except
+        select jsonb_object_keys(release) from kl_internal.known_types(p_types) as release
+        order by 1
+    );
+end;
+$$;

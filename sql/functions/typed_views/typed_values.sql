@@ -1,0 +1,124 @@
+-- What the typed views read. They depend only on the objects in this file, so an upgrade can change
+-- kl.inventory, or how a value is converted, without replacing them. In return, no release may
+-- remove one of these objects, or change its signature. grants.sql lists the functions.
+
+-- A view has a hundred columns, and each would decompress the properties again. The empty path does
+-- so once, and the barrier keeps the planner from copying that expression into each column.
+create or replace view kl_internal.typed_objects
+with (security_barrier)
+as
+select
+    object.state_id, object.state_name, object.address, object.deposed_key, object.type,
+    object.account, object.region, object.tags, object.properties #> '{}' as properties
+from kl.inventory as object;
+
+-- A field of single blocks. Depending on the provider's release, such a block is an object, or a
+-- list of one. A masked block masks its fields. If a block repeats, or is some other value, the
+-- result is JSON's null, which no member of the properties can be.
+create or replace function kl_internal.block_field(p_properties jsonb, p_keys text[])
+returns jsonb
+language plpgsql immutable parallel safe cost 5
+as $$
+declare
+    v_value jsonb := p_properties -> p_keys[1];
+    v_key   text;
+begin
+    foreach v_key in array p_keys[2:] loop
+        if jsonb_typeof(v_value) = 'array' and v_value -> 1 is null then
+            v_value := nullif(v_value -> 0, 'null');
+        end if;
+        if jsonb_typeof(v_value) = 'object' then
+            v_value := v_value -> v_key;
+        elsif v_value is null or v_value = '"(sensitive value)"' then
+            return v_value;
+        else
+            return 'null';
+        end if;
+    end loop;
+    return v_value;
+end;
+$$;
+
+-- Each conversion returns null for a value of another type, and never fails. Those in SQL are
+-- inlined, and name their argument once, so that it is computed once.
+create or replace function kl_internal.as_boolean(p_value jsonb)
+returns boolean
+language sql immutable parallel safe
+as $$
+    select case p_value when 'true' then true when 'false' then false end;
+$$;
+
+create or replace function kl_internal.as_numeric(p_value jsonb)
+returns numeric
+language sql immutable parallel safe
+as $$
+    select jsonb_path_query_first(p_value, 'strict $ ? (@.type() == "number")')::numeric;
+$$;
+
+create or replace function kl_internal.as_text(p_value jsonb)
+returns text
+language sql immutable parallel safe
+as $$
+    select jsonb_path_query_first(p_value, 'strict $ ? (@.type() == "string")') #>> '{}';
+$$;
+
+-- [{}] is not null: it is a block that the configuration has, such as none {} in a firewall rule.
+create or replace function kl_internal.as_jsonb(p_value jsonb)
+returns jsonb
+language sql immutable parallel safe
+as $$
+    select nullif(nullif(nullif(p_value, '[]'), '{}'), 'null');
+$$;
+
+create or replace function kl_internal.as_text_array(p_value jsonb)
+returns text[]
+language plpgsql immutable strict parallel safe cost 5
+as $$
+begin
+    if jsonb_typeof(p_value) <> 'array' or p_value = '[]'
+        or p_value @? 'strict $[*] ? (@.type() != "string" && @.type() != "null")'
+    then
+        return null;
+    end if;
+    return array(select jsonb_array_elements_text(p_value));
+end;
+$$;
+
+-- The columns of a view that do not show an object's whole value: it has a mask, is abbreviated, or
+-- does not fit the column.
+create or replace function kl_internal.unreadable_columns(p_type text, p_properties jsonb)
+returns text[]
+language plpgsql stable parallel safe
+security definer  -- analysts call it through views, and may not call its helpers
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set jit = off
+as $$
+declare
+    v_is_hidden constant jsonpath :=
+        'strict $.** ? (@ == "(sensitive value)" || @ starts with "(abbreviated ")';
+begin
+    return array(
+        select field.name
+        from (
+            select shown.name, shown.no, shown.sql_type, case
+                when jsonb_typeof(p_properties) <> 'object' then 'null'  -- masked as a whole
+                when cardinality(shown.keys) = 1 then p_properties -> shown.keys[1]
+                when p_properties -> shown.keys[1] <> '[]'
+                    then kl_internal.block_field(p_properties, shown.keys)
+            end as value
+            from kl_internal.typed_columns as shown
+            where shown.type = p_type
+            offset 0  -- reads each value once
+        ) as field
+        where field.value not in ('[]', '{}') and (field.value @? v_is_hidden or case field.sql_type
+            when 'boolean' then jsonb_typeof(field.value) <> 'boolean'
+            when 'numeric' then jsonb_typeof(field.value) <> 'number'
+            when 'text' then jsonb_typeof(field.value) <> 'string'
+            when 'text[]' then kl_internal.as_text_array(field.value) is null
+            else field.value = 'null'
+        end)
+        order by field.no
+    );
+end;
+$$;

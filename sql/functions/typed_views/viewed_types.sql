@@ -1,0 +1,86 @@
+-- The types whose views kld views renews. Without a pattern, these are the types that the states
+-- have, and those that already have a view. In a pattern, * stands for any characters.
+create or replace function kl_internal.viewed_types(p_pattern text)
+returns setof text
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set jit = off
+as $$
+declare
+    v_like  constant text := replace(regexp_replace(p_pattern, '[%_\\]', '\\\&', 'g'), '*', '%');
+    v_types text[] := array(select distinct object.type from kl.inventory as object);
+begin
+    v_types := v_types || array(
+        select pair.type from kl_internal.type_synonyms as pair where pair.synonym = any (v_types)
+        union
+        select view.type from kl_internal.typed_views as view
+    );
+    if p_pattern is not null then
+        v_types := v_types || array(
+            select known.type from kl_internal.type_shapes as known where known.mode = 'managed'
+            union
+            select cached.type from kl_internal.resource_schemas as cached
+        );
+    end if;
+    return query
+    select distinct candidate.type
+    from unnest(v_types) as candidate (type)
+    where p_pattern is null or candidate.type like v_like;
+end;
+$$;
+
+-- Types that manage the same objects, with the same attributes. kl_internal.object_kind is too wide
+-- for this: it also joins the Linux and Windows types of Azure.
+create or replace view kl_internal.type_synonyms (type, synonym) as
+values
+    ('aws_lb', 'aws_alb'),
+    ('aws_lb_listener', 'aws_alb_listener'),
+    ('aws_lb_listener_certificate', 'aws_alb_listener_certificate'),
+    ('aws_lb_listener_rule', 'aws_alb_listener_rule'),
+    ('aws_lb_target_group', 'aws_alb_target_group'),
+    ('aws_lb_target_group_attachment', 'aws_alb_target_group_attachment'),
+    ('aws_network_acl', 'aws_default_network_acl'),
+    ('aws_route_table', 'aws_default_route_table'),
+    ('aws_s3_object', 'aws_s3_bucket_object'),
+    ('aws_security_group', 'aws_default_security_group'),
+    ('aws_subnet', 'aws_default_subnet'),
+    ('aws_vpc', 'aws_default_vpc'),
+    ('aws_vpc_dhcp_options', 'aws_default_vpc_dhcp_options');
+
+-- The types whose objects a view has. Every default VPC is a VPC, but not the other way round.
+create or replace function kl_internal.included_types(p_type text)
+returns text[]
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select p_type || array(
+        select pair.synonym from kl_internal.type_synonyms as pair where pair.type = p_type
+        union all
+        select pair.type
+        from kl_internal.type_synonyms as pair
+        where pair.synonym = p_type and not starts_with(p_type, 'aws_default_')
+    );
+$$;
+
+create or replace function kl.typed_view(p_type text)
+returns text
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    perform kl_internal.require_permission('state:view');
+    return (
+        select relation.oid::regclass::text
+        from kl_internal.typed_views as view
+        join pg_class as relation on relation.relname = view.name::name
+        where view.type = p_type and relation.relnamespace = to_regnamespace('types')
+            and relation.relowner = 'kl_owner'::regrole
+    );
+end;
+$$;
+
+comment on function kl.typed_view(text) is
+'Return the name of the typed view of a resource type, such as types.aws_instance.
+
+Null until kld views has created it. The name of a type with more than 63 characters is shortened.
+Raises: KL101, KL102.';
