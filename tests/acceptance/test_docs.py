@@ -22,6 +22,7 @@ from tests.support.pages import PAGES, ROOT, blocks
 from tests.support.reader import Reader, reading
 from tests.support.service import Server, running_server
 from tests.support.terraform import programs
+from tests.support.typed_views import renew
 
 LOCK = lock_info("0a9d7c9e-1111-2222-3333-444444444444", Who="alice@ci")
 BIG_STATE = f"{ROOT}/examples/big-state/generate.py"
@@ -71,9 +72,11 @@ def test_tutorial(tmp_path: Path, start: str) -> None:
 @pytest.mark.slow
 def test_query(reader: Reader, server: Server) -> None:
     sample.add_prod(server)
+    renew(server.database)
     with socket.socket() as free:
         free.bind(("127.0.0.1", 0))
         reader.here["--sql-port 5433"] = f"--sql-port {free.getsockname()[1]}"
+    reader.read("docs/query/query-warnings.md")
     reader.read("docs/query/sql-queries.md")
 
 

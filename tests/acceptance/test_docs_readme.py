@@ -56,10 +56,10 @@ def bucket(reader, monkeypatch):
 
 def test_readme(reader, server, bucket):
     def serve_sample():
-        reader.here[". .venv/bin/activate"] = "export KL_DATA_DIR=~/data"
-        reader.run("KL_DATA_DIR=~/data python -m examples.sample.load", must_succeed=True)
+        reader.run("export KL_DATA_DIR=~/data; python -m examples.sample.load", must_succeed=True)
 
     def enter_old_repository():
+        assert "aws_db_instance.orders" in reader.run('kl query "$(cat risky-databases.sql)"')
         _install_provider(reader)
         _fill_bucket(reader, bucket)
 

@@ -15,6 +15,7 @@ from tests.support.pages import ROOT
 from tests.support.questions import QUESTIONS
 from tests.support.reader import reading
 from tests.support.service import running_server
+from tests.support.typed_views import compare_with_documents, renew
 
 pytestmark = pytest.mark.slow
 
@@ -43,6 +44,7 @@ def loaded(newest_cluster):
     with newest_cluster.clone() as database:
         with running_server(database) as server:
             replay(server.url)
+        assert "Warning" not in renew(database)
         yield database
 
 
@@ -80,6 +82,16 @@ def test_the_recording_is_small():
 
 def test_its_page(reader):
     reader.read("docs/start/sample.md")
+
+
+def test_the_page_on_typed_views(reader):
+    reader.administrate()
+    reader.run(f"export KL_QUERY_URL='{reader.database.conninfo('kl_query')}'")
+    reader.read("docs/query/typed-views.md")
+
+
+def test_every_column_of_its_typed_views(server):
+    assert compare_with_documents(server) > 800
 
 
 def test_each_page_of_the_web_ui_has_content_and_no_warning(server):
