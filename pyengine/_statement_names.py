@@ -165,7 +165,7 @@ def find_typed_paths(nodes: Sequence[Placed], scans: Sequence[Scan]) -> list[Nam
     """
     if not any(_is_typed(scan.source) for scan in scans):
         return []
-    starred = _starred_views(nodes)
+    starred, checked = _starred_views(nodes), _checked_columns(nodes)
     named: list[NamedPath] = []
     for node, parents in nodes:
         if name := _column_name(node):
@@ -185,6 +185,7 @@ def find_typed_paths(nodes: Sequence[Placed], scans: Sequence[Scan]) -> list[Nam
                 types=None,
                 states=item.required("state_name"),
                 is_clear=True,
+                reports_masks=path.steps[0] not in checked,
             )
             if _is_typed(item.source) and found not in named:
                 named.append(found)
@@ -193,6 +194,15 @@ def find_typed_paths(nodes: Sequence[Placed], scans: Sequence[Scan]) -> list[Nam
 
 def _is_typed(source: str | None) -> bool:
     return source is not None and source.startswith(TYPED_PREFIX)
+
+
+def _checked_columns(nodes: Sequence[Placed]) -> set[Step | None]:
+    """Return the columns whose masks a statement handles itself: 'NAME' = any (_unreadable)."""
+    return {
+        constant_of(node.lexpr)
+        for node, _ in nodes
+        if isinstance(node, ast.A_Expr) and _column_name(node.rexpr) == "_unreadable"
+    }
 
 
 def _starred_views(nodes: Sequence[Placed]) -> list[_Item]:

@@ -232,7 +232,10 @@ def describe_error(exc: psycopg.Error, text: str, advice: str | None = None) -> 
     elif advice := advice or describe_odd_space(text):
         message += f"; {advice}"
     elif isinstance(exc, psycopg.errors.UndefinedColumn) and TYPED_PREFIX in text:
-        message += "; type_attributes lists the columns of typed views, in typed_column"
+        message += (
+            "; type_attributes lists the columns of typed views. For an attribute of a newer"
+            " provider, run kl provider import, and then kld views"
+        )
     details: dict[str, Any] = {"sqlstate": exc.sqlstate, "hint": exc.diag.message_hint}
     if position := exc.diag.statement_position:
         before = text[: int(position) - 1 - (0 if EXPLAIN.match(text) else len(_START))]

@@ -1,6 +1,7 @@
 """Create and extend the typed views. sql/functions/typed_views decides what they contain."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import AsyncIterator, Iterable, Sequence
+from contextlib import asynccontextmanager
 from typing import Any, Literal
 
 import psycopg
@@ -21,10 +22,9 @@ class Renewal(Struct, frozen=True):
 async def renew_views(conninfo: str, patterns: Sequence[str] = ()) -> list[Renewal]:
     """Renew the views of the types that match a pattern, or else of those in use."""
     async with await db.connect(conninfo, application_name="kld views", stateless=True) as conn:
-        if await install.status(conn) in ("absent", "older"):
-            raise KilolockError(
-                "invalid_configuration", "the database lacks this release; first run: kld migrate"
-            )
+        async with _owner_transaction(conn):
+            if await install.status(conn) in ("absent", "older"):
+                raise _not_installed()
         types: set[str] = set()
         for pattern in patterns or (None,):
             found = await _as_owner(conn, "select kl_internal.viewed_types(%s)", pattern)
@@ -62,14 +62,28 @@ async def _renew_each(conn: db.Connection, types: Iterable[str]) -> list[Renewal
 
 async def _as_owner(conn: db.Connection, query: str, *values: object) -> list[tuple[Any, ...]]:
     """Run a query in a transaction of its own."""
+    async with _owner_transaction(conn):
+        cursor = await conn.execute(query.encode(), values)
+        return await cursor.fetchall()
+
+
+@asynccontextmanager
+async def _owner_transaction(conn: db.Connection) -> AsyncIterator[None]:
     with db.translated():
         async with conn.transaction():
             await db.apply_settings(conn)
             try:
                 await conn.execute("set local role kl_owner")
+            except psycopg.errors.InvalidParameterValue:  # there is no such role
+                raise _not_installed() from None
             except psycopg.errors.InsufficientPrivilege:
                 raise KilolockError(
                     "forbidden", "kld views needs the role that may run kld migrate"
                 ) from None
-            cursor = await conn.execute(query.encode(), values)
-            return await cursor.fetchall()
+            yield
+
+
+def _not_installed() -> KilolockError:
+    return KilolockError(
+        "invalid_configuration", "the database lacks this release; first run: kld migrate"
+    )

@@ -157,8 +157,8 @@ def _print_next_steps(ctx: click.Context, source: str) -> None:
     click.echo(
         f"\nThe mirror has {count(totals['states'], 'state')} with"
         f" {count(totals['objects'], 'object')}{accounts}.\n"
-        f"Query:   kl query '{_QUERY}'\n"
         "Views:   run kld views, to get a view with typed columns for each resource type\n"
+        f"Query:   kl query '{_QUERY}'\n"
         f"Web UI:  {web}"
     )
 

@@ -1224,6 +1224,8 @@ create table kl_internal.typed_columns (
     -- orders the columns
     no        integer not null,
     sql_type  text not null,
+    -- the releases disagreed on the type when it was added
+    is_mixed  boolean not null,
     -- identify the attribute: {metadata_options,http_tokens}
     keys      text[] not null,
     -- the same with indexes: ["metadata_options", 0, "http_tokens"]

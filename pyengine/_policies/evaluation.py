@@ -16,7 +16,12 @@ from pyengine._policies.messages import (
     Policy,
     PolicyResult,
 )
-from pyengine._policies.statements import PLANNED_VIEWS, find_views_read, require_policy
+from pyengine._policies.statements import (
+    PLANNED_VIEWS,
+    TYPED_OBJECTS,
+    find_views_read,
+    require_policy,
+)
 from pyengine.errors import KilolockError
 from pyengine.places import Places
 from pyengine.query import QueryDoor
@@ -93,9 +98,14 @@ async def find_gaps(door: QueryDoor, statement: str, environment: str) -> list[s
             await conn.execute(
                 f"prepare policy as {_statements.cut_end(statement)}".encode(), prepare=True
             )
-            sees_plans = not PLANNED_VIEWS.isdisjoint(await find_views_read(conn))
+            views = await find_views_read(conn)
         warnings = await _statements.find_gaps(conn, statement, environment)
-    if not sees_plans:
+    if TYPED_OBJECTS in views:
+        warnings.append(
+            "a typed view lacks the objects that a plan creates, and has the old values of the"
+            " others; read the values that this policy judges from planned_resources"
+        )
+    if PLANNED_VIEWS.isdisjoint(views):
         warnings.append(
             "this policy cannot stop any plan, because it reads neither planned_resources nor"
             " planned_changes; kl check lists its violations only once they are stored"

@@ -10,7 +10,7 @@ from pyengine.errors import KilolockError
 
 PLANNED_VIEWS: Final = frozenset({"planned_resources", "planned_changes"})
 # Every typed view reads this one.
-_TYPED_OBJECTS: Final = "typed_objects"
+TYPED_OBJECTS: Final = "typed_objects"
 _VIEWS_READ: Final = """
     select view.relname
     from pg_locks as held
@@ -43,7 +43,7 @@ async def require_policy(conn: db.Connection, statement: str) -> None:
                 " and message",
             )
     views = await find_views_read(conn)
-    if _TYPED_OBJECTS in views and PLANNED_VIEWS.isdisjoint(views):
+    if TYPED_OBJECTS in views and PLANNED_VIEWS.isdisjoint(views):
         raise _refused(
             statement,
             "a typed view has only stored objects, so this policy would never see a plan; read"

@@ -56,7 +56,7 @@ begin
         from kl_internal.deployed_objects as object
         where object.schema = 'kl_internal' and object.name in (
             'block_field', 'as_boolean', 'as_numeric', 'as_text', 'as_jsonb', 'as_text_array',
-            'unreadable_columns'
+            'as_mixed_jsonb', 'unreadable_columns'
         )
 
         union

@@ -22,6 +22,7 @@ create table kl_internal.typed_columns (
     name      text not null,
     no        integer not null,  -- orders the columns
     sql_type  text not null,
+    is_mixed  boolean not null,  -- the releases disagreed on the type when it was added
     keys      text[] not null,  -- identify the attribute: {metadata_options,http_tokens}
     steps     jsonb not null,  -- the same with indexes: ["metadata_options", 0, "http_tokens"]
     constraint typed_columns_pkey primary key (type, name),

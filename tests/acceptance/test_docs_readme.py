@@ -57,6 +57,7 @@ def bucket(reader, monkeypatch):
 def test_readme(reader, server, bucket):
     def serve_sample():
         reader.run("export KL_DATA_DIR=~/data; python -m examples.sample.load", must_succeed=True)
+        reader.run("cd")
 
     def enter_old_repository():
         assert "aws_db_instance.orders" in reader.run('kl query "$(cat risky-databases.sql)"')

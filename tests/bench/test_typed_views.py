@@ -44,8 +44,8 @@ _QUERIES = {
 }
 
 
-@pytest.mark.parametrize("objects", sizes(20_000, larger=[200_000]))
-def test_time_of_typed_views(quiet_cluster, results, objects):
+def test_time_of_typed_views(quiet_cluster, results):
+    objects = max(sizes(20_000, larger=[200_000]))
     with quiet_cluster.clone() as database:
         for number in range(objects // 500):
             put(database, f"s{number}", real_aws.document(500, f"s{number}"))

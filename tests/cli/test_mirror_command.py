@@ -341,6 +341,7 @@ def test_a_mirror_and_its_first_query_need_no_server(mirror, kl):
         patch.setenv("KL_DATA_DIR", str(directory / "data"))
         done = kl("mirror", "source")
         assert "kld serve" in done.lines[-1], done.err
+        assert "kld views" in done.lines[-3]
         assert "slow" not in done.err
         assert b"terraform_data" in kl("query", done.lines[-2].split("'")[1]).out
 

@@ -60,6 +60,10 @@ def server(cluster):
             server.backend(name).post(state(1, box)).raise_for_status()
         kinds = ("aws_alb", "aws_vpc", "aws_default_vpc", "aws_s3_bucket_object")
         network = [block(kind, {"id": kind}) for kind in kinds]
+        network[0]["instances"][0] |= {
+            "attributes": {"id": "aws_alb", "tags": {"owner": "hidden"}},
+            "sensitive_attributes": [[{"type": "get_attr", "value": "tags"}]],
+        }
         lookup = block("aws_vpc", {"id": "looked up"}, mode="data")
         server.backend("network").post(state(1, *network, lookup)).raise_for_status()
         unknown = old_state(58, block("corp_widget", {"id": "w"}))
@@ -113,6 +117,10 @@ def test_values(server, name, values, unreadable):
     assert select(server, f"select _unreadable {box}") == [(unreadable,)]
 
 
+def test_masked_tags_are_named(server):
+    assert select(server, "select _unreadable from types.aws_lb") == [(["tags", "tags_"],)]
+
+
 def test_postgresql_rejects_a_typo(server):
     with pytest.raises(psycopg.errors.UndefinedColumn):
         select(server, "select from types.aws_lb where not intrnal")
@@ -153,6 +161,7 @@ def test_the_warnings_of_inventory_remain(server, query, words):
     "query",
     [
         "select * from types.aws_vpc",
+        "select open or 'open' = any (_unreadable) from types.acme_box where state_name = 'masked'",
         "select name from types.acme_box where state_name = 'masked'",
         "select from types.acme_box where state_name = 'full' and open and type = 'A'",
         "select from types.acme_box where state_name = 'empty' and zones is null",
@@ -197,7 +206,10 @@ def test_the_list_of_attributes_names_the_columns(server):
     ("source", "words"),
     [
         ("types.aws_vpc", "this policy would never see a plan"),
-        ("planned_resources where resource_id in (select id from types.aws_vpc)", "Added"),
+        (
+            "planned_resources where resource_id in (select id from types.aws_vpc)",
+            "has the old values",
+        ),
     ],
 )
 def test_a_policy_must_read_the_plan(server, tmp_path, source, words):
@@ -211,5 +223,5 @@ def test_a_policy_must_read_the_plan(server, tmp_path, source, words):
 def test_every_column_of_a_real_state(newest_cluster):
     with newest_cluster.clone() as database, running_server(database) as server:
         server.backend("real").post(real_aws.document(428, "real")).raise_for_status()
-        assert "Warning" not in renew(database)
+        assert "no view" not in renew(database)
         assert compare_with_documents(server) > 3000

@@ -71,6 +71,15 @@ def test_columns_are_only_added_and_keep_their_types(viewed):
     assert rows(viewed, "table public.own", role="postgres") == [(7,)]
 
 
+def test_one_condition_finds_the_objects_of_releases_that_disagree(database):
+    values = {"old": False, "new": "false", "safe": "true", "other": "007"}
+    clusters = [block("aws_redshift_cluster", {"encrypted": values[name]}, name) for name in values]
+    put(database, "data", state(1, *clusters))
+    assert "disagree on the type of encrypted, so the column is jsonb" in renew(database)
+    query = "select count(*) from types.aws_redshift_cluster where encrypted = 'false'"
+    assert rows(database, query, role="kl_query") == [(2,)]
+
+
 def test_an_unchanged_view_is_not_replaced(viewed):
     before = rows(viewed, RULE_VERSION)
     assert "1 unchanged" in renew(viewed)

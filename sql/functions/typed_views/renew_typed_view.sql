@@ -145,7 +145,11 @@ declare
     v_columns constant text := (
         select string_agg(
             format(
-                ', kl_internal.as_%s(%s) as %I', replace(shown.sql_type, '[]', '_array'),
+                ', kl_internal.as_%s(%s) as %I',
+                case
+                    when shown.is_mixed then 'mixed_jsonb'
+                    else replace(shown.sql_type, '[]', '_array')
+                end,
                 case cardinality(shown.keys)
                     when 1 then format('object.properties -> %L', shown.keys[1])
                     else format('kl_internal.block_field(object.properties, %L)', shown.keys)
@@ -163,7 +167,8 @@ begin
             'select object.state_name, object.address, object.account, object.region, object.tags,'
                 ' object.state_id as _state_id, object.type as _type,'
                 ' object.deposed_key as _deposed_key,'
-                ' kl_internal.unreadable_columns(%L, object.properties) as _unreadable%s'
+                ' kl_internal.unreadable_columns(%L, object.properties, object.has_hidden_tags)'
+                ' as _unreadable%s'
                 ' from kl_internal.typed_objects as object where object.type = any (%L)',
             view.type, v_columns, view.included_types
         )

@@ -21,16 +21,22 @@ begin
         order by cardinality(wanted.keys), wanted.keys collate "C"
     loop
         if v_wanted.shown_type is null then
-            insert into kl_internal.typed_columns (type, name, no, sql_type, keys, steps)
+            insert into kl_internal.typed_columns (type, name, no, sql_type, is_mixed, keys, steps)
             select
-                p_view.type, v_wanted.name, v_count + 1, v_wanted.sql_type, v_wanted.keys,
-                v_wanted.steps
+                p_view.type, v_wanted.name, v_count + 1, v_wanted.sql_type, v_wanted.is_mixed,
+                v_wanted.keys, v_wanted.steps
             where v_wanted.name is not null and v_count < v_max_columns
             on conflict do nothing;
-            if found then
-                v_count := v_count + 1;
-            else
+            if not found then
                 v_omitted := v_omitted || left(array_to_string(v_wanted.keys, '.'), 100);
+                continue;
+            end if;
+            v_count := v_count + 1;
+            if v_wanted.is_mixed then
+                return next format(
+                    'the provider''s releases disagree on the type of %s, so the column is jsonb',
+                    v_wanted.name
+                );
             end if;
         elsif v_wanted.shown_type not in ('jsonb', v_wanted.sql_type) then
             return next format(
@@ -53,7 +59,7 @@ $$;
 -- The columns that all known releases call for: one for each attribute, and one for each field of a
 -- single block. Without a limit of three levels, some types would exceed PostgreSQL's columns.
 create or replace function kl_internal.wanted_columns(p_types text[])
-returns table (name text, sql_type text, keys text[], steps jsonb)
+returns table (name text, sql_type text, is_mixed boolean, keys text[], steps jsonb)
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
@@ -75,15 +81,19 @@ begin
     )
     select
         kl_internal.column_name(field.keys),
-        case
-            when every(field.type = '"bool"') then 'boolean'
-            when every(field.type = '"number"') then 'numeric'
-            when every(field.type = '"string"') then 'text'
-            when every(field.type = '["string"]') then 'text[]'
-            else 'jsonb'
-        end,
+        case count(distinct mapped.sql_type) when 1 then min(mapped.sql_type) else 'jsonb' end,
+        count(distinct mapped.sql_type) > 1,
         field.keys, (array_agg(field.steps order by field.steps))[1]
     from fields as field
+    cross join lateral (
+        select case field.type
+            when '"bool"' then 'boolean'
+            when '"number"' then 'numeric'
+            when '"string"' then 'text'
+            when '["string"]' then 'text[]'
+            else 'jsonb'
+        end
+    ) as mapped (sql_type)
     where field.keys <> '{}'
     group by field.keys;
 end;

@@ -9,7 +9,9 @@ with (security_barrier)
 as
 select
     object.state_id, object.state_name, object.address, object.deposed_key, object.type,
-    object.account, object.region, object.tags, object.properties #> '{}' as properties
+    object.account, object.region, object.tags, object.properties #> '{}' as properties,
+    object.tags_status in ('masked', 'unknown')
+        or strpos(object.tags::text, '(sensitive value)') > 0 as has_hidden_tags
 from kl.inventory as object;
 
 -- A field of single blocks. Depending on the provider's release, such a block is an object, or a
@@ -39,7 +41,7 @@ begin
 end;
 $$;
 
--- Each conversion returns null for a value of another type, and never fails. Those in SQL are
+-- Each conversion returns null for a value of another type, and never fails. The common ones are
 -- inlined, and name their argument once, so that it is computed once.
 create or replace function kl_internal.as_boolean(p_value jsonb)
 returns boolean
@@ -70,6 +72,19 @@ as $$
     select nullif(nullif(nullif(p_value, '[]'), '{}'), 'null');
 $$;
 
+-- For a column on whose type the releases disagree. One stores false where another stores "false",
+-- and an audit must find both. So such a string is converted, as Terraform would convert it.
+create or replace function kl_internal.as_mixed_jsonb(p_value jsonb)
+returns jsonb
+language sql immutable parallel safe
+as $$
+    select case
+        when p_value #>> '{}' ~ '^(true|false|-?(0|[1-9][0-9]{0,30})([.][0-9]{1,30})?)$'
+            then (p_value #>> '{}')::jsonb
+        when p_value not in ('[]', '{}', 'null') then p_value
+    end;
+$$;
+
 create or replace function kl_internal.as_text_array(p_value jsonb)
 returns text[]
 language plpgsql immutable strict parallel safe cost 5
@@ -86,7 +101,11 @@ $$;
 
 -- The columns of a view that do not show an object's whole value: it has a mask, is abbreviated, or
 -- does not fit the column.
-create or replace function kl_internal.unreadable_columns(p_type text, p_properties jsonb)
+create or replace function kl_internal.unreadable_columns(
+    p_type            text,
+    p_properties      jsonb,
+    p_has_hidden_tags boolean
+)
 returns text[]
 language plpgsql stable parallel safe
 security definer  -- analysts call it through views, and may not call its helpers
@@ -98,7 +117,7 @@ declare
     v_is_hidden constant jsonpath :=
         'strict $.** ? (@ == "(sensitive value)" || @ starts with "(abbreviated ")';
 begin
-    return array(
+    return case when p_has_hidden_tags then array['tags'] end || array(
         select field.name
         from (
             select shown.name, shown.no, shown.sql_type, case

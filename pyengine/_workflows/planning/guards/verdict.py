@@ -56,7 +56,7 @@ class Guard(Enum):
     OTHER_INPUTS = "would have another state, or other files or variables, than the review"
     STILL_READ = "would destroy a root that another one reads"
     NOT_SKIPPED = (
-        "has a revert that cannot be left out, or only reverts that the user may have meant"
+        "mixes a revert with your own change, or consists of reverts that you may have intended"
     )
     OUTSIDE_SCOPE = "needs a change outside its scope"
     REVERT = "reverts another actor's apply, whose edits this checkout lacks"
