@@ -233,8 +233,8 @@ def describe_error(exc: psycopg.Error, text: str, advice: str | None = None) -> 
         message += f"; {advice}"
     elif isinstance(exc, psycopg.errors.UndefinedColumn) and TYPED_PREFIX in text:
         message += (
-            "; type_attributes lists the columns of typed views. For an attribute of a newer"
-            " provider, run kl provider import, and then kld views"
+            "; type_attributes lists the columns of typed views. A block that can repeat is one"
+            " jsonb column. An attribute of a newer provider needs kl provider import and kld views"
         )
     details: dict[str, Any] = {"sqlstate": exc.sqlstate, "hint": exc.diag.message_hint}
     if position := exc.diag.statement_position:

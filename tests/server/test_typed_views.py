@@ -58,7 +58,7 @@ def server(cluster):
                 marks = [[{"type": "get_attr", "value": key}] for key in values]
                 box["instances"][0]["sensitive_attributes"] = marks
             server.backend(name).post(state(1, box)).raise_for_status()
-        kinds = ("aws_alb", "aws_vpc", "aws_default_vpc", "aws_s3_bucket_object")
+        kinds = ("aws_alb", "aws_vpc", "aws_default_vpc", "aws_s3_bucket_object", "kubernetes_pod")
         network = [block(kind, {"id": kind}) for kind in kinds]
         network[0]["instances"][0] |= {
             "attributes": {"id": "aws_alb", "tags": {"owner": "hidden"}},
@@ -68,7 +68,7 @@ def server(cluster):
         server.backend("network").post(state(1, *network, lookup)).raise_for_status()
         unknown = old_state(58, block("corp_widget", {"id": "w"}))
         server.backend("legacy").post(unknown, source="import").raise_for_status()
-        assert "7 created" in renew(database)
+        assert "9 created" in renew(database)
         yield server
 
 
@@ -130,7 +130,7 @@ def test_postgresql_rejects_a_typo(server):
     ("view", "ids"),
     [
         ("aws_lb", ["aws_alb"]),
-        ("aws_s3_object", ["aws_s3_bucket_object"]),
+        ("kubernetes_pod_v1", ["kubernetes_pod"]),
         ("aws_vpc", ["aws_default_vpc", "aws_vpc"]),
         ("aws_default_vpc", ["aws_default_vpc"]),
     ],

@@ -45,7 +45,19 @@ values
     ('aws_security_group', 'aws_default_security_group'),
     ('aws_subnet', 'aws_default_subnet'),
     ('aws_vpc', 'aws_default_vpc'),
-    ('aws_vpc_dhcp_options', 'aws_default_vpc_dhcp_options');
+    ('aws_vpc_dhcp_options', 'aws_default_vpc_dhcp_options'),
+    ('kubernetes_daemon_set_v1', 'kubernetes_daemonset')
+union all
+-- The other pairs, such as kubernetes_ingress and kubernetes_ingress_v1, have different attributes.
+select 'kubernetes_' || kind.name || '_v1', 'kubernetes_' || kind.name
+from unnest('{
+    api_service, cluster_role, cluster_role_binding, config_map, csi_driver,
+    default_service_account, deployment, endpoints, ingress_class, job, limit_range,
+    mutating_webhook_configuration, namespace, network_policy, persistent_volume,
+    persistent_volume_claim, pod, pod_disruption_budget, priority_class, replication_controller,
+    resource_quota, role, role_binding, secret, service, service_account, stateful_set,
+    storage_class, validating_webhook_configuration
+}'::text[]) as kind (name);
 
 -- The types whose objects a view has. Every default VPC is a VPC, but not the other way round.
 create or replace function kl_internal.included_types(p_type text)
