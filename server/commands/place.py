@@ -80,7 +80,7 @@ class _Environment(Struct):
     cls=KldCommand,
     epilog=examples(
         "kld environment place acme/production \\",
-        "  --database-url postgresql://kld@db2.example.com/kilolock",
+        "  --database-url postgresql://kilolock@db2.example.com/kilolock",
     ),
 )
 @data_dir_option

@@ -226,13 +226,13 @@ def test_scaling(reader: Reader, server: Server, newest_cluster: Cluster) -> Non
     for name in ("app", "db", "net"):
         server.backend(f"{prefix}/{name}").post(state(1, resource("a")))
     with newest_cluster.empty_database() as other, newest_cluster.empty_database() as cloud:
-        for machine, database, login in (
-            ("primary", server.database, "kl_server"),
-            ("replica", server.database, "kl_server"),
-            ("db2", other, "postgres"),
-            ("cloud", cloud, "postgres"),
+        for role_at_host, database, login in (
+            ("kld@primary", server.database, "kl_server"),
+            ("kld@replica", server.database, "kl_server"),
+            ("kilolock@db2", other, "postgres"),
+            ("kilolock@cloud", cloud, "postgres"),
         ):
-            url = f"postgresql://kld@{machine}.example.com/kilolock"
+            url = f"postgresql://{role_at_host}.example.com/kilolock"
             reader.here[url] = f"'{database.conninfo(login)}'"
         before = {
             "several-databases": reader.administrate,
