@@ -95,13 +95,13 @@ def cut(
     configuration: Configuration,
     statements: Statements,
     scope: Scope,
-    held: AbstractSet[Node] = frozenset(),
+    pinned: AbstractSet[Node] = frozenset(),
     outputs: Iterable[Node] = (),
 ) -> Cut:
     """Cut a configuration to a scope. Raises FallbackError.
 
-    `held` has the dependencies whose pending changes the plan must leave out. Each of the root
-    `outputs` is kept if it uses the scope, unless it would add a held node or too many others.
+    `pinned` has the dependencies whose pending changes the plan must leave out. Each of the root
+    `outputs` is kept if it uses the scope, unless it would add a pinned node or too many others.
     """
     if configuration.unreadable:
         raise FallbackError(f"{configuration.unreadable[0]} cannot be read")
@@ -117,7 +117,7 @@ def cut(
     addresses = _complete(configuration, statements, keep, scope)
     needed = set(keep)
     configuration.add_needs(keep, scope.nodes)
-    skipped = _add_outputs(configuration, keep, scope, held, outputs)
+    skipped = _add_outputs(configuration, keep, scope, pinned, outputs)
     everything = _complete(configuration, statements, keep, scope)
     _refuse_unsafe(configuration, keep, scope)
 
@@ -196,7 +196,7 @@ def _add_outputs(
     configuration: Configuration,
     keep: set[Node],
     scope: Scope,
-    held: AbstractSet[Node],
+    pinned: AbstractSet[Node],
     outputs: Iterable[Node],
 ) -> list[str]:
     """Keep the root outputs that use the scope. Return those that are left alone."""
@@ -207,7 +207,7 @@ def _add_outputs(
         if output in known or needs.isdisjoint(scope.nodes):
             continue
         more = needs - known
-        if len(more) > _OUTPUT_LIMIT or more & held:
+        if len(more) > _OUTPUT_LIMIT or more & pinned:
             skipped.append(output.name)
         else:
             keep |= needs

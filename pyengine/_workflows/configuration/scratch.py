@@ -43,11 +43,11 @@ class Scratch:
     """A cut configuration on disk. `data` is its TF_DATA_DIR."""
 
     def __init__(
-        self, configuration: Configuration, cut: Cut, held: AbstractSet[Node], directory: Path
+        self, configuration: Configuration, cut: Cut, pinned: AbstractSet[Node], directory: Path
     ) -> None:
         """Write the cut below a temporary directory. Raises FallbackError.
 
-        `held` has the dependencies with pending changes that the user did not ask for. They get
+        `pinned` has the dependencies with pending changes that the user did not ask for. They get
         `ignore_changes = all`, so that the plan does not update them.
         """
         self._configuration, self._keep = configuration, cut.keep
@@ -79,7 +79,7 @@ class Scratch:
             self.copy_of(module).mkdir(parents=True, exist_ok=True)
             for file in configuration.module(module).files:
                 (self.copy_of(module) / file.name).write_bytes(self._cut(module, file))
-        self._write_overrides(cut, held)
+        self._write_overrides(cut, pinned)
         self._write_data()
 
     def with_real_paths(self, output: bytes) -> bytes:
@@ -171,15 +171,15 @@ class Scratch:
                 text = quoted(self._configuration.module_path(module)).encode()
                 yield start, end, msgspec.json.encode(text.decode())[1:-1] if file.is_json else text
 
-    def _write_overrides(self, cut: Cut, held: AbstractSet[Node]) -> None:
+    def _write_overrides(self, cut: Cut, pinned: AbstractSet[Node]) -> None:
         """Write kl's additions: overrides, the cut modules' version limits, and provider stubs."""
         configuration = self._configuration
         texts: dict[tuple[str, str], list[str]] = {}
         unprotected = {node for node in cut.keep if cut.allows_destroy and node.kind == "resource"}
-        for node in sorted(cut.create_first | held | self.redirected | unprotected):
+        for node in sorted(cut.create_first | pinned | self.redirected | unprotected):
             lines = ["create_before_destroy = true"] if node in cut.create_first else []
             lines += ["prevent_destroy = false"] if node in unprotected else []
-            lines += ["ignore_changes = all"] if node in held else []
+            lines += ["ignore_changes = all"] if node in pinned else []
             lines = ["lifecycle {", *lines, "}"]
             if node in self.redirected:
                 lines = [f"working_dir = {quoted(str(configuration.directory))}"]

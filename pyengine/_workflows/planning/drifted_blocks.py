@@ -76,8 +76,8 @@ def plan_from(
     try:
         chosen, plan_flags = cut_with_flags(module, Scope(blocks), flags)
         _refuse_programs(module.configuration, chosen.keep)
-        held = {node for node in chosen.keep - blocks - drifted if node.kind == "resource"}
-        plan, has_stored_keys = _plan(module, chosen, held, starts, plan_flags, unknown)
+        pinned = {node for node in chosen.keep - blocks - drifted if node.kind == "resource"}
+        plan, has_stored_keys = _plan(module, chosen, pinned, starts, plan_flags, unknown)
     except FallbackError as exc:
         raise NoPlanError("its block cannot be planned alone", str(exc)) from exc
     except PlanTimeoutError as exc:
@@ -107,18 +107,18 @@ def plan_from(
 def _plan(
     module: MirroredModule,
     cut: Cut,
-    held: AbstractSet[Node],
+    pinned: AbstractSet[Node],
     starts: Overrides,
     flags: Sequence[str],
     unknown: AbstractSet[Node],
 ) -> tuple[Plan, bool]:
     """Return the plan, and whether some dependencies needed their stored instance keys."""
-    with module.scratch(replace(cut, keep=cut.keep - unknown), held, starts) as scratch:
+    with module.scratch(replace(cut, keep=cut.keep - unknown), pinned, starts) as scratch:
         scratch.make_unknown(cut.keep & unknown)
         try:
             return module.plan_changes(scratch, flags), False
         except PlanFailedError as exc:
-            stored = find_stored_keys(module, cut, held, unknown)
+            stored = find_stored_keys(module, cut, pinned, unknown)
             if stored.keys().isdisjoint(_find_failed(module.configuration, exc.output)):
                 raise
         for node, keys in stored.items():

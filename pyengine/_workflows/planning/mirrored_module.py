@@ -80,7 +80,7 @@ class MirroredModule:
 
     @contextmanager
     def scratch(
-        self, cut: Cut, held: AbstractSet[Node], values: Overrides | None = None
+        self, cut: Cut, pinned: AbstractSet[Node], values: Overrides | None = None
     ) -> Iterator[Scratch]:
         """Write a cut with its state. The files have secrets, and are deleted also on SIGTERM.
 
@@ -90,7 +90,7 @@ class MirroredModule:
         before = signal.signal(signal.SIGTERM, signal.default_int_handler)
         try:
             with tempfile.TemporaryDirectory(prefix="kl-") as temporary:
-                scratch = Scratch(self.configuration, cut, held, Path(temporary).resolve())
+                scratch = Scratch(self.configuration, cut, pinned, Path(temporary).resolve())
                 root = scratch.shadow.root
                 for link in root.glob(f"{STATE_FILE}*"):  # to old local states of the checkout
                     link.unlink()
@@ -99,7 +99,7 @@ class MirroredModule:
                 if self.workspace != "default":
                     root = root / f"{STATE_FILE}.d" / self.workspace
                     root.mkdir(parents=True)
-                if held or values:
+                if pinned or values:
                     nodes = cut.keep | cut.reads | cut.writes
                     (root / STATE_FILE).write_bytes(self._state_with(nodes, values or {}))
                 yield scratch

@@ -28,7 +28,7 @@ class PlainScope:
         """Keep the flags as they are, even those that narrow the plan."""
         self._root = root
         self.flags = list(request.flags)
-        self.held: set[Node] = set()
+        self.pinned: set[Node] = set()
 
     def cut(self) -> Cut:
         """Raise FallbackError: nothing is cut."""

@@ -2,7 +2,7 @@
 
 1. A strategy chooses the first scope (`plain`, `named`, `changed`).
 2. Terraform plans the cut configuration over a slice, or else the real directory (`rounds`).
-3. The strategy reads the plan. If it widens the scope or holds a dependency, Terraform plans again.
+3. The strategy reads the plan. If it widens the scope or pins a dependency, Terraform plans again.
 
 A mistake in kl's analysis ends in an error or in the fallback, never in a different plan.
 """
@@ -41,7 +41,7 @@ class Strategy(Protocol):
     """Chooses the scope of a plan, widens it between rounds, and reports on the result."""
 
     flags: list[str]  # for Terraform
-    held: set[Node]  # dependencies that must not change
+    pinned: set[Node]  # dependencies that must not change
 
     def cut(self) -> Cut:
         """Return the cut for the next round. Raises FallbackError."""
@@ -94,7 +94,7 @@ class Planner:
         """
         self.root, self._quiet, self._is_plain = root, quiet, is_plain
         self._has_reported = False
-        # The items, the writes and the held blocks of the previous round.
+        # The items, the writes and the pinned blocks of the previous round.
         self._announced: tuple[set[Node], ...] | None = None
         # The reason for planning the real directory instead of a cut. Once it is set, it applies to
         # all later rounds.
@@ -126,8 +126,8 @@ class Planner:
             try:
                 chosen = strategy.cut()
                 cut = skipped.leave_out(chosen) if skipped else chosen
-                self._announce_cut(cut, strategy.held)
-                return plan_cut(self.root, cut, strategy.held, flags(native=True), progress)
+                self._announce_cut(cut, strategy.pinned)
+                return plan_cut(self.root, cut, strategy.pinned, flags(native=True), progress)
             except FallbackError as reason:
                 if not strategy.drop_precautions():
                     self.fallback = str(reason)
@@ -136,20 +136,20 @@ class Planner:
                     raise
                 if not ((skipped and skipped.retry(exc.output)) or strategy.drop_shortcuts(chosen)):
                     raise
-        strategy.held.clear()  # the real files stay as they are
+        strategy.pinned.clear()  # the real files stay as they are
         args = flags(native=False)
         what = "planning with -target" if args != strategy.flags else "planning all blocks"
         if self.fallback != FULL_BY_CHOICE:
             self._announce(f"{what}, because {self.fallback}")
         return plan_directory(self.root, args, progress)
 
-    def _announce_cut(self, cut: Cut, held: set[Node]) -> None:
-        """Announce the first round, and a later one that has more blocks, or holds more."""
-        earlier, self._announced = self._announced, (cut.keep, cut.writes, set(held))
+    def _announce_cut(self, cut: Cut, pinned: set[Node]) -> None:
+        """Announce the first round, and a later one that has more blocks, or pins more."""
+        earlier, self._announced = self._announced, (cut.keep, cut.writes, set(pinned))
         if earlier is None:
             self._announce("running a scoped plan")
         elif not all(map(set.issubset, self._announced, earlier)):
-            how = "without the dependencies' changes" if held else "with a wider scope"
+            how = "without the dependencies' changes" if pinned else "with a wider scope"
             self._announce(f"planning again {how}")
 
     def _announce(self, message: str) -> None:

@@ -239,7 +239,7 @@ def _plan(root: Module, nodes: Sequence[Node], flags: Sequence[str]) -> list[_Ev
     configuration = root.configuration
     chosen, flags = cut_with_flags(root, Scope(frozenset(), also=frozenset(nodes)), flags)
     # A block that reads a resource gets the values in the state, not the planned ones.
-    held = {node for node in chosen.keep if node.kind == "resource"}
+    pinned = {node for node in chosen.keep if node.kind == "resource"}
     named = {f"kl_provider_{number}": node for number, node in enumerate(nodes)}
 
     def add_blocks(scratch: Scratch) -> dict[str, dict[str, Json]]:
@@ -247,11 +247,11 @@ def _plan(root: Module, nodes: Sequence[Node], flags: Sequence[str]) -> list[_Ev
         return add_resources(copy, named)
 
     if isinstance(root, MirroredModule):
-        with root.scratch(chosen, held) as scratch:
+        with root.scratch(chosen, pinned) as scratch:
             written = add_blocks(scratch)
             plan = msgspec.json.decode(root.plan(scratch, flags), type=_Plan)
     else:
-        with scratch_workplace(root, chosen, held, flags) as (workplace, scratch):
+        with scratch_workplace(root, chosen, pinned, flags) as (workplace, scratch):
             written = add_blocks(scratch)
             plan = _plan_and_erase(root, workplace)
     given = Variables(root.directory, flags).texts

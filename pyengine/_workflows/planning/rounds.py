@@ -136,16 +136,20 @@ def plan_plain(root: RootModule, flags: Sequence[str], progress: OnProgress) -> 
 
 
 def plan_cut(
-    root: RootModule, cut: Cut, held: AbstractSet[Node], flags: Sequence[str], progress: OnProgress
+    root: RootModule,
+    cut: Cut,
+    pinned: AbstractSet[Node],
+    flags: Sequence[str],
+    progress: OnProgress,
 ) -> Round:
     """Plan a cut configuration over a slice. Raises FallbackError and PlanFailedError.
 
-    `held` has the dependencies whose pending changes the plan must leave out.
+    `pinned` has the dependencies whose pending changes the plan must leave out.
     """
     flags = [*flags, *(f"-target={address}" for address in cut.targets)]
     if cut.is_probe:
         flags.append("-refresh=false")
-    with scratch_workplace(root, cut, held | cut.frozen, flags) as (workplace, scratch):
+    with scratch_workplace(root, cut, pinned | cut.frozen, flags) as (workplace, scratch):
         scratch_checks.before_plan(root.configuration, cut, scratch, flags)
         scratch.shadow.seal()  # so that kl's own files are never moved to the real directory
         _plan_until_files_agree(workplace, scratch, progress)
@@ -189,12 +193,12 @@ def _plan_until_files_agree(workplace: "Workplace", scratch: Scratch, progress: 
 
 @contextmanager
 def scratch_workplace(
-    root: RootModule, cut: Cut, held: AbstractSet[Node], flags: Sequence[str]
+    root: RootModule, cut: Cut, pinned: AbstractSet[Node], flags: Sequence[str]
 ) -> Iterator[tuple["Workplace", Scratch]]:
     """Write a cut configuration and create its slice. The files last until the `with` ends."""
     # Outside the checkout: a tool that walks the checkout must not find the shadow's links.
     with tempfile.TemporaryDirectory(prefix="kl-") as temporary:
-        scratch = Scratch(root.configuration, cut, held & cut.keep, Path(temporary).resolve())
+        scratch = Scratch(root.configuration, cut, pinned & cut.keep, Path(temporary).resolve())
         run = root.runs.new(cut)
         (scratch.data / RECORD).write_bytes(root.backend.for_slice(run.name))
         yield Workplace(root, run, flags, scratch), scratch

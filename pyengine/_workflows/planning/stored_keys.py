@@ -15,15 +15,15 @@ from pyengine._workflows.terraform.state_blocks import Key, StoredKeys, read_key
 
 
 def find_stored_keys(
-    module: MirroredModule, cut: Cut, held: AbstractSet[Node], unknown: AbstractSet[Node]
+    module: MirroredModule, cut: Cut, pinned: AbstractSet[Node], unknown: AbstractSet[Node]
 ) -> dict[Node, set[Key]]:
     """Return the keys of the kept blocks and module calls that `unknown` variables repeat.
 
-    A block is left out if the state does not tell its keys. So is a resource that is not `held`,
+    A block is left out if the state does not tell its keys. So is a resource that is not `pinned`,
     with the module calls around it, because its drift may be a missing key.
     """
     configuration = module.configuration
-    planned = {node for node in cut.keep - held if node.kind == "resource"}
+    planned = {node for node in cut.keep - pinned if node.kind == "resource"}
     planned |= {parent(outer) for node in planned for outer in enclosing(node.module)}
     repeated = [
         node for node in cut.keep - planned if _is_repeated_by(configuration, node, unknown)

@@ -1,4 +1,4 @@
-"""After a refresh, plan the blocks that have findings, so that the server can sort those.
+"""After a refresh, plan the blocks that have findings, so that the server can classify them.
 
 sql/functions/drift/sort_findings.sql has the rule. It chooses the objects and their values, judges
 the plans, and keeps a digest of their inputs. A block is planned again only if that digest differs.

@@ -67,7 +67,7 @@ class ChangedScope:
         """Choose the first scope."""
         self.root, self._variables, self._request = root, variables, request
         self.flags, self.refreshes = request.plan_flags, request.refreshes
-        self.held: set[Node] = set()  # stays empty, since any block may change
+        self.pinned: set[Node] = set()  # stays empty, since any block may change
         # The scope, with the reason why each block is in it.
         self.causes: dict[Node, PlanCause] = {}
         self.outline = self._read_outline()

@@ -46,7 +46,7 @@ class NamedResult(Protocol):
     # The flags for Terraform.
     flags: list[str]
     # The dependencies whose pending changes the plan leaves out.
-    held: set[Node]
+    pinned: set[Node]
     # The blocks outside the scope that the plan affects.
     dependents: dict[Node, Impact]
     # The changes that a fallback plan has outside the scope.
@@ -64,8 +64,8 @@ def notices(named: NamedResult, last: Round, *, of_files: bool) -> Iterator[str]
     total = len(root.configuration.objects) + len(scope.removed)
     kind = "scoped plan" if last.cut else "with -target"
     summary = f"{root.binary.name} planned {planned} of {total} blocks ({kind})"
-    if last.cut and (held := named.held & last.cut.keep):
-        summary += f"; not changed, although a change is pending: {names(held)}"
+    if last.cut and (pinned := named.pinned & last.cut.keep):
+        summary += f"; not changed, although a change is pending: {names(pinned)}"
     if last.cut and last.cut.skipped_outputs:
         summary += f"; computed after the apply: output {shorten(last.cut.skipped_outputs)}"
     yield summary

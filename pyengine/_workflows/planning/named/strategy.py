@@ -4,7 +4,7 @@ In each round, Terraform plans a cut: a copy of the configuration with only the 
 dependencies. If no cut is safe, it plans the real directory with -target (the fallback). `revise`
 then looks in both directions:
 
-- A dependency may have a pending change that the user did not ask for. The next round holds it,
+- A dependency may have a pending change that the user did not ask for. The next round pins it,
   which means that it keeps its stored values. If that is impossible, the user must add it to the
   scope.
 - A dependent outside the scope may read a value that changes. kl reports it, or adds it to the
@@ -76,10 +76,10 @@ class NamedScope:
         self.root, self.orphans, self.scope = root, orphans, scope
         self._request, self.flags = request, list(request.flags)
         # The dependencies whose pending changes the plan leaves out.
-        self.held: set[Node] = set()
+        self.pinned: set[Node] = set()
         # Those changes, and any others that a round has had outside the scope.
         self._pending: list[PlannedChange] = []
-        # The dependencies that could not be held. `_hold` sets this before it raises.
+        # The dependencies that could not be pinned. `_pin` sets this before it raises.
         self.stuck: set[Node] = set()
         # The blocks outside the scope that the latest round affects.
         self.dependents: dict[Node, Impact] = {}
@@ -122,8 +122,8 @@ class NamedScope:
             self.scope, also=frozenset(also), sources=self.orphans.sources(self.scope.removed)
         )
         outputs = configuration.root("output")
-        chosen = cut(configuration, self.root.statements, scope, self.held, outputs)
-        reordered = (self._reordered & chosen.reads) - self.held
+        chosen = cut(configuration, self.root.statements, scope, self.pinned, outputs)
+        reordered = (self._reordered & chosen.reads) - self.pinned
         chosen = replace(chosen, writes=chosen.writes | reordered, reads=chosen.reads - reordered)
         chosen = self._bystanders.hide(chosen)
         return self._locking.decide(chosen) if self._locks_instances() else chosen
@@ -174,7 +174,7 @@ class NamedScope:
     def revise(self, last: Round) -> bool:
         """Check that a plan changes only the scope. Return whether Terraform must plan again.
 
-        A dependency that the plan would change is held in the next round. With -with-dependents,
+        A dependency that the plan would change is pinned in the next round. With -with-dependents,
         the blocks that read a changed value join the scope.
         """
         self.outside = [change for change in last.plan.managed if not self._may_change(change)]
@@ -185,12 +185,12 @@ class NamedScope:
         pending = {change.node for change in self.outside}
         joining = set(self.dependents) if self._request.with_dependents else set()
         if last.cut and pending:
-            joining &= pending  # the others may be affected only by blocks about to be held
+            joining &= pending  # the others may be affected only by blocks about to be pinned
             if not joining:
-                self._hold(last.cut, pending)
+                self._pin(last.cut, pending)
                 return True
         self.scope = self.scope.plus(joining)
-        self.held -= joining
+        self.pinned -= joining
         return bool(joining) or self._add_reordered(last) or not self._reserve(last)
 
     def _reserve(self, last: Round) -> bool:
@@ -221,13 +221,13 @@ class NamedScope:
         """
         if not (last.cut and self._request.will_apply):
             return False
-        reordered = (last.plan.state.with_other_create_order() & last.cut.reads) - self.held
+        reordered = (last.plan.state.with_other_create_order() & last.cut.reads) - self.pinned
         self._reordered |= reordered
         return bool(reordered)
 
     def coverage(self, last: Round) -> Coverage:
         """Return the objects and the evaluated outputs of the scope."""
-        if self.held or terraform_flags.narrows_plan(self.flags):
+        if self.pinned or terraform_flags.narrows_plan(self.flags):
             return Coverage([])
         nodes = self.scope.nodes - self.scope.partial
         covered = {node for node in nodes if node.is_object} | (nodes & last.plan.evaluated)
@@ -239,11 +239,11 @@ class NamedScope:
         return [*notices, *self._bystanders.notices()]
 
     def failure_notices(self) -> list[str]:
-        """Name a refused lock, or the held dependencies, whose old values may be the cause."""
-        pinned = self.held | self._bystanders.uncreated
-        if not pinned:
+        """Name a refused lock, or the pinned dependencies, whose old values may be the cause."""
+        unchanged = self.pinned | self._bystanders.uncreated
+        if not unchanged:
             return explain_refused_lock(self.root, self.flags)
-        return [f"the plan fails without its dependencies' changes; {self.needs_change(pinned)}"]
+        return [f"the plan fails without its dependencies' changes; {self.needs_change(unchanged)}"]
 
     def objection(self, last: Round, reverts: Sequence[Revert]) -> Objection | None:  # noqa: ARG002
         """Object to changes outside the scope, and to leaving dependents broken."""
@@ -261,23 +261,23 @@ class NamedScope:
             return self.scope.has(change.moved_from)
         return False
 
-    def _hold(self, last: Cut, pending: set[Node]) -> None:
+    def _pin(self, last: Cut, pending: set[Node]) -> None:
         """Keep dependencies with a pending change at their stored values in the next round.
 
         The scratch copy gives each `ignore_changes = all`, and the cut drops those that only an
         output needs. That cannot stop a creation, a deletion, a move or an import. If the scope
-        needs such a dependency, or one that changes although it is held, this raises
+        needs such a dependency, or one that changes although it is pinned, this raises
         `invalid_request` with the targets to add.
         """
         configuration = self.root.configuration
         needed = last.needed | configuration.closure(self.scope.nodes)
         needed = self.root.statements.connected(needed | self.scope.removed)
-        stuck = pending & (self.held | self._updated_first() | self.scope.partial)
+        stuck = pending & (self.pinned | self._updated_first() | self.scope.partial)
         stuck |= {change.node for change in self.outside if not change.can_be_ignored} & needed
         if stuck:
             self.stuck = stuck
             raise KilolockError("invalid_request", self.needs_change(stuck))
-        self.held |= pending
+        self.pinned |= pending
 
     def needs_change(self, nodes: set[Node]) -> str:
         """Return a message with the targets to add. A module is added whole, never in part."""
@@ -329,7 +329,7 @@ class NamedScope:
         impacts |= dict.fromkeys((*file_users, *indirect_users), impact)
 
         # Terraform has planned these in full, and found nothing to do outside the scope.
-        settled = evaluated - self.held - scope.partial - {change.node for change in self.outside}
+        settled = evaluated - self.pinned - scope.partial - {change.node for change in self.outside}
         return {node: impact for node, impact in impacts.items() if node not in settled}
 
     def _find_broken(self, changes: list[PlannedChange]) -> dict[Node, Impact]:
