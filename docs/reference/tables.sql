@@ -4,7 +4,7 @@
 -- `make docs` writes this file from a migrated database and the comments in sql/migrations. It is
 -- for reading, and is never installed. It omits types, privileges and storage settings.
 
--- A login with rows here sees these environments only. Any other analyst sees all. So a row stays
+-- A role with rows here sees only these environments. Any other analyst sees all. So a row stays
 -- when its environment moves to another database.
 create table kl_internal.analyst_environments (
     login           text not null,
@@ -92,9 +92,9 @@ create table kl_internal.block_arguments (
         kl_internal.states(id) on delete cascade
 );
 
--- What the instances of a resource share: the block around them in a document. An output has one,
--- too (mode output).
--- extra: members that we do not know. config_path: the path of the address without instance keys.
+-- The fields that the instances of a resource share in a state file. An output has a block, too
+-- (mode output). extra: the fields that Kilolock does not know.
+-- config_path: the path of the address without instance keys.
 create table kl_internal.blocks (
     state_id     uuid not null,
     digest       uuid not null,
@@ -291,17 +291,13 @@ create table kl_internal.drift (
     -- state_id while the finding is open, or accepted and not yet over.
     watched_state  uuid generated always as (case when settled_no is null then state_id else
         null::uuid end) stored,
-    -- A finding becomes a field, and a plan sorts it. functions/drift/about_drift.sql has the
-    -- model. The installer divides the open and the accepted findings (split_stored_drift.sql). The
-    -- digests of the steps from the argument to a value or a collection in it.
+    -- The digests of the steps from the argument to a value or a collection in it.
     field          uuid[] not null default '{}'::uuid[],
     -- What the last plan has shown. Null: there was none.
     plan_verdict   text,
     -- The client's digest of that plan's inputs. Null: the next refresh plans again.
     plan_inputs    text,
-    -- A finding is tolerated only if a plan leaves it, and functions/drift/tolerated_fields.sql
-    -- lists its field. The installer sorts the open findings again. That table and the ignore rules
-    -- together cover all that differs.
+    -- The tolerated fields and the ignore rules together cover all differences.
     is_expected    boolean not null default false,
     constraint drift_pkey primary key (state_id, id),
     constraint drift_kind_check check (kind = any (array['changed', 'deleted', 'tolerated',
@@ -693,8 +689,8 @@ create table kl_internal.provider_places (
         kl_internal.states(id) on delete cascade
 );
 
--- A provider's schema: that of its own configuration, and one row for each resource type.
--- hash: that of the program. Who develops a provider builds one version many times.
+-- A provider's configuration schema, and one row for each resource type.
+-- hash: the plugin's checksum, because a provider's developer builds one version many times.
 create table kl_internal.provider_schemas (
     source      text not null,
     hash        text not null,

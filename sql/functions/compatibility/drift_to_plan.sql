@@ -1,5 +1,6 @@
 -- A client of release 0.10 plans before its refresh, only from the values before the drift, and
--- passes that plan to kl.commit_refresh. So it can end an adopted finding, but sorts no other.
+-- passes that plan to kl.commit_refresh. So it can end an adopted finding, but cannot classify
+-- the others.
 create or replace function kl.drift_to_plan(p_state text, p_blocks jsonb, p_slice text default '')
 returns table (address text, attributes jsonb)
 language plpgsql stable security definer

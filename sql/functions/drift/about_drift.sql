@@ -5,9 +5,9 @@
 --
 -- 1. Only a provider's read opens a finding (judge_readings.sql): in a refresh, in kl apply
 --    (announce_drift.sql), or in a pushed document. A failed refresh opens them, too.
--- 2. A read ends a finding if it shows the intended value. Storing the drifted value is no repair,
---    so a write ends a finding only by giving it a new value (judge_write.sql). Otherwise an apply
---    makes the finding older.
+-- 2. A read ends a finding if it shows the intended value. Storing the drifted value repairs
+--    nothing, so a write ends a finding only by giving it a new value (judge_write.sql). Otherwise
+--    an apply makes the finding older.
 -- 3. A refresh in the root module then plans the block from the live values (sort_findings.sql):
 --
 --        the plan                                        the finding

@@ -157,7 +157,7 @@ begin
         when announced.is_gone then saved.id is null
         when saved.id is null then false
         when unchanged.arguments is not null then link.relation <> 'successor'
-        -- As in a refresh, a difference in form alone is no change.
+        -- As in a refresh, a difference in form alone does not count as a change.
         else kl_internal.value_change(
             kl_internal.projected(stored.body) -> 'attributes',
             kl_internal.projected(saved.body) -> 'attributes'

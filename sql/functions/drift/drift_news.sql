@@ -2,7 +2,7 @@
 -- after it was found. A field of kl.tolerated_fields is named only the first time, even if its
 -- finding ends and returns, unless a plan has shown that it is not left alone.
 --
--- A chat has a wider audience than the views, so of a finding's values it gets only unmasked
+-- A webhook has a wider audience than the views, so of a finding's values it gets only unmasked
 -- numbers, Booleans, and the keys of shared elements.
 
 create or replace function kl.drift_news(p_state text, p_slice text default '')
@@ -75,7 +75,7 @@ end;
 $$;
 
 comment on function kl.drift_news(text, text) is
-'List the findings that no webhook has been told of, with words that a chat may show.
+'List the findings not yet posted to a webhook, with descriptions that are safe to post.
 
 field: its name, without indexes and keys of maps. change: the same, with values only if they are
 unmasked numbers or Booleans, or the key of a shared element. is_inherited: a state''s first refresh

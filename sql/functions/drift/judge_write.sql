@@ -1,5 +1,5 @@
--- The rule: storing a value is no repair. Terraform saves whatever its refresh has read, and an
--- import puts back what the source had. So a write ends a finding only if it
+-- The rule: storing a value does not repair drift. Terraform saves whatever its refresh has read,
+-- and an import puts back what the source had. So a write ends a finding only if it
 --
 -- - removes or replaces the object, unless the finding is its deletion;
 -- - gives a field a value that is neither the drifted one, nor the one in the state that

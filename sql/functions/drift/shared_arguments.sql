@@ -338,6 +338,7 @@ $$;
 comment on function kl.list_shared_arguments() is
 'List the arguments that report what other resources manage, such as a security group''s ingress.
 
-What an object of one of the owner_types manages is no drift of the object that reports it.
+An element that an object of one of the owner_types manages does not count as drift of the object
+that reports the element.
 is_collection: each element is judged by itself.
 Raises: KL101, KL102.';

@@ -12,7 +12,7 @@ declare
     v_pem     text[];  -- the BEGIN line, the body and the END line
     v_pattern text;
 begin
-    -- YAML indents and folds a text of several lines, and Windows changes its line endings.
+    -- YAML indents and folds a multi-line string, and Windows changes its line endings.
     if v_text ~ '[\r\n]' then
         v_text := btrim(regexp_replace(v_text, '[ \t\r\n]+', E'\n', 'g'), E'\n');
     end if;

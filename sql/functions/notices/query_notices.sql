@@ -1,4 +1,4 @@
--- The rule: a warning means that this answer may be wrong. So each cause counts only if the query
+-- The rule: a warning means that this result may be wrong. So each cause counts only if the query
 -- has read what it affects, or if that cannot be told.
 --
 -- Two things tell. A transaction keeps a lock on every view that it has read, also through

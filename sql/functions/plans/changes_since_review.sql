@@ -57,7 +57,8 @@ version.
 p_version_id: the result of kl.current_version_id before the reviewed plan. p_review: the checksum
 of the review file; runs that have it as "review" in their info do not count. Nor do refreshes,
 values that kl apply only refreshed, or changes of form, dependencies and computed values.
-p_objects: [{"address", "deposed", "moved_from"}]; a move between these two addresses is no change.
+p_objects: [{"address", "deposed", "moved_from"}]; a move between these two addresses does not
+count as a change.
 is_certain: false if the version is encrypted or pruned, so that it may have left the object alone.
 Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
 

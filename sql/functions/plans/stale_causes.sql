@@ -2,7 +2,8 @@
 --
 -- 1. An object that the apply locks has changed (slices/slice_head.sql).
 -- 2. An object that the plan destroys has a new dependent (new_dependents.sql).
--- 3. The plan was saved, and a later run has applied another text of a block that it writes.
+-- 3. The plan was saved, and a later run has applied different source code for a block that the
+--    plan writes.
 --
 -- For example, Ann saves a plan that adds a bucket to a block of public ones. Bob then makes that
 -- block private. He changes no object that her apply locks, but her bucket would be public.
@@ -55,11 +56,11 @@ comment on function kl.stale_causes(text, text) is
 'List the changes that have made the plan over a slice stale, each with its version or its run.
 
 cause is object if an object that the apply locks has changed, and dependent as in
-kl.new_dependents. During the apply of a saved plan, it is text if a later run has applied another
-text of a block that the plan writes, or of a module call around it.
+kl.new_dependents. During the apply of a saved plan, it is text if a later run has applied different
+source code for a block that the plan writes, or for a module call that contains the block.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
--- Raise the serial of a plan's slice for the causes that are no change of the slice's own objects.
+-- Raise the serial of a plan's slice for causes other than a change of the slice's own objects.
 create or replace function kl_internal.outdate_plan(p_state_id uuid, p_slice text)
 returns void
 language plpgsql volatile

@@ -9,7 +9,7 @@
 --     relinked     changed only its dependencies or provider,    restores the old content
 --                  and nothing has written it since
 --     restored     updated it, and it has its old content again  leaves it
---     bookkeeping  changed it in another way that is no update   leaves it
+--     bookkeeping  changed only its bookkeeping                  leaves it
 --     superseded   written an output or a data source that has   leaves it
 --                  changed again
 create or replace function kl_internal.undo_steps(p_state_id uuid, p_saves int8multirange)

@@ -130,7 +130,7 @@ begin
 end;
 $$;
 
--- The attributes that only an import knows which has stored no types, as kl before 0.13.1 did.
+-- The attributes that are known only from an import without types, as by kl before 0.13.1.
 create or replace function kl_internal.untyped_attributes(p_types text[])
 returns text[]
 language plpgsql stable

@@ -7,7 +7,7 @@
 -- 3. The view subtracts what the states have gained since then. So an import shows at once, and
 --    reading costs nothing for a state that has not changed.
 -- 4. A rule can set an object aside (ignore_unmanaged.sql).
--- 5. Every answer says what was not looked at (unmanaged_gaps.sql).
+-- 5. Every result says what was not looked at (unmanaged_gaps.sql).
 
 -- The unmanaged objects of the environments that the caller may view.
 create or replace view kl_internal.unmanaged_objects as
