@@ -54,3 +54,4 @@ def _time(server, view):
     response = server.client.get(VIEWS[view])
     assert response.status_code == 200, view
     return 1000 * response.elapsed.total_seconds()
+    table.show()

@@ -63,6 +63,7 @@ def test_many_roots_without_a_provider(terraform, server):
         assert _initialized(repository) == EDITED
         ratios = {NO_CHANGE: median.cpu / loop.cpu, EDIT: edited.cpu / loop.cpu}
         table.add(size, loop.named("loop") | edited.named("edit") | ratios)
+        repository.apply()  # the next size starts without a pending change
     table.show()
 
 

@@ -107,3 +107,4 @@ def test_warnings(newest_cluster, size, release):
             label = f"{name}, Terraform {release}, {size:,} objects"
             table.note(f"{label}: query, CPU ms", own)
             table.note(f"{label}: warnings, CPU ms", added)
+    table.show()
