@@ -48,10 +48,10 @@ def test_page(instances) -> None:
         for view in VIEWS:
             times = [_time(server, view) for _ in range(ROUNDS)]
             table.note(f"{view}, p50 ms", statistics.median(times))
+    table.show()
 
 
 def _time(server, view):
     response = server.client.get(VIEWS[view])
     assert response.status_code == 200, view
     return 1000 * response.elapsed.total_seconds()
-    table.show()
