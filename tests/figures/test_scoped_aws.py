@@ -112,6 +112,7 @@ def test_requests_of_a_refreshing_plan(aws, size):
         table.note(f"{edit}: requests", requests)
         table.note(f"{edit}: requests / terraform plan", requests / own_requests)
         table.note(f"{edit}: CPU / terraform plan", cpu / own_cpu)
+    table.show()
 
 
 def _write(terraform, names):
