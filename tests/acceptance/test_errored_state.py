@@ -75,6 +75,7 @@ def test_the_objects_of_both_applies_are_kept(terraform, backend):
 
 
 @pytest.mark.costly
+@pytest.mark.opentofu
 def test_a_write_during_the_merge_is_not_lost(terraform, backend):
     terraform.write('resource "terraform_data" "late" {}', "late.tf")
     done = _merge(terraform, after_pull="terraform apply -auto-approve")
