@@ -127,14 +127,14 @@ def describe(
         source=planned.source,
         block_texts=_hash_block_texts(root, last.plan),
         skipped_runs=planned.skipped_runs,
-        has_own_targets=bool(last.cut and last.cut.targets),
+        has_own_targets=bool(last.options.targets),
         reverted_runs={revert.run.run_id: revert.is_missing for revert in planned.reverts},
         reverted_objects=sorted(objects_of(planned.reverts)),
         reverted_moves=[move.new_address for move in planned.reverted_moves],
         superseded_objects=sorted(
             objects_of(each for each in planned.reverts if each.is_superseded)
         ),
-        hidden=list(last.cut.hidden) if last.cut and last.cut.skips_reverts else [],
+        hidden=list(last.options.hidden) if last.options.skips_reverts else [],
     )
 
 

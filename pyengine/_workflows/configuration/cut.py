@@ -10,7 +10,7 @@ the real directory.
 
 import os
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, replace
 from typing import Final
@@ -74,21 +74,6 @@ class Cut:
     skipped_outputs: list[str]
     # Provider items that seem unused, but must not just vanish. See `_unused_providers`.
     unused_providers: set[Node]
-
-    # A strategy may set the remaining fields, which say how Terraform plans the cut.
-    # If false, the slice only sees all its objects, until it is narrowed for the apply.
-    takes_lock: bool = True
-    # The plan only finds the changes, without a refresh. Another one follows.
-    is_probe: bool = False
-    # The addresses for -target that kl has chosen. Without any, Terraform plans all instances.
-    targets: Sequence[str] = ()
-    # With -skip-reverts: the blocks that keep their stored values, the instances that the slice
-    # lacks, and whether these or the targets leave out any change.
-    frozen: frozenset[Node] = frozenset()
-    hidden: Sequence[str] = ()
-    skips_reverts: bool = False
-    # The plan ignores `prevent_destroy`, to find reverts. Another one follows.
-    allows_destroy: bool = False
 
 
 def cut(

@@ -43,12 +43,19 @@ class Scratch:
     """A cut configuration on disk. `data` is its TF_DATA_DIR."""
 
     def __init__(
-        self, configuration: Configuration, cut: Cut, pinned: AbstractSet[Node], directory: Path
+        self,
+        configuration: Configuration,
+        cut: Cut,
+        pinned: AbstractSet[Node],
+        directory: Path,
+        *,
+        allows_destroy: bool = False,
     ) -> None:
         """Write the cut below a temporary directory. Raises FallbackError.
 
         `pinned` has the dependencies with pending changes that the user did not ask for. They get
-        `ignore_changes = all`, so that the plan does not update them.
+        `ignore_changes = all`, so that the plan does not update them. `allows_destroy` turns
+        `prevent_destroy` off.
         """
         self._configuration, self._keep = configuration, cut.keep
         self.data, self._modules = directory / "data", directory / "modules"
@@ -79,7 +86,7 @@ class Scratch:
             self.copy_of(module).mkdir(parents=True, exist_ok=True)
             for file in configuration.module(module).files:
                 (self.copy_of(module) / file.name).write_bytes(self._cut(module, file))
-        self._write_overrides(cut, pinned)
+        self._write_overrides(cut, pinned, allows_destroy=allows_destroy)
         self._write_data()
 
     def with_real_paths(self, output: bytes) -> bytes:
@@ -171,11 +178,13 @@ class Scratch:
                 text = quoted(self._configuration.module_path(module)).encode()
                 yield start, end, msgspec.json.encode(text.decode())[1:-1] if file.is_json else text
 
-    def _write_overrides(self, cut: Cut, pinned: AbstractSet[Node]) -> None:
+    def _write_overrides(
+        self, cut: Cut, pinned: AbstractSet[Node], *, allows_destroy: bool
+    ) -> None:
         """Write kl's additions: overrides, the cut modules' version limits, and provider stubs."""
         configuration = self._configuration
         texts: dict[tuple[str, str], list[str]] = {}
-        unprotected = {node for node in cut.keep if cut.allows_destroy and node.kind == "resource"}
+        unprotected = {node for node in cut.keep if allows_destroy and node.kind == "resource"}
         for node in sorted(cut.create_first | pinned | self.redirected | unprotected):
             lines = ["create_before_destroy = true"] if node in cut.create_first else []
             lines += ["prevent_destroy = false"] if node in unprotected else []

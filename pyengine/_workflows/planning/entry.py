@@ -122,7 +122,7 @@ def plan_request(planner: Planner, request: Request) -> Planned:
 
     last = state_reads.conclude(root, request, last)
     moves = read_moves(root.state)
-    if last.cut and last.cut.skips_reverts:
+    if last.options.skips_reverts:
         version_no = 0  # the plan does not show that the checkout agrees with the state
     matches_state = request.is_complete and not (request.is_destroy or last.has_changes)
     if request.command == "plan" and matches_state:
@@ -134,7 +134,7 @@ def plan_request(planner: Planner, request: Request) -> Planned:
     else:
         reverts, notices = _judge_reverts(root, variables, request, origins, last)
         objection = None
-    left_out = last.cut.hidden if last.cut and last.cut.skips_reverts else ()
+    left_out = last.options.hidden if last.options.skips_reverts else ()
     reverted_moves = find_reverted_moves(root, last.plan, left_out)
     notices += warn_of_reverted_moves(reverted_moves)
     coverage = strategy.coverage(last)

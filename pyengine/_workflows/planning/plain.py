@@ -15,6 +15,7 @@ from pyengine._workflows.planning.guards.verdict import Objection
 from pyengine._workflows.planning.lock_access import explain_refused_lock
 from pyengine._workflows.planning.request import FULL_BY_CHOICE, Request
 from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.round_options import ORDINARY, RoundOptions
 from pyengine._workflows.planning.rounds import Coverage, Round
 from pyengine._workflows.terraform import flags as terraform_flags
 
@@ -34,6 +35,10 @@ class PlainScope:
         """Raise FallbackError: nothing is cut."""
         raise FallbackError(FULL_BY_CHOICE)
 
+    def options(self, cut: Cut) -> RoundOptions:  # noqa: ARG002
+        """Return none, since there is no cut."""
+        return ORDINARY
+
     def targets(self, *, native: bool) -> list[str]:  # noqa: ARG002
         """Add no -target flags."""
         return []
@@ -42,7 +47,7 @@ class PlainScope:
         """Return False: there is no scope."""
         return False
 
-    def drop_shortcuts(self, failed: Cut) -> bool:  # noqa: ARG002
+    def drop_shortcuts(self, failed: RoundOptions) -> bool:  # noqa: ARG002
         """Return False: this is Terraform's own plan."""
         return False
 

@@ -19,6 +19,7 @@ from pyengine._workflows.planning.concurrency.reverts.search import Revert
 from pyengine._workflows.planning.guards.verdict import Objection
 from pyengine._workflows.planning.request import FULL_BY_CHOICE
 from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.round_options import RoundOptions
 from pyengine._workflows.planning.rounds import (
     Coverage,
     OnProgress,
@@ -47,6 +48,10 @@ class Strategy(Protocol):
         """Return the cut for the next round. Raises FallbackError."""
         ...
 
+    def options(self, cut: Cut) -> RoundOptions:
+        """Return how Terraform is to plan that cut."""
+        ...
+
     def targets(self, *, native: bool) -> Sequence[str]:
         """Return the addresses for Terraform's -target. `native` is true for a plan of a cut."""
         ...
@@ -55,7 +60,7 @@ class Strategy(Protocol):
         """Remove the blocks that the scope has only to save a round. Return whether it had any."""
         ...
 
-    def drop_shortcuts(self, failed: Cut) -> bool:
+    def drop_shortcuts(self, failed: RoundOptions) -> bool:
         """Return whether a failed round may succeed as an ordinary plan, and prepare for that."""
         ...
 
@@ -124,10 +129,13 @@ class Planner:
             return plan_plain(self.root, strategy.flags, progress)
         while self.fallback is None:
             try:
-                chosen = strategy.cut()
-                cut = skipped.leave_out(chosen) if skipped else chosen
+                cut = strategy.cut()
+                chosen = strategy.options(cut)
+                cut, options = skipped.leave_out(cut, chosen) if skipped else (cut, chosen)
                 self._announce_cut(cut, strategy.pinned)
-                return plan_cut(self.root, cut, strategy.pinned, flags(native=True), progress)
+                return plan_cut(
+                    self.root, cut, strategy.pinned, flags(native=True), progress, options
+                )
             except FallbackError as reason:
                 if not strategy.drop_precautions():
                     self.fallback = str(reason)

@@ -39,6 +39,7 @@ from pyengine._workflows.planning.relaying import (
     texts_of_plan,
 )
 from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.round_options import ORDINARY, RoundOptions
 from pyengine._workflows.planning.runs import Run
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.backend import RECORD
@@ -84,6 +85,7 @@ class Round:
     outdated: set[Node]
     # None if Terraform planned the real directory.
     cut: Cut | None = None
+    options: RoundOptions = ORDINARY
 
     @property
     def lane(self) -> str:
@@ -98,7 +100,7 @@ class Round:
     @property
     def defers_outputs(self) -> bool:
         """Return whether -skip-reverts has left outputs for after the apply."""
-        return bool(self.cut and self.cut.skips_reverts and self.cut.skipped_outputs)
+        return bool(self.cut and self.options.skips_reverts and self.cut.skipped_outputs)
 
 
 @dataclass(frozen=True)
@@ -141,24 +143,25 @@ def plan_cut(
     pinned: AbstractSet[Node],
     flags: Sequence[str],
     progress: OnProgress,
+    options: RoundOptions = ORDINARY,
 ) -> Round:
     """Plan a cut configuration over a slice. Raises FallbackError and PlanFailedError.
 
     `pinned` has the dependencies whose pending changes the plan must leave out.
     """
-    flags = [*flags, *(f"-target={address}" for address in cut.targets)]
-    if cut.is_probe:
+    flags = [*flags, *(f"-target={address}" for address in options.targets)]
+    if options.is_probe:
         flags.append("-refresh=false")
-    with scratch_workplace(root, cut, pinned | cut.frozen, flags) as (workplace, scratch):
+    with scratch_workplace(root, cut, pinned, flags, options) as (workplace, scratch):
         scratch_checks.before_plan(root.configuration, cut, scratch, flags)
         scratch.shadow.seal()  # so that kl's own files are never moved to the real directory
         _plan_until_files_agree(workplace, scratch, progress)
         last = workplace.read()
-        if cut.targets:
+        if options.targets:
             last = _as_untargeted(last)
         scratch_checks.after_plan(root.configuration, cut, scratch, last.plan)
         outdated = find_outdated(root, last.plan, workplace.run.name, flags) & cut.writes
-        return replace(last, outdated=outdated, cut=cut)
+        return replace(last, outdated=outdated, cut=cut, options=options)
 
 
 def _as_untargeted(last: Round) -> Round:
@@ -193,13 +196,23 @@ def _plan_until_files_agree(workplace: "Workplace", scratch: Scratch, progress: 
 
 @contextmanager
 def scratch_workplace(
-    root: RootModule, cut: Cut, pinned: AbstractSet[Node], flags: Sequence[str]
+    root: RootModule,
+    cut: Cut,
+    pinned: AbstractSet[Node],
+    flags: Sequence[str],
+    options: RoundOptions = ORDINARY,
 ) -> Iterator[tuple["Workplace", Scratch]]:
     """Write a cut configuration and create its slice. The files last until the `with` ends."""
     # Outside the checkout: a tool that walks the checkout must not find the shadow's links.
     with tempfile.TemporaryDirectory(prefix="kl-") as temporary:
-        scratch = Scratch(root.configuration, cut, pinned & cut.keep, Path(temporary).resolve())
-        run = root.runs.new(cut)
+        scratch = Scratch(
+            root.configuration,
+            cut,
+            (pinned | options.frozen) & cut.keep,
+            Path(temporary).resolve(),
+            allows_destroy=options.allows_destroy,
+        )
+        run = root.runs.new_with_slice(cut, options)
         (scratch.data / RECORD).write_bytes(root.backend.for_slice(run.name))
         yield Workplace(root, run, flags, scratch), scratch
 

@@ -11,8 +11,9 @@ from typing import TYPE_CHECKING, BinaryIO, Final
 from pyengine._workflows.configuration.addresses import addresses
 from pyengine.errors import KilolockError
 
-if TYPE_CHECKING:  # `kl status` needs neither
+if TYPE_CHECKING:  # `kl status` needs none of these
     from pyengine._workflows.configuration.cut import Cut
+    from pyengine._workflows.planning.round_options import RoundOptions
     from pyengine._workflows.planning.state_client import StateClient
 
 _APPLY_LOCK: Final = "kl/apply.lock"  # in the directory `.terraform`
@@ -67,21 +68,19 @@ class Runs:
         self._without_slice: set[Run] = set()
         self._apply_lock: BinaryIO | None = None
 
-    def new(self, cut: "Cut | None" = None) -> Run:
-        """Make a directory, and the slice for a cut. Both last until `end` or `close`."""
-        name = f"run-{uuid.uuid4()}"
-        if cut is not None:
-            self._create_slice(name, cut)
-        run = self.start(name)
-        if cut is None:
-            self._without_slice.add(run)
+    def new(self) -> Run:
+        """Make a directory, which lasts until `end` or `close`."""
+        run = self.start(f"run-{uuid.uuid4()}")
+        self._without_slice.add(run)
         return run
 
-    def _create_slice(self, name: str, cut: "Cut") -> None:
+    def new_with_slice(self, cut: "Cut", options: "RoundOptions") -> Run:
+        """Make a directory, and the slice for a cut. Both last until `end` or `close`."""
+        name = f"run-{uuid.uuid4()}"
         writes, reads, seen = cut.writes, cut.reads, cut.seen
-        if not cut.takes_lock:
+        if not options.takes_lock:
             writes, reads, seen = set(), set(), writes | reads | seen
-        hidden = {"hidden": cut.hidden} if cut.hidden else {}  # an older server refuses it
+        hidden = {"hidden": options.hidden} if options.hidden else {}  # an older server refuses it
         self._state.create_slice(
             name,
             writes=addresses(writes) or [f"output.{name}"],  # it needs an address
@@ -89,6 +88,7 @@ class Runs:
             seen=addresses(seen),
             **hidden,
         )
+        return self.start(name)
 
     def start(self, name: str) -> Run:
         """Make the directory of a run, and lock it."""

@@ -7,6 +7,7 @@ The backend address may name a permanent slice, and a scoped plan creates a temp
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from enum import StrEnum
 from functools import cached_property
 from typing import Any
 
@@ -20,6 +21,13 @@ from pyengine.state_url import StateUrl
 from pyengine.wording import age
 
 
+class Feature(StrEnum):
+    """Something that older servers lack. kl.state_outline lists the server's features."""
+
+    # Locks and readings of single instances, since 0.12.
+    INSTANCES = "instances"
+
+
 class StateClient:
     """A client for the state that `settings.state_url` names."""
 
@@ -31,6 +39,7 @@ class StateClient:
         self.name = url.state
         # The slice in the backend address, or "" for the whole state.
         self.slice_name = url.slice
+        self._features: set[str] | None = None
 
     @property
     def reporter(self) -> Reporter:
@@ -64,9 +73,24 @@ class StateClient:
                 raise
         return b""
 
+    def supports(self, feature: Feature) -> bool:
+        """Return whether the server has a feature. That takes no request after `read_outline`."""
+        if self._features is None:
+            self.read_outline()
+        return feature in (self._features or ())
+
+    def read_outline(self) -> dict[str, Any]:
+        """Return kl.state_outline. The first result also says what the server supports."""
+        outline = dict(self.call("state_outline", slice=self.slice_name))
+        if self._features is None:
+            self._features = set(outline.get("features", ()))
+            if "applying_instances" in outline:  # 0.12 and 0.13 list no features
+                self._features.add(Feature.INSTANCES)
+        return outline
+
     def read_version_no(self) -> int:
         """Return the number of the current version, or 0 if there is no state yet."""
-        return int(self.call("state_outline", slice=self.slice_name)["version_no"])
+        return int(self.read_outline()["version_no"])
 
     def write(self, document: bytes, slice_name: str, lock_id: str) -> None:
         """Store a document as Terraform would."""
@@ -133,7 +157,10 @@ def bookkeeping(reporter: Reporter, task: str) -> Iterator[None]:
 
 @contextmanager
 def if_supported() -> Iterator[None]:
-    """Skip the rest of the block if the server is too old for one of its calls."""
+    """Skip the rest of the block if the server is too old for one of its calls.
+
+    This is for requests from before 0.14. A later one gets a `Feature`.
+    """
     try:
         yield
     except KilolockError as exc:

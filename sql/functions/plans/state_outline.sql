@@ -25,6 +25,7 @@ begin
     where coalesce(v_place.slice, '') = '';
     return json_build_object(
         'version_no', coalesce(v_state.version_no, 0),
+        'features', array['instances'],
         'may_write', kl_internal.may('state:write', v_place.environment_id, v_place.name, p_slice),
         'has_receipts', exists (
             select from kl_internal.receipts as r
@@ -77,6 +78,7 @@ version_no: 0 if there is no state yet. instances: the count for each block that
 deleted: objects that a refresh did not find, and that are still in the state. applying: the blocks
 and outputs that running scoped applies may write. applying_instances: their instances, where an
 apply writes only those. creating: the blocks and outputs that had no object when their run began.
+features: what this release supports, so that a newer client need not try each request.
 Raises: KL001, KL002, KL101, KL102, KL205, KL206.';
 
 -- The blocks, instances and outputs that running scoped applies may write, while they hold them.

@@ -1,6 +1,6 @@
 """The strategy of `-changed`: plan the blocks without a receipt, and those that they affect.
 
-Start with `strategy`, which chooses the scope and gives each block one of the `reasons`. It reads
+Start with `strategy`, which chooses the scope (`causes`), with `reasons` for its blocks. It reads
 the `receipts` and the state's `outline`, adds cheap dependents from `downstream` and the `affected`
 ones, and follows the `drift` that a refresh finds. `locked` leaves out the blocks of a colleague's
 running apply.

@@ -9,7 +9,7 @@ The choice is made for each unit (configuration/units.py). In doubt, a unit is p
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable
 from functools import partial
 from typing import Final
 
@@ -17,9 +17,10 @@ from pyengine._workflows.configuration.addresses import Node, is_root_output, no
 from pyengine._workflows.configuration.cut import Cut
 from pyengine._workflows.configuration.remote_states import remote_states
 from pyengine._workflows.configuration.units import is_keyed, unit_instance, unit_of
+from pyengine._workflows.planning.changed.causes import Causes
 from pyengine._workflows.planning.changed.outline import Outline
 from pyengine._workflows.planning.changed.readings import Readings
-from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
+from pyengine._workflows.planning.changed.reasons import Reason
 from pyengine._workflows.planning.changed.receipts import Receipts
 from pyengine._workflows.planning.concurrency.locking import find_keyed_data
 from pyengine._workflows.planning.root_module import RootModule
@@ -38,7 +39,7 @@ class InstanceChoice:
         receipts: Receipts,
         outline: Outline,
         probe: Round,
-        causes: Mapping[Node, PlanCause],
+        causes: Causes,
         reviewed: Collection[str],
     ) -> None:
         """Choose. `causes` has the scope, and `reviewed` the addresses that a review names."""
@@ -52,8 +53,8 @@ class InstanceChoice:
         self.whole: dict[Node, str] = {}
 
         # A colleague's apply of one instance must not stop that of another, in any block.
-        self._locked = set(map(unit_instance, outline.applying_instances or ()))
-        self._shared = {self._unit_of(node_of(each)) for each in outline.applying_instances or ()}
+        self._locked = set(map(unit_instance, outline.applying_instances))
+        self._shared = {self._unit_of(node_of(each)) for each in outline.applying_instances}
         self._sizes: dict[Node, int] = {}
         planned = {*causes, *(change.node for change in probe.plan.managed)}
         for node in planned:
@@ -122,9 +123,6 @@ class InstanceChoice:
     def _add_targets(self, reviewed: Collection[str]) -> None:
         """Add the instances that change, that a review names, or that must be read."""
         unread = Readings(self._root, self._receipts).unread(self._blocks)
-        if unread is None:
-            self.give_up("the server is too old to know which were read")
-            return
         # A stored instance that the probe lacks is a revert that -skip-reverts has left out.
         readable = self.probe.plan.instances.intersection(unread)
         wanted = {address for address in readable if unit_instance(address) not in self._locked}
@@ -144,8 +142,8 @@ class InstanceChoice:
 
     def _exclude_edited(self) -> None:
         """Plan a unit whole if an edit may be meant to undo drift, which a probe cannot see."""
-        readings, causes = Readings(self._root, self._receipts), self._causes
-        without_receipt = {node for node in causes if causes[node].reason is Reason.INPUT}
+        readings = Readings(self._root, self._receipts)
+        without_receipt = self._causes.with_reason(Reason.INPUT)
         candidates = without_receipt.intersection(self._blocks)
         rewritten = map(self._unit_of, readings.with_new_text(candidates))
         self._exclude(rewritten, "its own text or its provider's settings may have been edited")

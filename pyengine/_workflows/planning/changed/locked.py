@@ -14,6 +14,7 @@ from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of
 from pyengine._workflows.configuration.units import is_keyed, unit_of
+from pyengine._workflows.planning.changed.causes import Causes
 from pyengine._workflows.planning.changed.outline import Outline
 from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
 from pyengine._workflows.planning.changed.receipts import Receipts
@@ -71,9 +72,7 @@ class LockedBlocks:
                 self.left_out[node] = cause
         return {node: cause for node, cause in causes.items() if node not in self.left_out}
 
-    def without_unchanged(
-        self, causes: Mapping[Node, PlanCause], changing: Iterable[Node]
-    ) -> dict[Node, PlanCause]:
+    def remove_unchanged(self, causes: Causes, changing: Iterable[Node]) -> None:
         """Leave out the waiting blocks in whose unit a probe has found no change, even if edited.
 
         One data file often feeds both the colleague's block and the one that this plan changes.
@@ -84,7 +83,7 @@ class LockedBlocks:
             if unit(node) not in units and self._would_wait(node):
                 self._unchanged.add(node)
                 self.left_out[node] = cause
-        return {node: cause for node, cause in causes.items() if node not in self.left_out}
+        causes.remove(causes.keys() & self.left_out.keys())
 
     def has_waiting(self, nodes: Iterable[Node]) -> bool:
         """Return whether any of the nodes needs a locked block."""

@@ -30,15 +30,10 @@ class Outline(Struct, frozen=True):
     # The blocks and outputs that running scoped applies may write. The plan leaves them out where
     # it can, to avoid waiting for their locks.
     applying: list[str] = []
-    # Their instances, where an apply writes only those. None if the server is too old for that.
-    applying_instances: list[str] | None = None
+    # Their instances, where an apply writes only those.
+    applying_instances: list[str] = []
     # The blocks and outputs that had no object when their run began.
     creating: list[str] = []
-
-    @property
-    def knows_instances(self) -> bool:
-        """Return whether the server keeps locks and readings for single instances."""
-        return self.applying_instances is not None
 
     def is_large(self, node: Node) -> bool:
         """Return whether a resource block has enough objects to be planned in part."""

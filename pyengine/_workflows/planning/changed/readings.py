@@ -22,7 +22,7 @@ from pyengine._workflows.planning.changed.outline import Outline
 from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
 from pyengine._workflows.planning.changed.receipts import Receipts
 from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.state_client import if_supported
+from pyengine._workflows.planning.state_client import Feature
 
 _BATCH: Final = 20_000  # addresses in one request
 
@@ -38,25 +38,23 @@ class Readings:
         configuration, digests = self._root.configuration, self._receipts.digests
         return sorted(node for node in nodes if node in digests and is_keyed(configuration, node))
 
-    def unread(self, blocks: Iterable[Node]) -> list[str] | None:
-        """Return the unread instances of some keyed blocks, or None if the server cannot tell."""
+    def unread(self, blocks: Iterable[Node]) -> list[str]:
+        """Return the unread instances of some keyed blocks."""
         keyed = self.keyed(blocks)
         if not keyed:
             return []
-        with if_supported():
-            texts = [self._text(node).hex() for node in keyed]
-            return list(
-                self._root.state.call("unread_objects", blocks=list(map(show, keyed)), texts=texts)
-            )
-        return None
+        texts = [self._text(node).hex() for node in keyed]
+        return list(
+            self._root.state.call("unread_objects", blocks=list(map(show, keyed)), texts=texts)
+        )
 
     def find_missing(self, outline: Outline) -> dict[Node, PlanCause]:
         """Return the blocks without a receipt, except those that were read instance by instance."""
         missing = self._receipts.missing()
-        blocks = self.keyed(node for node in missing if missing[node].reason is Reason.UNREAD)
-        unread = self.unread(blocks) if outline.knows_instances else None
-        if unread is None:
+        if not self._root.state.supports(Feature.INSTANCES):
             return missing
+        blocks = self.keyed(node for node in missing if missing[node].reason is Reason.UNREAD)
+        unread = self.unread(blocks)
         # A plan without a refresh must not take the place of the one that follows an edit.
         edited = self.with_new_inputs(blocks)
         for node in set(blocks) - set(map(node_of, unread)) - edited:
@@ -83,6 +81,8 @@ class Readings:
 
     def record(self, instances: Iterable[str], version_no: int) -> None:
         """Store the readings of a plan that has seen `version_no`, or a later version."""
+        if not self._root.state.supports(Feature.INSTANCES):
+            return
         # The server never asks for a reading of an object that exists only in the state.
         real = (
             each for each in instances if "[" in each and node_of(each).type != "terraform_data"
@@ -95,8 +95,7 @@ class Readings:
                 {"text": self._text(node).hex(), "addresses": by_block[node]}
                 for node in self.keyed(by_block)
             ]
-            with if_supported():
-                self._root.state.call("record_readings", version_no=version_no, readings=readings)
+            self._root.state.call("record_readings", version_no=version_no, readings=readings)
 
     def _text(self, node: Node) -> bytes:
         return self._receipts.fingerprints.own_text(node)

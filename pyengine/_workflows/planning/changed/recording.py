@@ -19,7 +19,7 @@ from pyengine._workflows.planning.changed.receipts import Receipts
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import Round
 from pyengine._workflows.planning.scratch_checks import find_other_provider
-from pyengine._workflows.planning.state_client import bookkeeping
+from pyengine._workflows.planning.state_client import Feature, bookkeeping
 
 
 @dataclass(frozen=True)
@@ -45,7 +45,7 @@ class Recorder:
         """
         if not (outline.may_write and outline.version_no):
             return
-        pending = self._require_refresh_of_drift(last, outline)
+        pending = self._require_refresh_of_drift(last)
         reason = self._find_doubt(last)
         if reason is None:
             with bookkeeping(self.root.reporter, "cache the results of this plan"):
@@ -71,7 +71,7 @@ class Recorder:
         self, last: Round, outline: Outline, pending: set[str], choice: InstanceChoice | None
     ) -> None:
         """Store receipts for the planned blocks that neither change nor read a changing value."""
-        if last.cut and last.cut.skips_reverts:
+        if last.options.skips_reverts:
             return  # the blocks have not seen the state as it is
         may_change = self._may_change(last) | set(map(node_of, [*pending, *outline.applying]))
         planned = self._planned(last)
@@ -109,7 +109,7 @@ class Recorder:
         choice: InstanceChoice | None,
     ) -> None:
         readings = Readings(self.root, self.receipts)
-        frozen = last.cut.frozen if last.cut else frozenset()
+        frozen = last.options.frozen
         changing = {change.node for change in last.plan.managed}
         planned = self._planned(last).union(edited if choice else ()) - frozen
         if not self.refreshes:
@@ -129,7 +129,7 @@ class Recorder:
         unchanged = last.plan.instances - {change.address for change in last.plan.changes}
         readings.record(filter(is_confirmed, unchanged), seen_no)
 
-    def _require_refresh_of_drift(self, last: Round, outline: Outline) -> set[str]:
+    def _require_refresh_of_drift(self, last: Round) -> set[str]:
         """Make the next plan refresh the drift that a change depends on, and return its addresses.
 
         Otherwise earlier receipts and readings would hide that change from the next plan.
@@ -140,10 +140,11 @@ class Recorder:
             return set()
         changing = {change.node for change in last.plan.changes}
         blocks = self.receipts.find_read_drift(changing, drift) | (changing & drift.keys())
+        knows_instances = self.root.state.supports(Feature.INSTANCES)
         pending = {
             address
             for address in last.plan.instances
-            if outline.knows_instances and node_of(address) in blocks and state.has_drifted(address)
+            if knows_instances and node_of(address) in blocks and state.has_drifted(address)
         }
         # An object that is gone, and no longer configured, has no address in the plan.
         pending.update(addresses(blocks - set(map(node_of, pending))))

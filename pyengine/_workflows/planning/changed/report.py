@@ -13,6 +13,7 @@ from typing import Protocol
 
 from pyengine._workflows.configuration.addresses import Node, addresses, is_root_output, show
 from pyengine._workflows.notices import RoutineNotice
+from pyengine._workflows.planning.changed.causes import Causes
 from pyengine._workflows.planning.changed.instances import InstanceChoice
 from pyengine._workflows.planning.changed.outline import Outline
 from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
@@ -46,7 +47,7 @@ class ChangedResult(Protocol):
     # Whether Terraform reads the planned objects from their providers.
     refreshes: bool
     # Why each block is in the scope.
-    causes: dict[Node, PlanCause]
+    causes: Causes
 
     @property
     def choice(self) -> InstanceChoice | None:
@@ -110,7 +111,9 @@ def name_left_out(changed: ChangedResult, last: Round) -> str | None:
 
 def _explain(changed: ChangedResult, kept: set[Node]) -> Iterator[str]:
     """Yield why each block was planned. Routine reasons come last, grouped by module."""
-    causes = changed.causes | dict.fromkeys(changed.orphans.deleted, PlanCause(Reason.DELETED))
+    causes = dict(changed.causes) | dict.fromkeys(
+        changed.orphans.deleted, PlanCause(Reason.DELETED)
+    )
     routine: dict[tuple[str, str], list[str]] = {}
     for node in sorted(kept | changed.orphans.deleted):
         if node.is_object or is_root_output(node):

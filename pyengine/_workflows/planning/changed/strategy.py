@@ -26,6 +26,7 @@ from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.changed import downstream, report
 from pyengine._workflows.planning.changed.affected import find_affected
+from pyengine._workflows.planning.changed.causes import PRECAUTION, Causes
 from pyengine._workflows.planning.changed.drift import find_refreshed
 from pyengine._workflows.planning.changed.instances import InstanceChoice
 from pyengine._workflows.planning.changed.locked import LockedBlocks
@@ -47,14 +48,15 @@ from pyengine._workflows.planning.guards.verdict import Guard, Objection
 from pyengine._workflows.planning.orphans import Orphans
 from pyengine._workflows.planning.request import FULL_BY_CHOICE, Request
 from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.round_options import RoundOptions
 from pyengine._workflows.planning.rounds import Coverage, Round
+from pyengine._workflows.planning.state_client import Feature
 from pyengine._workflows.terraform import flags as terraform_flags
 
 # For a scope with more blocks than this, a cut pays only if it removes at least half of all blocks.
 _LARGE_SCOPE: Final = 1000
 # These data sources often package source code, so their values change with every edit of it.
 _READ_CODE: Final = ("data.archive_file.", "data.external.")
-_DOWNSTREAM: Final = PlanCause(Reason.DOWNSTREAM)
 # After this many rounds, a plan with a refresh adds all dependents, whatever they cost.
 _FRUGAL_ROUNDS: Final = 3
 _MOST_ROUNDS: Final = 6
@@ -69,7 +71,7 @@ class ChangedScope:
         self.flags, self.refreshes = request.plan_flags, request.refreshes
         self.pinned: set[Node] = set()  # stays empty, since any block may change
         # The scope, with the reason why each block is in it.
-        self.causes: dict[Node, PlanCause] = {}
+        self.causes = Causes()
         self.outline = self._read_outline()
         self.orphans = Orphans(root)
         self._locked = LockedBlocks(root, request)
@@ -77,11 +79,11 @@ class ChangedScope:
         self._takes_precautions = True
         if not self.outline.may_write:
             self.flags.insert(0, "-lock=false")  # a lock needs state:write
-        self._locking = Locking(root, self.flags, may_try=self.outline.knows_instances)
+        self._locking = Locking(root, self.flags)
 
         is_special = request.is_destroy or terraform_flags.narrows_plan(self.flags)
         self._probing = Probing(
-            is_possible=self.refreshes and self.outline.knows_instances and not is_special
+            is_possible=self.refreshes and root.state.supports(Feature.INSTANCES) and not is_special
         )
         # The version before the earliest round on which the final plan rests.
         self._seen_no = self.outline.version_no
@@ -111,7 +113,7 @@ class ChangedScope:
             node: PlanCause(Reason.VOLATILE, why) for node, why in receipts.volatile.items()
         }
         self._locked.update(self.outline, self.orphans)
-        self.causes = self._locked.filter(receipts, missing | volatile)
+        self.causes.add(self._locked.filter(receipts, missing | volatile))
         for address in terraform_flags.values(self.flags, "-replace"):
             self._add([parse_target(address, "-replace").node], PlanCause(Reason.REPLACE))
         self._add(map(node_of, self._request.reviewed), PlanCause(Reason.REVIEWED))
@@ -166,10 +168,16 @@ class ChangedScope:
         )
         chosen = cut(configuration, self.root.statements, scope)
         deferred = self._locked.outputs_to_defer(self.causes, chosen.keep)
-        targets = choice.targets(chosen) if choice else []
+        return replace(chosen, skipped_outputs=deferred)
+
+    def options(self, cut: Cut) -> RoundOptions:
+        """Return the options for the current phase of probing."""
+        choice = self._probing.partial_choice
         is_probe = self._probing.phase is Phase.PROBING
-        return self._locking.decide(
-            replace(chosen, skipped_outputs=deferred, is_probe=is_probe, targets=targets)
+        return RoundOptions(
+            takes_lock=self._locking.takes_lock(cut, is_probe=is_probe),
+            is_probe=is_probe,
+            targets=choice.targets(cut) if choice else (),
         )
 
     @property
@@ -180,20 +188,14 @@ class ChangedScope:
     def drop_precautions(self) -> bool:
         """Plan only the dependents that a round shows to be affected, from now on."""
         self._takes_precautions = False
-        return self._remove_precautions()
+        return self.causes.remove_precautions()
 
-    def _remove_precautions(self) -> bool:
-        needed = {node: cause for node, cause in self.causes.items() if cause != _DOWNSTREAM}
-        had_precautions = len(needed) < len(self.causes)
-        self.causes = needed
-        return had_precautions
-
-    def drop_shortcuts(self, failed: Cut) -> bool:
+    def drop_shortcuts(self, failed: RoundOptions) -> bool:
         """Plan whole blocks with a refresh, if the failed round has not done that."""
         # A round that has waited for a lock would only wait again.
         took_shortcut = bool(failed.is_probe or failed.targets) and not failed.takes_lock
         if took_shortcut:
-            self._remove_precautions()
+            self.causes.remove_precautions()
             self._probing.fail()
         return took_shortcut
 
@@ -230,12 +232,10 @@ class ChangedScope:
                 return True
 
         reservation = self._find_reservation(receipts, last, chosen)
-        availability = self._locking.examine(chosen, reservation)
-        self._locking.adapt_to(availability)
-        if availability.must_wait:
+        if self._locking.must_wait(last, reservation):
             self._prepare_to_wait()
             return True
-        if chosen.is_probe:
+        if last.options.is_probe:
             self._choose_instances(receipts, last)
             return True
         return self._request.will_apply and not self._narrow(last, chosen, reservation)
@@ -250,10 +250,10 @@ class ChangedScope:
     def _choose_instances(self, receipts: Receipts, probe: Round) -> None:
         """End the probes, and choose what the final plan refreshes."""
         self._rounds = 0
-        self._remove_precautions()
+        self.causes.remove_precautions()
         changing = {change.node for change in probe.plan.changes}
         self._add(changing, PlanCause(Reason.NEEDED))
-        self.causes = self._locked.without_unchanged(self.causes, changing)
+        self._locked.remove_unchanged(self.causes, changing)
         choice = InstanceChoice(
             self.root, receipts, self.outline, probe, self.causes, self._request.reviewed
         )
@@ -264,7 +264,7 @@ class ChangedScope:
         if surprise := find_surprise(self.root, choice, last):
             choice.give_up(surprise)
             affected = find_affected(self.root, receipts, last, find_refreshed(last.plan.state))
-            self.causes = self._locked.filter(receipts, affected) | self.causes
+            self.causes.add(self._locked.filter(receipts, affected))
             return True
         return choice.revise(last)
 
@@ -276,29 +276,18 @@ class ChangedScope:
         known_orphans = self.orphans.all
         if state_changed:
             self.orphans = Orphans(self.root)
-        required = self._locked.update(self.outline, self.orphans)
-        if state_changed:
-            required |= Readings(self.root, receipts).find_missing(self.outline)
-        if self.outline.version_no:
-            with_new_data = receipts.missing_for_data(last.plan.state)
-            required = dict.fromkeys(with_new_data, PlanCause(Reason.DATA)) | required
-        refreshed = (
-            find_refreshed(last.plan.state) if self.refreshes and not chosen.is_probe else {}
-        )
-        required |= find_affected(self.root, receipts, last, refreshed)
-        required = self._locked.filter(receipts, required)
+        required = self._find_required(receipts, last, state_changed=state_changed)
 
-        # A dependent that was planned as a precaution now has a precise reason.
-        for node, cause in required.items():
-            if self.causes.get(node) == _DOWNSTREAM:
-                self.causes[node] = cause
         # -skip-reverts removes the outputs that it computes after the apply.
-        planned = chosen.keep.union(self.causes) if chosen.skips_reverts else chosen.keep
-        added = {node: cause for node, cause in required.items() if node not in planned}
-        self.causes |= added
-        if chosen.is_probe:  # the final plan lacks the precautions that have brought some of these
-            self.causes = required | self.causes
-        elif added:
+        planned = chosen.keep.union(self.causes) if last.options.skips_reverts else chosen.keep
+        added = [node for node in required if node not in planned]
+        if not last.options.is_probe:
+            # A block that was planned as a dependency can stay one. After a probe it cannot,
+            # because the final plan lacks the precautions that may have brought it.
+            for dependency in planned.difference(self.causes):
+                required.pop(dependency, None)
+        self.causes.add(required)
+        if added:
             self._probe_if_worthwhile(receipts)
 
         # If the changes keep spreading, taking all dependents is cheaper than further rounds.
@@ -307,6 +296,25 @@ class ChangedScope:
         else:
             self._add_precautions(self.root.dependents.reach(added, through_resources=True))
         return bool(added or self.orphans.all - known_orphans)
+
+    def _find_required(
+        self, receipts: Receipts, last: Round, *, state_changed: bool
+    ) -> dict[Node, PlanCause]:
+        """Return the blocks whose receipts do not hold after a round, and that no lock excuses."""
+        left_out = self._locked.update(self.outline, self.orphans)
+        has_refreshed = self.refreshes and not last.options.is_probe
+        refreshed = find_refreshed(last.plan.state) if has_refreshed else {}
+
+        required = Causes()
+        # This cause comes first, since an affected block is planned despite a colleague's lock.
+        required.add(find_affected(self.root, receipts, last, refreshed))
+        if state_changed:
+            required.add(Readings(self.root, receipts).find_missing(self.outline))
+        required.add(left_out)
+        if self.outline.version_no:
+            with_new_data = receipts.missing_for_data(last.plan.state)
+            required.add(dict.fromkeys(with_new_data, PlanCause(Reason.DATA)))
+        return self._locked.filter(receipts, required)
 
     def omitted(self, last: Round) -> set[Node]:
         """Return the unedited blocks that are not planned, because another run holds them."""
@@ -350,7 +358,7 @@ class ChangedScope:
         return find_drift_to_store(self.root, last, self._edited()) if self.refreshes else set()
 
     def _edited(self) -> set[Node]:
-        return {node for node, cause in self.causes.items() if cause.reason is Reason.INPUT}
+        return self.causes.with_reason(Reason.INPUT)
 
     def verify(self, last: Round) -> bool:
         """Return whether the plan equals the full plan, and drop contradicted receipts."""
@@ -371,7 +379,7 @@ class ChangedScope:
         """Return what an apply of the plan would lock."""
         if self._request.is_recursive and not last.needs_apply:
             return Reservation.whole(chosen)  # its result counts for all of the root module
-        if chosen.is_probe or not self.refreshes:
+        if last.options.is_probe or not self.refreshes:
             return find_reservation(self.root, self.orphans, last)
         drifted, whole = find_refreshed_to_store(receipts, last, self.drift_to_store(last))
         return find_reservation(self.root, self.orphans, last, drifted, whole)
@@ -380,17 +388,16 @@ class ChangedScope:
         """Let the apply lock only what it needs. Return False if the plan is stale."""
         if last.needs_apply or self.drift_to_store(last):
             return self._locking.narrow(last, reservation)
-        return chosen.takes_lock or self._locking.narrow(last, Reservation.whole(chosen))
+        return last.options.takes_lock or self._locking.narrow(last, Reservation.whole(chosen))
 
     def _add_precautions(self, dependents: Iterable[Node]) -> None:
         if self._takes_precautions:
-            self._add(self._locked.without_waiting(dependents), _DOWNSTREAM)
+            self._add(self._locked.without_waiting(dependents), PRECAUTION)
 
     def _add(self, nodes: Iterable[Node], cause: PlanCause) -> None:
-        """Add the nodes that can have a receipt to the scope. An earlier cause stays."""
+        """Add the nodes that can have a receipt to the scope."""
         blocks = self._receipts.digests if self._receipts else {}
-        self.causes = {node: cause for node in nodes if node in blocks} | self.causes
+        self.causes.add({node: cause for node in nodes if node in blocks})
 
     def _read_outline(self) -> Outline:
-        found = self.root.state.call("state_outline", slice=self.root.state.slice_name)
-        return msgspec.convert(found, Outline)
+        return msgspec.convert(self.root.state.read_outline(), Outline)

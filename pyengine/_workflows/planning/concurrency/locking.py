@@ -12,7 +12,7 @@ fails as any other.
 
 import re
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Final, Self
 
 from pyengine._workflows.configuration.addresses import Node, addresses, is_root_output, node_of
@@ -22,7 +22,7 @@ from pyengine._workflows.planning.concurrency.module_reads import find_module_re
 from pyengine._workflows.planning.orphans import Orphans
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import Round
-from pyengine._workflows.planning.state_client import if_supported
+from pyengine._workflows.planning.state_client import Feature
 from pyengine._workflows.terraform import flags as terraform_flags
 
 # The server might spell such a key differently, and would then drop the instance's change.
@@ -137,53 +137,45 @@ def _has_plain_key(address: str) -> bool:
     return "[" in address and not _ESCAPED_KEY.search(address) and node_of(address).kind != "data"
 
 
-@dataclass(frozen=True)
-class Availability:
-    """The server's response about the addresses that a plan needs."""
-
-    must_wait: bool
-    # The server has shown that it can lock instances. An older one locks only whole blocks.
-    knows_instances: bool
-
-
 class Locking:
     """The locks of the rounds of one plan, and of its apply."""
 
-    def __init__(self, root: RootModule, flags: Sequence[str], *, may_try: bool = True) -> None:
-        """Without `may_try`, every round takes a lock."""
+    def __init__(self, root: RootModule, flags: Sequence[str]) -> None:
         self._root = root
         self._waits_for_locks = terraform_flags.is_on(flags, "-lock", default=True)
-        self._knows_instances = False
-        self._tries_left = _MOST_CONFLICTS if may_try else 0
+        self._tries_left = _MOST_CONFLICTS
         self._is_waiting = False
 
-    def decide(self, cut: Cut) -> Cut:
-        """Return the cut for the next round, which says whether that round takes a lock."""
+    def takes_lock(self, cut: Cut, *, is_probe: bool = False) -> bool:
+        """Return whether the next round takes a lock."""
+        if self._is_waiting or not self._tries_left:
+            return True
+        if not self._root.state.supports(Feature.INSTANCES):
+            return True
         configuration = self._root.configuration
         has_keys = any(is_keyed(configuration, node) for node in cut.writes | cut.reads)
-        insists = self._is_waiting or not self._tries_left
-        return replace(cut, takes_lock=insists or not (has_keys or cut.is_probe))
+        return not (has_keys or is_probe)
 
-    def examine(self, cut: Cut, reservation: Reservation) -> Availability:
-        """Find out whether a plan that took no lock needs something that another run is writing."""
-        if cut.takes_lock:
-            return Availability(must_wait=False, knows_instances=self._knows_instances)
-        needed = [*reservation.written_addresses(), *reservation.read_addresses()]
-        with if_supported():
-            is_locked = self._root.state.call(
-                "is_locked",
-                addresses=[address for address in needed if not is_root_output(node_of(address))],
-                blocks=addresses(node for node in cut.writes | cut.reads if node.is_object),
-            )
-            return Availability(is_locked and self._waits_for_locks, knows_instances=True)
-        return Availability(self._waits_for_locks, self._knows_instances)
+    def must_wait(self, last: Round, reservation: Reservation) -> bool:
+        """Return whether a plan that took no lock needs something that another run is writing.
 
-    def adapt_to(self, availability: Availability) -> None:
-        """Let the rounds take a lock until the next call, if the plan must wait."""
-        self._knows_instances = availability.knows_instances
-        self._is_waiting = availability.must_wait
+        If so, the rounds take a lock until the next call.
+        """
+        assert last.cut is not None
+        is_locked = not last.options.takes_lock and self._is_locked(last.cut, reservation)
+        self._is_waiting = is_locked and self._waits_for_locks
         if self._is_waiting:
-            self._tries_left = self._tries_left - 1 if self._knows_instances else 0
+            self._tries_left -= 1
+        return self._is_waiting
+
+    def _is_locked(self, cut: Cut, reservation: Reservation) -> bool:
+        needed = [*reservation.written_addresses(), *reservation.read_addresses()]
+        is_locked = self._root.state.call(
+            "is_locked",
+            addresses=[address for address in needed if not is_root_output(node_of(address))],
+            blocks=addresses(node for node in cut.writes | cut.reads if node.is_object),
+        )
+        return bool(is_locked)
 
     def try_without_lock(self) -> None:
         """Do not wait after all, because the next plan may need less."""
@@ -192,7 +184,7 @@ class Locking:
     def narrow(self, last: Round, reservation: Reservation) -> bool:
         """Narrow the slice of a round. Return False if a colleague's write has made it stale."""
         writes, reads = reservation.written_addresses(), reservation.read_addresses()
-        if not self._knows_instances:
+        if not self._root.state.supports(Feature.INSTANCES):
             writes = addresses(reservation.writes)
             reads = addresses(reservation.reads - reservation.writes)
         if not writes:

@@ -41,7 +41,7 @@ def find_wrong_account(root: RootModule, last: Round, request: Request) -> str |
     samples = {}
     if last.cut:
         # With targets, the blocks of the plan also have instances that it has not read.
-        read_whole = set() if last.cut.targets else last.cut.keep
+        read_whole = set() if last.options.targets else last.cut.keep
         samples = _choose_samples(root, last.plan, read_whole, lost)
 
     sample = list(chain.from_iterable(samples.values()))

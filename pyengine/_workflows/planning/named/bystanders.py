@@ -10,10 +10,9 @@ first kind, and targets on the siblings exclude the second.
 """
 
 from collections.abc import Sequence
-from dataclasses import replace
 
 from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of
-from pyengine._workflows.configuration.cut import Cut, Scope
+from pyengine._workflows.configuration.cut import Scope
 from pyengine._workflows.configuration.units import unit_of
 from pyengine._workflows.planning.guards.verdict import ALLOW_REVERTS
 from pyengine._workflows.planning.request import Request
@@ -45,9 +44,10 @@ class Bystanders:
         """Return the blocks with an excluded instance."""
         return set(map(node_of, self._excluded))
 
-    def hide(self, cut: Cut) -> Cut:
-        """Return a cut whose slice lacks the instances that the plan would destroy."""
-        return replace(cut, hidden=sorted(self._hidden))
+    @property
+    def hidden(self) -> list[str]:
+        """Return the instances that the slice must lack, because the plan would destroy them."""
+        return sorted(self._hidden)
 
     def spare(self, plan: Plan, outside: Sequence[PlannedChange]) -> bool:
         """Find the bystanders among the changes outside the scope. Return whether any is new."""

@@ -47,6 +47,7 @@ from pyengine._workflows.planning.named.written_files import WrittenFiles
 from pyengine._workflows.planning.orphans import Orphans
 from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.round_options import RoundOptions
 from pyengine._workflows.planning.rounds import Coverage, Round
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.plan import PlannedChange
@@ -124,9 +125,12 @@ class NamedScope:
         outputs = configuration.root("output")
         chosen = cut(configuration, self.root.statements, scope, self.pinned, outputs)
         reordered = (self._reordered & chosen.reads) - self.pinned
-        chosen = replace(chosen, writes=chosen.writes | reordered, reads=chosen.reads - reordered)
-        chosen = self._bystanders.hide(chosen)
-        return self._locking.decide(chosen) if self._locks_instances() else chosen
+        return replace(chosen, writes=chosen.writes | reordered, reads=chosen.reads - reordered)
+
+    def options(self, cut: Cut) -> RoundOptions:
+        """Hide the bystanders, and take no lock yet if the apply needs only some instances."""
+        takes_lock = not self._locks_instances() or self._locking.takes_lock(cut)
+        return RoundOptions(takes_lock=takes_lock, hidden=self._bystanders.hidden)
 
     def _locks_instances(self) -> bool:
         return bool(self.scope.partial) and self._stale_plans < _MOST_STALE_PLANS
@@ -167,7 +171,7 @@ class NamedScope:
         """Return False: the user has named the scope."""
         return False
 
-    def drop_shortcuts(self, failed: Cut) -> bool:  # noqa: ARG002
+    def drop_shortcuts(self, failed: RoundOptions) -> bool:  # noqa: ARG002
         """Return False: each round is an ordinary plan."""
         return False
 
@@ -206,9 +210,7 @@ class NamedScope:
         ]
         whole = last.cut.writes - partial
         reservation = find_reservation(self.root, self.orphans, last, targeted, whole)
-        availability = self._locking.examine(last.cut, reservation)
-        self._locking.adapt_to(availability)
-        if availability.must_wait:
+        if self._locking.must_wait(last, reservation):
             return False
         is_fresh = not self._request.will_apply or self._locking.narrow(last, reservation)
         self._stale_plans += not is_fresh

@@ -37,6 +37,7 @@ from pyengine._workflows.planning.concurrency.reverts.values import (
 )
 from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.round_options import RoundOptions
 from pyengine._workflows.planning.rounds import Round
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.plan import Plan, PlannedChange
@@ -87,32 +88,35 @@ class SkippedReverts:
         self.changing: set[str] = set()
         self._drops_idle_modules = False
 
-    def leave_out(self, cut: Cut) -> Cut:
-        """Return a strategy's cut without the reverts."""
-        cut = replace(cut, allows_destroy=self._allows_destroy)
+    def leave_out(self, cut: Cut, options: RoundOptions) -> tuple[Cut, RoundOptions]:
+        """Return a strategy's cut and options without the reverts."""
+        options = replace(options, allows_destroy=self._allows_destroy)
         if not (self.changes or self.outputs):
-            return cut
+            return cut, options
         outputs = self.outputs & (cut.keep | cut.writes)
         cut = replace(
             cut,
             keep=cut.keep - outputs,
             writes=cut.writes - outputs,
             skipped_outputs=sorted({*cut.skipped_outputs, *(node.name for node in self.outputs)}),
+        )
+        options = replace(
+            options,
             frozen=frozenset(self._frozen),
             hidden=sorted(self._hidden),
             skips_reverts=True,
         )
         # Targets need the keys of all instances, so a wider cut is first planned without them.
-        if self._excluded and (cut.targets or cut.keep <= self._listed):
-            return replace(cut, targets=self._targets_without_excluded(cut))
-        return cut
+        if self._excluded and (options.targets or cut.keep <= self._listed):
+            options = replace(options, targets=self._targets_without_excluded(cut, options))
+        return cut, options
 
-    def _targets_without_excluded(self, cut: Cut) -> list[str]:
+    def _targets_without_excluded(self, cut: Cut, options: RoundOptions) -> list[str]:
         """Replace each target that covers an excluded instance by the other instances below it."""
         configuration = self._root.configuration
         unit = partial(unit_of, configuration)
         blocks = [node for node in cut.keep | cut.writes if node.is_object]
-        targets = set(cut.targets or map(show, map(unit, blocks)))
+        targets = set(options.targets or map(show, map(unit, blocks)))
 
         # Terraform plans all instances of a dependency that has no target of its own.
         targeted = {unit(node_of(target)) for target in targets}
@@ -182,8 +186,8 @@ class SkippedReverts:
             return False
         for change in plan.changes:
             self.changing.update((change.address, change.stored_address))
-        lacks_targets = bool(self._excluded) and not last.cut.targets
-        if not last.cut.targets:
+        lacks_targets = bool(self._excluded) and not last.options.targets
+        if not last.options.targets:
             self._list_instances(last.cut, plan)
 
         managed = only_for({change.address for change in plan.managed}, reverts)
@@ -191,7 +195,7 @@ class SkippedReverts:
         self._add(plan, found, reverts)
         self._allows_destroy = False
         has_deferred = self._defer_outputs(plan, reverts)
-        return has_deferred or bool(found) or lacks_targets or last.cut.allows_destroy
+        return has_deferred or bool(found) or lacks_targets or last.options.allows_destroy
 
     def _list_instances(self, cut: Cut, plan: Plan) -> None:
         self._listed = cut.keep

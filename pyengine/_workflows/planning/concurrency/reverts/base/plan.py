@@ -1,7 +1,7 @@
 """Plan some blocks of the base in one run of Terraform, without a refresh or a lock."""
 
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 from pyengine._workflows.configuration.addresses import Node, enclosing, parent, show
 from pyengine._workflows.configuration.cut import Scope, cut
@@ -11,6 +11,7 @@ from pyengine._workflows.configuration.side_effects import runs_code, writes_fil
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.concurrency.reverts.base.copy import BaseCopy, copy_base
 from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.round_options import RoundOptions
 from pyengine._workflows.planning.rounds import PlanFailedError, plan_cut
 from pyengine._workflows.terraform.plan import PlannedChange
 from pyengine.errors import KilolockError
@@ -105,8 +106,8 @@ def _plan(base: BaseCopy, nodes: Collection[Node]) -> dict[str, PlannedChange]:
     chosen = cut(root.configuration, root.statements, Scope(_present_blocks(base, nodes)))
     if obstacle := _find_obstacle(base, chosen.keep):
         raise FallbackError(obstacle)
-    chosen = replace(chosen, takes_lock=False, is_probe=True, allows_destroy=True)
-    last = plan_cut(root, chosen, set(), [*base.flags, "-lock=false"], None)
+    options = RoundOptions(takes_lock=False, is_probe=True, allows_destroy=True)
+    last = plan_cut(root, chosen, set(), [*base.flags, "-lock=false"], None, options)
     return {
         address: change
         for change in last.plan.changes

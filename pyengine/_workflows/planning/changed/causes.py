@@ -1,0 +1,47 @@
+"""The blocks that `-changed` plans, each with one cause."""
+
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from pyengine._workflows.configuration.addresses import Node
+from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
+
+# A dependent that is planned only to save a round.
+PRECAUTION: Final = PlanCause(Reason.DOWNSTREAM)
+
+
+class Causes(Mapping[Node, PlanCause]):
+    """A scope. A block keeps its first cause, except that a precaution yields to any other."""
+
+    def __init__(self) -> None:
+        self._causes: dict[Node, PlanCause] = {}
+
+    def add(self, causes: Mapping[Node, PlanCause]) -> None:
+        """Add blocks, or give a precise cause to those that were only precautions."""
+        for node, cause in causes.items():
+            if self._causes.get(node, PRECAUTION) == PRECAUTION:
+                self._causes[node] = cause
+
+    def remove(self, nodes: set[Node]) -> None:
+        """Take blocks out of the scope."""
+        for node in nodes:
+            del self._causes[node]
+
+    def remove_precautions(self) -> bool:
+        """Keep only the blocks that must be planned. Return whether there were others."""
+        precautions = self.with_reason(PRECAUTION.reason)
+        self.remove(precautions)
+        return bool(precautions)
+
+    def with_reason(self, reason: Reason) -> set[Node]:
+        """Return the blocks that are planned for one reason."""
+        return {node for node, cause in self._causes.items() if cause.reason is reason}
+
+    def __getitem__(self, node: Node) -> PlanCause:
+        return self._causes[node]
+
+    def __iter__(self) -> Iterator[Node]:
+        return iter(self._causes)
+
+    def __len__(self) -> int:
+        return len(self._causes)

@@ -1,0 +1,31 @@
+"""How Terraform plans a cut in one round. The cut itself only says which blocks it sees."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from pyengine._workflows.configuration.addresses import Node
+
+
+@dataclass(frozen=True)
+class RoundOptions:
+    """The strategy chooses these, and -skip-reverts may add to them."""
+
+    # If false, the slice only sees all its objects, until it is narrowed for the apply.
+    takes_lock: bool = True
+    # The plan only finds the changes, without a refresh. Another one follows.
+    is_probe: bool = False
+    # The addresses for -target that kl has chosen. Without any, Terraform plans all instances.
+    targets: Sequence[str] = ()
+    # The instances that the slice lacks, so that the plan does not destroy them.
+    hidden: Sequence[str] = ()
+    # The blocks that -skip-reverts keeps at their stored values.
+    frozen: frozenset[Node] = frozenset()
+    # Whether -skip-reverts leaves out any change.
+    skips_reverts: bool = False
+    # The plan ignores `prevent_destroy`, to find reverts. Another one follows.
+    allows_destroy: bool = False
+
+
+# A plan of all instances, under a lock.
+ORDINARY: Final = RoundOptions()
