@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 from typing import Any, Literal
 
 import psycopg
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from pyengine import db, install
 from pyengine.errors import KilolockError
@@ -17,6 +17,8 @@ class Renewal(Struct, frozen=True):
     type: str
     outcome: Literal["created", "extended", "unchanged", "no schema", "skipped"]
     warnings: list[str]
+    # Names the attributes that the type's objects have, and that the view lacks.
+    missing_columns: str | None = None
 
 
 async def renew_views(conninfo: str, patterns: Sequence[str] = ()) -> list[Renewal]:
@@ -35,7 +37,11 @@ async def renew_views(conninfo: str, patterns: Sequence[str] = ()) -> list[Renew
                     " correct the pattern, or add the provider's schema with kl provider import",
                 )
             types.update(name for (name,) in found)
-        return await _renew_each(conn, types)
+        renewals = await _renew_each(conn, types)
+        renewed = [each.type for each in renewals if each.outcome != "skipped"]
+        rows = await _as_owner(conn, "select * from kl_internal.missing_columns(%s)", renewed)
+        missing = dict(rows)
+        return [structs.replace(each, missing_columns=missing.get(each.type)) for each in renewals]
 
 
 async def restore_views(conn: db.Connection) -> list[str]:

@@ -42,7 +42,22 @@ def views(context: click.Context, patterns: tuple[str, ...]) -> int:
         f"Views in schema types: {counts['created']} created, {counts['extended']} extended,"
         f" {counts['unchanged']} unchanged, {counts['skipped']} skipped."
     )
+    _warn_of_missing_columns(renewals)
     return EXIT_FAILED if counts["skipped"] else 0
+
+
+def _warn_of_missing_columns(renewals: list[Renewal]) -> None:
+    incomplete = [renewal for renewal in renewals if renewal.missing_columns]
+    for renewal in incomplete:
+        print_line(
+            f"Warning: {renewal.type}: its objects have attributes without a column:"
+            f" {renewal.missing_columns}."
+        )
+    if incomplete:
+        print_line(
+            "To add these columns, run this in a root module that has such objects, and repeat"
+            " kld views: terraform providers schema -json | kl provider import -"
+        )
 
 
 async def _renew(settings: Settings, patterns: tuple[str, ...]) -> list[Renewal]:

@@ -81,6 +81,22 @@ def test_the_deployment_page_needs_no_superuser(bare_cluster: Cluster) -> None:
         bare_cluster.execute("drop database if exists deployed with (force)")
 
 
+def test_the_step_for_dbt_needs_no_superuser(bare_cluster: Cluster) -> None:
+    bare_cluster.execute("create role kilolock login createrole")
+    page = [block.text for block in blocks(PAGES["docs/query/analyst-roles.md"])]
+    create_role = page[0].splitlines()[0]
+    step = next(text for text in page if "create schema" in text)
+    with bare_cluster.empty_database(owner="kilolock") as database:
+        _migrate(database, "kilolock")
+        with database.connect("kilolock") as conn:
+            conn.execute(create_role.encode())
+            conn.execute(step.replace("database kilolock", f"database {database.name}").encode())
+        with database.connect("ann") as conn:
+            conn.execute("create temporary table staged as select address from kl.inventory")
+            conn.execute("create table analytics.model as table staged")
+            assert conn.execute("select count(*) from analytics.model").fetchone() == (0,)
+
+
 @pytest.mark.parametrize("options", ["", "createrole"])
 def test_without_rights_the_printed_statements_are_enough(
     bare_cluster: Cluster, options: str

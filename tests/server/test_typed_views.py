@@ -225,3 +225,31 @@ def test_every_column_of_a_real_state(newest_cluster):
         server.backend("real").post(real_aws.document(428, "real")).raise_for_status()
         assert "no view" not in renew(database)
         assert compare_with_documents(server) > 3000
+
+
+def test_the_columns_that_mislead_have_a_description(server):
+    query = """
+        select attname, description
+        from pg_attribute join pg_description on (objoid, objsubid) = (attrelid, attnum)
+        where attrelid = 'types.acme_box'::regclass
+    """
+    comments = dict(select(server, query))
+    assert "the column lid__FIELD, or lid -> 0 ->> 'FIELD'" in comments.pop("lid")
+    assert "is in the column address_" in comments.pop("address")
+    assert "An empty list is null" in comments.pop("zones")
+    assert "An empty list or map is null" in comments.pop("rule")
+    assert comments.keys() == {"labels", "address_", "_unreadable"}
+
+
+@pytest.mark.parametrize(
+    ("query", "warns"),
+    [
+        ("select 1 from types.acme_box where address = 'here'", True),
+        ("select address from types.acme_box", True),
+        ("select address, address_ from types.acme_box", False),
+        ("select address from types.acme_box where state_name = 'empty'", False),
+        ("select address, region, tags from types.aws_lb", False),
+    ],
+)
+def test_a_column_that_hides_values_gets_a_warning(server, query, warns):
+    assert any("own attribute" in line for line in warnings_of(server, query)) is warns

@@ -8,13 +8,16 @@ import pytest
 
 from pyengine import install
 from pyengine.install import tree
+from pyengine.install._generate_catalog import RELEASES
 from server.commands import main
 from tests.support.clusters import running_cluster
 from tests.support.documents import state
 from tests.support.masked_readers import rows
 from tests.support.old_states import block
+from tests.support.pages import PAGES
 from tests.support.placing import move_environment, run_kld
 from tests.support.replicas import following
+from tests.support.service import running_server
 from tests.support.typed_views import ACME, attributes, columns_of, import_schemas, renew
 from tests.support.writing import put
 
@@ -229,3 +232,67 @@ def test_without_a_superuser_and_on_a_replica(capsys):
             ):
                 found = analyst.execute("select id, _unreadable from types.aws_vpc").fetchall()
     assert found == [("v", [])]
+
+
+def test_an_existing_view_is_described_and_keeps_the_comments_of_users(viewed):
+    strings = ["list", "string"]
+    release(viewed, ports=strings, tags=strings, zones=strings)
+    renew(viewed)
+    administrate(
+        viewed,
+        """
+        comment on column types.acme_box.ports is null;
+        comment on column types.acme_box.tags_ is 'The attribute tags.';
+        comment on column types.acme_box.zones is 'Ours.';
+        comment on view types.acme_box is 'Our boxes.';
+        """,
+    )
+    query = """
+        select coalesce(attname, 'view'), description
+        from pg_description left join pg_attribute on (objoid, objsubid) = (attrelid, attnum)
+        where objoid = 'types.acme_box'::regclass
+    """
+    with viewed.connect("kl_query") as analyst, analyst.transaction():
+        analyst.execute(SIZES)
+        assert "1 unchanged" in renew(viewed)
+    comments = dict(rows(viewed, query))
+    assert comments["ports"].startswith("An empty list is null")
+    assert comments["tags_"].startswith("The attribute tags. An empty list is null")
+
+    release(viewed, age="number")
+    assert "1 extended" in renew(viewed)
+    comments = dict(rows(viewed, query))
+    assert (comments["zones"], comments["view"]) == ("Ours.", "Our boxes.")
+
+
+def test_attributes_without_a_column_are_named_until_their_schema_is_imported(viewed):
+    cluster = {"tags": {"team": "a"}, "vpc_config": [{"vpc_id": "v", "later": True}]}
+    lookup = block("aws_eks_cluster", {"only_in_data": 1}, mode="data")
+    put(viewed, "k8s", state(1, block("aws_eks_cluster", cluster), lookup))
+    said = renew(viewed)
+    assert "acme_box: its objects have attributes without a column: private_key_name." in said
+    assert "cluster: its objects have attributes without a column: vpc_config.later." in said
+    assert "kl provider import" in said
+
+    release(viewed, private_key_name="string")
+    assert "acme_box" not in renew(viewed)
+
+
+def test_only_tags_and_regions_that_our_columns_lack_get_a_warning(database):
+    vpc = {"region": "eu-west-1", "tags": {"a": "1"}, "tags_all": {"a": "1", "b": "2"}}
+    machine = block("google_compute_instance", {"tags": ["ssh"], "labels": {"a": "1"}})
+    put(database, "clouds", state(1, block("aws_vpc", vpc), machine))
+    renew(database)
+    query = """
+        select region, tags from types.aws_vpc
+        union all select region, tags from types.google_compute_instance
+    """
+    with running_server(database) as server:
+        (warning,) = server.client.post("/v1/query", json={"sql": query}).json()["warnings"]
+    assert "in types.google_compute_instance, tags is" in warning
+
+
+def test_the_manual_has_the_newest_included_release_of_each_provider():
+    page = PAGES["docs/operate/security.md"].read_text(encoding="utf-8")
+    for provider, releases in RELEASES.items():
+        assert f"| `{provider}` | {releases[0]} |" in page

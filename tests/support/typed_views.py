@@ -84,8 +84,8 @@ def _compare_cell(row, name, kind, expected):
 
 
 def _path_of(column, comment):
-    if comment:
-        return re.fullmatch(r"The attribute (.*)\.", comment)[1].split(".")
+    if named := re.match(r"The attribute (\S+)\.", comment or ""):
+        return named[1].split(".")
     return column.split("__")
 
 

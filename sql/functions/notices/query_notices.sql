@@ -38,6 +38,10 @@ declare
     v_types     text[];
 begin
     return query select kl.name_notices(v_reads, p_environment);
+    if p_reads -> 'typed_paths' <> '[]' then
+        return query
+        select distinct kl_internal.describe_shadowed(p_reads, p_environment) order by 1;
+    end if;
     if not v_is_opaque then
         select focus.states, focus.types into v_states, v_types
         from kl_internal.query_focus(v_reads, v_has_ages) as focus;
@@ -92,7 +96,8 @@ comment on function kl.query_notices(text, jsonb) is
 
 The lines of kl.name_notices, and one for each cause in kl.incomplete_states that matters, for the
 states whose drift or runs are unknown, for outdated mirrors, for the states without a record of
-their root module, and for each row of kl.unmanaged_gaps.
+their root module, for each row of kl.unmanaged_gaps, and for a column of a typed view that hides an
+attribute.
 p_environment: as for kl.incomplete_notices.
 p_reads: what the statement names, as kl query passes it: {"sources", "columns", "attributes",
 "whole_documents", "whole_rows", "scans", "types", "paths", "typed_paths"}. Without it, the

@@ -56,6 +56,7 @@ begin
         perform kl_internal.write_typed_view(v_view);
         outcome := case when v_exists then 'extended' else 'created' end;
     end if;
+    perform kl_internal.describe_typed_view(v_view);
 exception
     when lock_not_available then
         outcome := 'skipped';
@@ -113,25 +114,12 @@ set search_path = pg_catalog, pg_temp
 set lock_timeout = '100ms'  -- further queries of the view would queue behind us
 as $$
 declare
-    v_name   constant text := format('types.%I', p_view.name);
-    v_column record;
+    v_name constant text := format('types.%I', p_view.name);
 begin
     execute format(
         'create or replace view %s as %s', v_name, kl_internal.typed_view_query(p_view.type)
     );
     execute format('grant select on %s to kl_analyst, kl_server', v_name);
-    execute format('comment on view %s is %L', v_name, format(
-        'The rows of kl.inventory of the type %s.', array_to_string(p_view.included_types, ' or ')
-    ));
-    for v_column in
-        select shown.name, format('The attribute %s.', array_to_string(shown.keys, '.')) as comment
-        from kl_internal.typed_columns as shown
-        where shown.type = p_view.type and shown.name <> array_to_string(shown.keys, '__')
-        union all
-        select '_unreadable', 'The columns whose value is masked, or does not fit the column.'
-    loop
-        execute format('comment on column %s.%I is %L', v_name, v_column.name, v_column.comment);
-    end loop;
 end;
 $$;
 

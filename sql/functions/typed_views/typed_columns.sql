@@ -58,8 +58,12 @@ $$;
 
 -- The columns that all known releases call for: one for each attribute, and one for each field of a
 -- single block. Without a limit of three levels, some types would exceed PostgreSQL's columns.
+-- is_array_of_one, is_collection: in some release, it is such a block, or may be a list or a map.
 create or replace function kl_internal.wanted_columns(p_types text[])
-returns table (name text, sql_type text, is_mixed boolean, keys text[], steps jsonb)
+returns table (
+    name text, sql_type text, is_mixed boolean, keys text[], steps jsonb, is_array_of_one boolean,
+    is_collection boolean
+)
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
@@ -83,7 +87,8 @@ begin
         kl_internal.column_name(field.keys),
         case count(distinct mapped.sql_type) when 1 then min(mapped.sql_type) else 'jsonb' end,
         count(distinct mapped.sql_type) > 1,
-        field.keys, (array_agg(field.steps order by field.steps))[1]
+        field.keys, (array_agg(field.steps order by field.steps))[1],
+        bool_or(field.type @> '[{}]'), bool_or(field.type in ('"any"', '["string"]'))
     from fields as field
     cross join lateral (
         select case field.type

@@ -1,0 +1,47 @@
+-- In a typed view, address is Terraform's address, even if the type has an attribute of that name.
+-- A statement that names such a column gets a line if the attribute has a value that the column
+-- does not show. So the region and the tags of AWS, which our columns include, cause none.
+create or replace function kl_internal.describe_shadowed(p_reads jsonb, p_environment text)
+returns setof text
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_custom_plan  -- to use the index on type; also applies kl.local
+set enable_nestloop = on  -- the query before it may have run without
+set jit = off
+as $$
+declare
+    v_read   record;
+    v_states uuid[];
+begin
+    for v_read in
+        select distinct
+            view.name as view_name, view.included_types, hidden.attribute, hidden.column_name,
+            kl_internal.strings_of(path -> 'states') as states
+        from jsonb_array_elements(p_reads -> 'typed_paths') as path
+        join kl_internal.typed_views as view on 'types.' || view.name = path #>> '{sources,0}'
+        join kl_internal.shadowed_attributes as hidden
+            on hidden.type = view.type and hidden.column_name = (path ->> 'column') || '_'
+        -- The author of a statement that names both columns knows the difference.
+        where not p_reads -> 'typed_paths' @> jsonb_build_array(
+            jsonb_build_object('column', hidden.column_name, 'sources', path -> 'sources')
+        )
+    loop
+        v_states := kl_internal.states_in_focus(p_environment, v_read.states);
+        return query
+        select format(
+            'in types.%1$I, %2$s is the column of inventory; the resource''s own attribute %2$s is'
+                ' in the column %3$s', v_read.view_name, v_read.attribute, v_read.column_name
+        )
+        from kl.inventory as object
+        where object.type = any (v_read.included_types) and object.state_id = any (v_states)
+            and kl_internal.as_jsonb(object.properties -> v_read.attribute) is not null
+            and case v_read.attribute
+                when 'account' then object.account = object.properties ->> 'account'
+                when 'region' then object.region = object.properties ->> 'region'
+                when 'tags' then
+                    object.tags @> (object.properties -> 'tags') or object.tags_status = 'masked'
+            end is not true
+        limit 1;
+    end loop;
+end;
+$$;

@@ -1,0 +1,98 @@
+-- An SQL client gets none of the warnings of kl query, but shows the comment of a column. So each
+-- column whose obvious use gives a wrong result has one.
+
+-- Add the comments that a view lacks. A comment does not wait for the view's readers. It is
+-- replaced only if it is a text that kld views writes for that column, so a user's own one stays.
+create or replace function kl_internal.describe_typed_view(p_view kl_internal.typed_views)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '100ms'
+as $$
+declare
+    v_view    constant regclass := format('types.%I', p_view.name);
+    v_present constant text := obj_description(v_view, 'pg_class');
+    v_wanted  constant text := format(
+        'The rows of kl.inventory of the type %s.', array_to_string(p_view.included_types, ' or ')
+    );
+    v_column  record;
+begin
+    if v_present is null or v_present <> v_wanted
+        and v_present ~ '^The rows of kl\.inventory of the type \w+( or \w+)*\.$'
+    then
+        execute format('comment on view %s is %L', v_view, v_wanted);
+    end if;
+    for v_column in
+        select wanted.name, wanted.comment
+        from kl_internal.wanted_comments(p_view) as wanted
+        join pg_attribute as existing
+            on existing.attrelid = v_view and existing.attname = wanted.name::name
+        cross join lateral col_description(v_view, existing.attnum) as present (comment)
+        where wanted.comment <> coalesce(present.comment, '')
+            and (present.comment is null or present.comment = any (wanted.replaces))
+    loop
+        execute format('comment on column %s.%I is %L', v_view, v_column.name, v_column.comment);
+    end loop;
+end;
+$$;
+
+-- comment: empty if the column needs none. replaces: what an earlier release of Kilolock, or fewer
+-- known releases of the provider, have called for.
+create or replace function kl_internal.wanted_comments(p_view kl_internal.typed_views)
+returns table (name text, comment text, replaces text[])
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    return query
+    select
+        shown.name,
+        concat_ws(' ', sentence.origin, case
+            when shown.sql_type = 'text[]' then sentence.list
+            when shown.sql_type <> 'jsonb' then null
+            when wanted.is_array_of_one then sentence.block
+            when wanted.is_collection then sentence.collection
+        end),
+        array[sentence.origin, concat_ws(' ', sentence.origin, sentence.collection)]
+    from kl_internal.typed_columns as shown
+    left join kl_internal.wanted_columns(p_view.included_types) as wanted
+        on wanted.keys = shown.keys
+    cross join lateral (
+        select
+            case when shown.name <> array_to_string(shown.keys, '__')
+                then format('The attribute %s.', array_to_string(shown.keys, '.'))
+            end as origin,
+            'An empty list is null, so a negated condition misses it. Write "is null", or'
+                ' "(CONDITION) is not true".' as list,
+            'An empty list or map is null, so a negated condition misses it. Write "is null", or'
+                ' "(CONDITION) is not true".' as collection,
+            format(
+                'A single block, as an array of one element, or null if the array is empty. To'
+                    ' read a field, use %s%I -> 0 ->> ''FIELD''.',
+                case when cardinality(shown.keys) < 3
+                    then format('the column %s__FIELD, or ', array_to_string(shown.keys, '__'))
+                end,
+                shown.name
+            ) as block
+    ) as sentence
+    where shown.type = p_view.type
+    union all
+    select
+        hidden.attribute,
+        format(
+            'The column %1$s of kl.inventory. The resource''s own attribute %1$s is in the column'
+                ' %2$s.', hidden.attribute, hidden.column_name
+        ),
+        '{}'
+    from kl_internal.shadowed_attributes as hidden
+    where hidden.type = p_view.type
+    union all
+    select '_unreadable', 'The columns whose value is masked, or does not fit the column.', '{}';
+end;
+$$;
+
+-- The attributes whose name is taken by one of our columns. See kl_internal.column_name.
+create or replace view kl_internal.shadowed_attributes as
+select shown.type, shown.keys[1] as attribute, shown.name as column_name
+from kl_internal.typed_columns as shown
+where shown.name = shown.keys[1] || '_';
