@@ -18,6 +18,7 @@ from sanic import Blueprint, HTTPResponse, Request
 from pyengine.errors import KilolockError
 from server.api import backend, query
 from server.bodies import drain
+from server.logs import name_states
 from server.readers import call_function
 
 _Row = dict[str, Any]
@@ -152,6 +153,7 @@ async def _import_state(request: Request) -> HTTPResponse:
 
 async def _export_state(request: Request) -> None:
     given = _arguments(request, ("name",), ("version",))
+    name_states(request, given)
     request.args["version"] = [given.get("version", "current")]  # this makes it an export
     await backend.read_state(request, quote(given["state"]))
 

@@ -6,6 +6,7 @@ import time
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final, Literal
+from urllib.parse import quote
 from uuid import uuid4
 
 import msgspec
@@ -19,6 +20,15 @@ _HEADER: Final = "X-Request-Id"
 _REQUEST_ID: Final = re.compile(r"[\w.:/+=-]{1,128}", re.ASCII)
 # Monitoring and the web UI poll these every few seconds.
 _POLLED: Final = ("/metrics", "/ui/held")
+_MAX_NAME: Final = 2048  # longer than the name of any state
+
+
+class _StateArguments(msgspec.Struct):
+    """The arguments that name states. They have any type, because PostgreSQL reads 7 as "7"."""
+
+    state: object = None
+    to_state: object = None
+    states: object = None
 
 
 def configure(log_format: Literal["text", "json"]) -> None:
@@ -38,6 +48,24 @@ def begin(request: Request) -> None:
     request.ctx.began = time.monotonic()
 
 
+def name_states(request: Request, arguments: bytes | Mapping[str, object]) -> None:
+    """Add the states in the arguments of a function to the line of a request.
+
+    The path of such a request does not show whose secrets it has read. Arguments that cannot be
+    decoded have no effect here, so a route that returns secrets must refuse those.
+    """
+    try:
+        if isinstance(arguments, bytes):
+            given = msgspec.json.decode(arguments, type=_StateArguments)
+        else:
+            given = msgspec.convert(arguments, _StateArguments)
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        return
+    several = given.states if isinstance(given.states, list) else [given.states]
+    names = [name for name in (given.state, given.to_state, *several) if name is not None]
+    request.ctx.states = list(dict.fromkeys(str(name)[:_MAX_NAME] for name in names))
+
+
 def end(request: Request, response: HTTPResponse) -> None:
     """Log the caller and the request, so that stolen and guessed tokens can be traced."""
     if not hasattr(request.ctx, "id"):
@@ -54,7 +82,12 @@ def end(request: Request, response: HTTPResponse) -> None:
         "status": response.status,
         "seconds": round(time.monotonic() - request.ctx.began, 4),
     }
-    _ACCESS.info("%(address)s %(principal)s %(method)s %(path)s %(status)s", fields)
+    line = "%(address)s %(principal)s %(method)s %(path)s %(status)s"
+    if states := getattr(request.ctx, "states", None):
+        # Encoded as in a path, so that a name cannot forge a line.
+        fields["state"] = ",".join(quote(name, errors="replace") for name in states)
+        line += " state=%(state)s"
+    _ACCESS.info(line, fields)
 
 
 class _JsonLines(logging.Formatter):

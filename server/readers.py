@@ -18,6 +18,7 @@ from pyengine.places import Places
 from pyengine.query import QueryDoor
 from server.auth import caller_of
 from server.cache import keep_filled
+from server.logs import name_states
 
 T = TypeVar("T")
 
@@ -129,6 +130,7 @@ async def call_function(
 ) -> bytes:
     """Call a function of schema kl. A report runs among the readers, with a timeout."""
     ctx, caller = request.app.ctx, caller_of(request)
+    name_states(request, arguments)
     if function not in REPORTS:
         return await calls.call(ctx.places, caller, function, arguments)
     seconds = None if function == _WITHOUT_TIMEOUT else ctx.settings.report_seconds

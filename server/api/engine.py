@@ -19,6 +19,7 @@ from pyengine.errors import KilolockError
 from server.api import engine_types as types
 from server.auth import caller_of
 from server.bodies import read_body
+from server.logs import name_states
 
 T = TypeVar("T")
 Handler = Callable[..., Coroutine[Any, Any, HTTPResponse]]
@@ -105,6 +106,7 @@ def _handler(route: Route) -> Handler:
         given = parse(await read_body(request, _MAX_BODY), route.body)
         places, caller = request.app.ctx.places, _caller(request, given)
         arguments = given.arguments() | route.arguments | in_path
+        name_states(request, arguments)
         try:
             return _json(await calls.call(places, caller, route.function, arguments))
         except KilolockError as exc:

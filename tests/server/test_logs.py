@@ -31,6 +31,29 @@ def test_the_log_names_who_asked_for_what(
     assert " 127.0.0.1 - GET /v1/states/stolen%0Ax 401\n" in log
 
 
+def test_the_log_names_the_state_whose_secrets_were_read(newest_cluster, capfd):
+    name = {"state": "shop/db"}
+    reads = {
+        "/v1/call/read_outputs": name,
+        "/v1/call/provider_configs": name,
+        "/v1/call/reveal": name | {"address": "terraform_data.a"},
+        "/v1/call/recorded_reads": {"states": ["shop/db"]},
+        "/v1/state-engine/state/slice": {"state_url": "https://kl.example.com/v1/states/shop/db"},
+    }
+    with newest_cluster.clone() as database, running_server(database) as server:
+        server.backend("shop/db").post(state(1, resource("a")))
+        for path, body in reads.items():
+            server.client.post(path, json=body)
+        server.client.get("/v1/admin/export?name=shop/db")
+        for odd in ("two\nlines", 7):
+            server.client.post("/v1/call/read_outputs", json={"state": odd})
+    log = capfd.readouterr().err
+    for path in (*reads, "/v1/admin/export"):
+        assert f" {path} 200 state=shop/db\n" in log
+    assert " state=two%0Alines\n" in log
+    assert " state=7\n" in log
+
+
 def test_the_log_says_why_a_state_was_refused(newest_cluster, capfd):
     with newest_cluster.clone() as database, running_server(database) as server:
         assert server.backend("s").post(state(), "lost-lock").status_code == 409
