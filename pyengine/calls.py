@@ -21,6 +21,7 @@ _EVERYWHERE: Final = ("cache_provider_schema", "import_provider_schemas")
 # They follow dependencies between states. Only the main database sees those of all databases.
 _IN_MAIN: Final = (
     "blast_radius_across_states",
+    "has_hidden_readers",
     "object_users",
     "output_consumers",
     "unsearched_states",

@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any, Final, TypeVar
 from weakref import WeakValueDictionary
 
+from msgspec import structs
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from pyengine import db
@@ -126,7 +127,10 @@ class Places:
         async with self.main.transaction(caller, read_only=True) as conn:
             found = await db.call_rows(conn, "placed_databases", state=state)
         return [
-            (await self._open(row.database), Caller(actor=caller.actor, checked=row.caller))
+            (
+                await self._open(row.database),
+                structs.replace(caller, token=None, checked=row.caller),
+            )
             for row in found
         ]
 

@@ -81,7 +81,8 @@ class Authenticator:
                 await self._slow_down()
             raise
         if settings.auth == "database":
-            request.ctx.caller = Caller(token=token, actor=actor)
+            is_default = request.headers.get("kilolock-default-actor") == "true"
+            request.ctx.caller = Caller(token=token, actor=actor, has_default_actor=is_default)
 
     async def _identify(self, request: Request, settings: Settings, token: str) -> str:
         """Return the name of a token. The database checks and records it once a minute."""

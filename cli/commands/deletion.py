@@ -40,6 +40,8 @@ def delete(
         readers = sorted({row["state"] for row in call(ctx, "output_consumers", state=name)})
         found = call(ctx, "object_users", state=name)
         users = sorted({row["state_name"] for row in found if row["relation"] == "uses"})
+        if call(ctx, "has_hidden_readers", state=name):
+            print_notice(f"warning: a state that you may not view reads the outputs of {name}")
     except (KilolockError, click.ClickException) as exc:  # a token may write without viewing
         problem = exc.message
     if readers:

@@ -18,6 +18,7 @@ from cli.output import print_notice
 from pyengine._workflows import client
 from pyengine._workflows.client import identity
 from pyengine._workflows.text import cell
+from pyengine.errors import KilolockError
 from pyengine.settings import Settings, load, trust
 from pyengine.settings.values import parse_server_url
 
@@ -66,7 +67,8 @@ def token(ctx: click.Context, url: str, rule: str | None, id_token_file: Path | 
     """Print a token for the server at URL, to put into TF_HTTP_PASSWORD.
 
     With RULE, an OpenID Connect rule of the server, kl exchanges the identity token of this CI job,
-    and trusts the server as kl login does. Without RULE, it prints the token of your last sign-in.
+    and trusts the server as kl login does. Without RULE, it prints the token of your last sign-in,
+    unless that has expired or was revoked.
 
     Examples:
       kl token https://kilolock.example.com         # after kl login -rule
@@ -77,6 +79,7 @@ def token(ctx: click.Context, url: str, rule: str | None, id_token_file: Path | 
         saved = trust.saved_token(server)
         if saved is None or id_token_file:
             raise click.UsageError(f"name a RULE, or first run: kl login {server} -rule NAME")
+        _require_valid(ctx, server, saved)
         click.echo(saved)
         return
     id_token = identity.find_id_token(server, id_token_file, os.environ)
@@ -86,6 +89,17 @@ def token(ctx: click.Context, url: str, rule: str | None, id_token_file: Path | 
     except OSError as exc:  # many containers have a read-only home directory
         print_notice(f"cannot remember that you trust {server}: {exc}")
     click.echo(issued["token"])
+
+
+def _require_valid(ctx: click.Context, server: str, saved: str) -> None:
+    """Raise `unauthenticated` if the server rejects the token of a sign-in."""
+    settings = replace(_settings_without_token(server), token=saved, retry_max=0)
+    try:
+        invocation_of(ctx).connections.call_server(settings, "touch_token")
+    except KilolockError as exc:
+        if exc.code == "unauthenticated":
+            raise
+        print_notice(f"cannot check whether your sign-in has expired: {exc.message}")
 
 
 def _settings_without_token(server: str) -> Settings:

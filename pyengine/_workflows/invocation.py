@@ -50,7 +50,7 @@ class Invocation:
 
     def __init__(self, reporter: Reporter) -> None:
         self.reporter = reporter
-        self.connections = Connections(reporter)
+        self.connections = Connections(reporter, is_outside_ci=not is_ci_job(os.environ))
         # What must be closed when the command ends, such as the temporary files of its plans.
         self.resources = ExitStack()
         self.resources.callback(self.connections.close)

@@ -40,7 +40,8 @@ def grant_options(command: Command) -> Command:
         multiple=True,
         callback=_parse_grants,
         help="Permissions with their own limits, such as 'state:read,state:write"
-        " state-prefix=apps/'. Replaces the four options above. Can be repeated.",
+        " state-prefix=apps/'. In a rule, claim=NAME=VALUE gives the grant only to identities"
+        " with that claim. Replaces the four options above. Can be repeated.",
     )(command)
     for name, metavar, text in (
         ("--slice", "NAME", "Limit access to the slice with this name."),
@@ -77,6 +78,19 @@ def with_grants(arguments: Mapping[str, Any]) -> dict[str, Any]:
     return given | (grants[0] if len(grants) == 1 else {"grants": grants})
 
 
+def warn_of_open_prefixes(arguments: Mapping[str, Any]) -> None:
+    """Say what each prefix without a final slash also matches, for a result of `with_grants`."""
+    grants = arguments.get("grants", [arguments])
+    for prefix in dict.fromkeys(grant.get("state_prefix") for grant in grants):
+        if prefix and not prefix.endswith("/"):
+            click.echo(
+                f"Warning: the prefix {prefix!r} matches every state whose name starts with it,"
+                f" also {prefix + '-other/prod'!r}. To match only the states below it, use"
+                f" {prefix + '/'!r}.",
+                err=True,
+            )
+
+
 def _parse_grants(
     context: click.Context, parameter: click.Parameter, values: Sequence[str]
 ) -> list[dict[str, Any]]:
@@ -84,6 +98,7 @@ def _parse_grants(
     for text in values:
         permissions: list[str] = []
         limits: dict[str, list[str]] = {}
+        conditions: list[str] = []
         try:
             terms = shlex.split(text)
         except ValueError as exc:
@@ -93,12 +108,28 @@ def _parse_grants(
             if not is_limit:
                 names = filter(None, term.split(","))
                 permissions += [_PERMISSIONS.convert(name, parameter, context) for name in names]
+            elif key == "claim":
+                conditions.append(value)
             elif (name := key.replace("-", "_")) in _LIMITS:
                 limits.setdefault(name, []).append(value)
             else:
-                raise click.BadParameter(f"{key!r} is not environment, state-prefix or slice")
-        grants += _combinations(permissions, limits)
+                raise click.BadParameter(
+                    f"{key!r} is not environment, state-prefix or slice, nor claim"
+                )
+        claims = {"claims": _parse_conditions(conditions)} if conditions else {}
+        grants += [grant | claims for grant in _combinations(permissions, limits)]
     return grants
+
+
+def _parse_conditions(conditions: Sequence[str]) -> dict[str, str | list[str]]:
+    """Return the claims of a grant. Unlike a limit, a repeated claim needs all of its values."""
+    claims: dict[str, list[str]] = {}
+    for condition in conditions:
+        name, _, value = condition.partition("=")
+        if not (name and value):
+            raise click.BadParameter("use claim=NAME=VALUE, such as claim=groups=shop")
+        claims.setdefault(name, []).append(value)
+    return {name: values if len(values) > 1 else values[0] for name, values in claims.items()}
 
 
 def _combinations(
@@ -116,5 +147,14 @@ def describe_grants(grants: Sequence[Mapping[str, Any]]) -> str:
     return "  +  ".join(
         f"{grant['environment'] or 'all environments'}  {','.join(grant['permissions'])}"
         f"  {name_with_slice(grant['state_prefix'] or '*', grant['slice'])}"
+        f"{_describe_conditions(grant.get('claims', {}))}"
         for grant in grants
     )
+
+
+def _describe_conditions(claims: Mapping[str, str | list[str]]) -> str:
+    text = ""
+    for name, given in claims.items():
+        values = [given] if isinstance(given, str) else given
+        text += "".join(f"  claim={name}={value}" for value in values)
+    return text

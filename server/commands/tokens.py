@@ -10,6 +10,7 @@ from server.commands.grants import (
     describe_grants,
     grant_options,
     parse_lifetime,
+    warn_of_open_prefixes,
     with_grants,
 )
 from server.commands.help import KldGroup, examples
@@ -58,7 +59,9 @@ def create_token(context: click.Context, /, *, as_json: bool, **arguments: objec
     The token is shown only once. Terraform and kl read it from TF_HTTP_PASSWORD; Terraform also
     needs a TF_HTTP_USERNAME, with any value.
     """
-    (created,) = call_as_administrator(context, "create_token", **with_grants(arguments))
+    given = with_grants(arguments)
+    (created,) = call_as_administrator(context, "create_token", **given)
+    warn_of_open_prefixes(given)
     if as_json:
         print_json(created)
     else:
@@ -88,13 +91,18 @@ def list_tokens(context: click.Context, *, as_json: bool) -> None:
     print_table(("ID", "TOKEN", "NAME", GRANTS_HEADING, "STATUS"), rows)
 
 
-@token.command("revoke", epilog=examples("kld token revoke ci"))
+@token.command("revoke", epilog=examples("kld token revoke ci", "kld token revoke ann@example.com"))
 @database_options
 @click.argument("identifier", metavar="TOKEN")
 @click.pass_context
 def revoke_token(context: click.Context, identifier: str) -> None:
-    """Revoke a token at once. TOKEN is its ID, its name, or the token itself."""
-    click.echo(f"revoked {call_as_administrator(context, 'revoke_token', token=identifier)}")
+    """Revoke a token, or all sign-ins of a person, at once.
+
+    TOKEN is a token's ID or name, the token itself, or a person as kld token list shows them. The
+    tokens of CI jobs that the person has started stay valid.
+    """
+    for token_id in call_as_administrator(context, "revoke_tokens", name=identifier):
+        click.echo(f"revoked {token_id}")
 
 
 def _status(item: Mapping[str, Any]) -> str:

@@ -20,7 +20,7 @@ _RUNS: Final = """
         select distinct on (run.invocation_id, run.state_id, run.root)
             run.invocation_id, run.state_id, run.state_name, run.started_at, run.actor, run.status,
             run.result, run.error_summary, run.resources_applied, run.git_commit, run.reviewed,
-            run.branch, run.pull_request
+            run.branch, run.pull_request, run.person
         from kl.apply_runs as run
         -- An invocation that reaches into the period needs its earlier root modules, too.
         where run.started_at > %(since)s - interval '12 hours'
@@ -44,7 +44,8 @@ _RUNS: Final = """
             min(root.git_commit) as git_commit,
             bool_and(root.reviewed) as reviewed,
             min(root.branch) as branch,
-            min(root.pull_request) as pull_request
+            min(root.pull_request) as pull_request,
+            min(root.person) as person
         from ranked as root
         group by root.invocation_id
         having max(root.started_at) > %(since)s and bool_or(
@@ -54,7 +55,7 @@ _RUNS: Final = """
         union all
         select
             null, run.state_id, run.state_name, run.started_at, run.actor, array[run.status],
-            run.error_summary, run.resources_changed, null, null, null, null
+            run.error_summary, run.resources_changed, null, null, null, null, null
         from kl.refresh_runs as run
         where run.started_at > %(since)s and %(only)s in ('', 'refresh', run.status)
         order by started_at desc

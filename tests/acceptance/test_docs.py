@@ -95,6 +95,7 @@ def test_analysts(reader: Reader, server: Server) -> None:
     reader.here["database kilolock"] = f"database {server.database.name}"
     # Each block is rolled back, so the later ones need a role that exists.
     reader.here |= {" ann;": " kl_query;", "'ann'": "'kl_query'"}
+    reader.here["ann to kilolock"] = "kl_query to postgres"
     reader.read("docs/query/analyst-roles.md")
 
 
@@ -185,7 +186,7 @@ def test_refresh(reader: Reader, server: Server, tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_outputs(reader: Reader, server: Server) -> None:
-    sample.add_buckets(server, "network")
+    sample.add_buckets(server, "network/prod")
     reader.administrate()
     reader.read("docs/query/outputs.md")
 

@@ -69,7 +69,7 @@ def api():
 
 @pytest.fixture
 def state():
-    return f"app-{uuid4()}"
+    return f"app/{uuid4()}"
 
 
 @pytest.fixture(params=[GitHub, GitLab])

@@ -34,7 +34,7 @@ VIEW = {
     "state_id", "state_status", "version_author", "version_no", "blast_radius_across_states",
     "locate_resources", "object_users", "unsearched_states", "list_policies", "incomplete_notice",
     "incomplete_notices", "count_unmanaged", "list_unmanaged", "list_unmanaged_rules",
-    "unmanaged_gaps",
+    "unmanaged_gaps", "has_hidden_readers",
 }  # fmt: skip
 SLICE = {
     "begin_scoped_apply", "force_unlock", "list_resources", "list_slices", "lock_state",

@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner
 
 from server import commands
-from tests.support.documents import instance, lock_info, resource, state
+from tests.support.documents import instance, lock_info, remote_state, resource, state
 from tests.support.guarded import Guarded
 from tests.support.service import running_server
 
@@ -291,3 +291,31 @@ def test_repeated_scopes_all_count(guarded, kld):
     kld("rule", "create", "staff", *usual.split(), "--scopes=openid email", "--scopes=groups")
     scopes = {row["name"]: row["scopes"] for row in guarded.server.call("list_rules")}
     assert scopes["staff"] == "openid email groups"
+
+
+def test_a_token_learns_only_whether_a_hidden_state_reads_its_own(guarded):
+    token = create(guarded, {"permissions": ["state:read"], "state_prefix": "global/"})
+    own = "global/unread"
+    guarded.server.backend(own).post(state(1))
+    reader = guarded.server.backend("hidden/reader")
+
+    def is_read():
+        return call(guarded, token, "has_hidden_readers", state=own).json()
+
+    assert is_read() is False
+    reader.post(state(1, remote_state(own), resource()))
+    assert is_read() is True
+    assert call(guarded, token, "output_consumers", state=own).json() == []
+    assert call(guarded, token, "has_hidden_readers", state=reader.name).is_error
+    assert guarded.server.call("has_hidden_readers", state=own) is False
+
+    conn = guarded.server.kl_server
+    with conn.transaction():
+        conn.execute("select set_config('kl.token', %s, true)", (token,))
+        conn.execute("select kl.has_hidden_readers(%s)", (own,))
+        assert (reader.name,) not in conn.execute("select state_name from kl.states").fetchall()
+
+    reader.post(state(2, remote_state(own)))
+    assert is_read() is False
+    for name in (own, reader.name):
+        guarded.server.call("delete_state", state=name)

@@ -42,8 +42,9 @@ class TerminatedError(Exception):
 class Connections:
     """The HTTP clients of one thread, and the event loop that their connections belong to."""
 
-    def __init__(self, reporter: Reporter) -> None:
+    def __init__(self, reporter: Reporter, *, is_outside_ci: bool = False) -> None:
         self.reporter = reporter
+        self._is_outside_ci = is_outside_ci
         self._runner: asyncio.Runner | None = None
         self._clients: list[HttpClient] = []
         # The servers that have responded. Only for these is a failed connection retried.
@@ -143,8 +144,15 @@ class Connections:
             from pyengine._workflows.client.delegated_transport import DelegatedTransport
 
             transport = DelegatedTransport(settings, self.delegate)
-        self._clients.append(HttpClient(settings, self._reached_servers, self.reporter, transport))
-        return self._clients[-1]
+        client = HttpClient(
+            settings,
+            self._reached_servers,
+            self.reporter,
+            transport,
+            is_outside_ci=self._is_outside_ci,
+        )
+        self._clients.append(client)
+        return client
 
     def run(self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine. No task outlives it."""

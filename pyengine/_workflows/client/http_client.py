@@ -53,6 +53,8 @@ class HttpClient:
         reached: set[str],
         reporter: Reporter,
         transport: httpx.AsyncBaseTransport | None = None,
+        *,
+        is_outside_ci: bool = False,
     ) -> None:
         self._settings = settings
         self._reporter = reporter
@@ -67,7 +69,7 @@ class HttpClient:
             self._credentials = _credentials(settings)
             self._client = httpx.AsyncClient(
                 base_url=server,
-                headers={"Kilolock-Actor": quote(settings.actor)},
+                headers=_actor_headers(settings, is_outside_ci=is_outside_ci),
                 timeout=_TIMEOUT,
                 transport=transport or Transport(settings),
             )
@@ -225,6 +227,14 @@ class HttpClient:
                 f" trust that server, run: kl login {server}"
             )
         return KilolockError(error.code, f"{error.message}; {advice}")
+
+
+def _actor_headers(settings: Settings, *, is_outside_ci: bool) -> dict[str, str]:
+    """Name the actor. If that is only a person's system user, their sign-in outranks it."""
+    headers = {"Kilolock-Actor": quote(settings.actor)}
+    if is_outside_ci and "actor" not in settings.sources:
+        headers["Kilolock-Default-Actor"] = "true"
+    return headers
 
 
 def _route(settings: Settings) -> tuple[str, dict[str, str]]:

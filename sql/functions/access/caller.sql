@@ -76,11 +76,9 @@ begin
                 or pg_has_role(session_user, 'kl_secrets', 'member') then '{state:read}'
             else '{}'
         end::text[];
-        v_caller.environment_ids := (
-            select array_agg(a.environment_id)
-            from kl_internal.analyst_environments as a
-            where a.login = session_user
-        );
+        if exists (select from kl_internal.analyst_environments) then
+            v_caller.environment_ids := kl_internal.environments_of_analyst(session_user);
+        end if;
     end if;
     return array[v_caller];
 end;

@@ -76,6 +76,8 @@ comment on function kl.create_rule(
 p_claims: each must equal the identity''s claim, or be in it if that is a list. Permissions, limits
 and p_grants are as in kl.create_token. p_keys: a JSON Web Key Set, if the server cannot fetch the
 issuer''s. p_scopes: makes it a rule for browser sign-in; p_audience is then the client ID.
+A grant can also have "claims", such as {"groups": "shop"}, or {"groups": ["shop", "oncall"]} for
+members of both. A token gets only the grants whose claims all match.
 Raises: KL001, KL101, KL102, KL206.';
 
 create or replace function kl.list_rules()

@@ -19,6 +19,11 @@ begin
     v_grants := kl_internal.build_grants(
         p_grants, p_permissions, p_environment, nullif(p_state_prefix, ''), p_slice
     );
+    if v_grants @? '$[*].claims' then
+        raise exception using
+            errcode = 'KL001', detail = '{}',
+            message = 'only the grant of a rule can have a claim; see: kld rule create --help';
+    end if;
     token := kl_internal.new_token();
     expires_at := clock_timestamp() + p_lifetime;
     insert into kl_internal.tokens as t (name, hash, hint, grants, created_by, expires_at)
@@ -90,43 +95,73 @@ grants: as in kl.create_token. With several grants, permissions is their union, 
 state_prefix and slice are null unless all grants agree.
 Raises: KL101, KL102.';
 
-create or replace function kl.revoke_token(p_token text)
-returns uuid
+create or replace function kl.revoke_tokens(p_name text)
+returns uuid[]
 language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_found uuid[];
+    v_sign_ins uuid[];
+    v_named    uuid[];
+    v_found    uuid[];
 begin
     perform kl.require_admin();
-    v_found := array(
-        select t.id
-        from kl_internal.tokens as t
-        where t.revoked_at is null and (
-            p_token in (t.id::text, t.name, t.hint)
-            or t.hash = sha256(convert_to(p_token, 'UTF8'))
+    -- This includes expired tokens, which could still finish an apply.
+    v_sign_ins := array(
+        select token.id
+        from kl_internal.tokens as token
+        where token.revoked_at is null and kl_internal.person_of(token.identity) = p_name
+        order by token.created_at
+    );
+    v_named := array(
+        select token.id
+        from kl_internal.tokens as token
+        where token.revoked_at is null and token.id <> all (v_sign_ins) and (
+            p_name in (token.id::text, token.name, token.hint)
+            or token.hash = sha256(convert_to(p_name, 'UTF8'))
         )
     );
-    if cardinality(v_found) <> 1 then
+    v_found := v_named || v_sign_ins;
+    if v_found = '{}' or cardinality(v_named) > 1 then
         raise exception using
             errcode = 'KL001', detail = '{}',
             message = case v_found
-                when '{}' then 'no such token, or it is revoked already; see: kld token list'
+                when '{}' then
+                    'no such token or sign-in, or it is revoked already; see: kld token list'
                 else 'several tokens have this name; use the id of one'
             end;
     end if;
-    update kl_internal.tokens as t set revoked_at = clock_timestamp() where t.id = v_found[1];
-    perform kl_internal.record_event(
-        null, 'revoke_token', json_build_object('token_id', v_found[1])
-    );
-    return v_found[1];
+    -- First, because the caller's own token may be among them.
+    perform kl_internal.record_event(null, 'revoke_token', json_strip_nulls(json_build_object(
+        'token_id', token.id, 'person', kl_internal.person_of(token.identity)
+    )))
+    from kl_internal.tokens as token
+    where token.id = any (v_found);
+    update kl_internal.tokens as token
+    set revoked_at = clock_timestamp()
+    where token.id = any (v_found);
+    return v_found;
 end;
 $$;
 
-comment on function kl.revoke_token(text) is
-'Revoke a token.
+comment on function kl.revoke_tokens(text) is
+'Revoke a token, or all sign-ins of a person, and return the IDs of the revoked tokens.
 
-p_token: the token''s ID, name, hint or secret value. Returns the ID.
+p_name: a token''s ID, name, hint or secret value, or a person''s proven name. The tokens of CI jobs
+that the person has started stay valid.
+Raises: KL001, KL101, KL102.';
+
+create or replace function kl.revoke_token(p_token text)
+returns uuid
+language sql volatile security definer
+set search_path = pg_catalog, pg_temp
+as $$
+    select (kl.revoke_tokens(p_token))[1];
+$$;
+
+comment on function kl.revoke_token(text) is
+'Revoke a token, as kl.revoke_tokens does, and return only the first ID.
+
 Raises: KL001, KL101, KL102.';
 
 create or replace function kl_internal.new_token()

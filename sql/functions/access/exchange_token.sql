@@ -8,6 +8,7 @@ declare
     v_token    kl_internal.tokens%rowtype;
     v_identity jsonb := kl_internal.identity_of(p_claims);
     v_claim    text;
+    v_grants   jsonb;
 begin
     perform kl_internal.require_server_itself();
     -- The lock lets kl.delete_rule see, and revoke, this token.
@@ -16,18 +17,13 @@ begin
         raise exception using
             errcode = 'KL101', detail = '{}', message = format('rule "%s" not found', p_rule);
     end if;
-    select c.key into v_claim
-    from (
-        values ('iss', v_rule.issuer), ('aud', v_rule.audience)
-        union all
-        select e.key, e.value from jsonb_each_text(v_rule.claims) as e
-        union all
-        -- At many issuers, users can enter any email address.
-        select 'email_verified', 'true' where v_rule.claims ? 'email'
-    ) as c (key, value)
-    where (p_claims ->> c.key = c.value or p_claims -> c.key @> to_jsonb(c.value)) is not true
-    limit 1;
-    if found then
+    v_claim := coalesce(
+        kl_internal.unmatched_claim(
+            jsonb_build_object('iss', v_rule.issuer, 'aud', v_rule.audience), p_claims
+        ),
+        kl_internal.unmatched_claim(v_rule.claims, p_claims)
+    );
+    if v_claim is not null then
         -- Omit the expected value: the caller may be an outsider who uses the same issuer.
         raise exception using
             errcode = 'KL102', detail = json_build_object('rule', p_rule, 'claim', v_claim),
@@ -35,6 +31,10 @@ begin
                 'rule "%s" does not admit this identity: its claim %s is %s', p_rule, v_claim,
                 coalesce(left((p_claims -> v_claim)::text, 200), 'missing')
             );
+    end if;
+    v_grants := kl_internal.matching_grants(v_rule, p_claims);
+    if kl_internal.is_job(v_rule, p_claims) then
+        v_identity := v_identity || '{"is_job": true}';
     end if;
 
     -- A day is longer than an expired token may take to finish its apply.
@@ -50,15 +50,18 @@ begin
     expires_at := clock_timestamp() + v_rule.lifetime;
     insert into kl_internal.tokens (name, hash, hint, grants, identity, created_by, expires_at)
     values (
-        p_rule, sha256(convert_to(token, 'UTF8')), left(token, 9), v_rule.grants, v_identity,
+        p_rule, sha256(convert_to(token, 'UTF8')), left(token, 9), v_grants, v_identity,
         v_identity ->> 'person', exchange_token.expires_at
     )
     returning * into v_token;
     perform set_config('kl.actor', v_token.created_by, true);
     perform kl_internal.record_event(
         null, 'exchange_token',
-        to_json(v_identity || jsonb_build_object('token_id', v_token.id, 'name', p_rule))
-    );
+        to_json(v_identity || jsonb_build_object(
+            'token_id', v_token.id, 'name', p_rule, 'grants', described.grants
+        ))
+    )
+    from kl_internal.describe_grants(v_grants) as described;
     return next;
 end;
 $$;
@@ -95,6 +98,56 @@ comment on function kl.identity_providers() is
 'List each rule''s settings for verifying identity tokens. Only servers can call this function.
 
 Raises: KL002, KL102.';
+
+-- The name of a required claim that an identity does not have, or null if it has all.
+create or replace function kl_internal.unmatched_claim(p_required jsonb, p_claims jsonb)
+returns text
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select required.name
+    from (
+        select claim.key, jsonb_path_query(claim.value, '$[*]') #>> '{}'
+        from jsonb_each(p_required) as claim
+        union all
+        -- At many issuers, users can enter any email address.
+        select 'email_verified', 'true' where p_required ? 'email'
+    ) as required (name, value)
+    where (
+        p_claims ->> required.name = required.value
+        or p_claims -> required.name @> to_jsonb(required.value)
+    ) is not true
+    limit 1;
+$$;
+
+-- The grants of a rule whose conditions an identity meets. Raises: KL102 if there is none.
+create or replace function kl_internal.matching_grants(p_rule kl_internal.rules, p_claims jsonb)
+returns jsonb
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_grants    jsonb;
+    v_unmatched text;
+begin
+    select
+        jsonb_agg(offered.value order by offered.no) filter (where unmatched.claim is null),
+        string_agg(distinct unmatched.claim, ', ')
+    into v_grants, v_unmatched
+    from jsonb_array_elements(p_rule.grants) with ordinality as offered (value, no)
+    cross join lateral kl_internal.unmatched_claim(offered.value -> 'claims', p_claims)
+        as unmatched (claim);
+    if v_grants is null then
+        raise exception using
+            errcode = 'KL102', detail = json_build_object('rule', p_rule.name),
+            message = format(
+                'rule "%s" has no grant for this identity; ask an administrator to check its'
+                    ' claims: %s', p_rule.name, v_unmatched
+            );
+    end if;
+    return v_grants;
+end;
+$$;
 
 -- With --auth database, every transaction for a client has that client's token.
 create or replace function kl_internal.require_server_itself()

@@ -23,6 +23,37 @@ $$;
 comment on function kl.limit_analyst(text, text[]) is
 'Restrict an analyst''s role to some environments.
 
+The limit also covers the role''s members that have none of their own. A member of several limited
+roles gets their union.
 An empty list removes the limit. The limit belongs to the name of the role: set it again after a
 rename. EXPLAIN ANALYZE still reveals the names, addresses, IDs and ARNs of other environments.
 Raises: KL001, KL101, KL102, KL206.';
+
+-- The environments to which a role is limited, or null for all. The search follows each chain of
+-- memberships only to its first limit, so a wider group never widens a narrower one inside it.
+create or replace function kl_internal.environments_of_analyst(p_login name)
+returns uuid[]
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set jit = off
+as $$
+begin
+    return (
+        with recursive limits as (
+            select to_regrole(quote_ident(given.login))::oid as role_id, given.environment_id
+            from kl_internal.analyst_environments as given
+        ),
+        reached (role_id) as (
+            select to_regrole(quote_ident(p_login))::oid
+            union
+            select membership.roleid
+            from reached
+            join pg_auth_members as membership on membership.member = reached.role_id
+            where not exists (select from limits where limits.role_id = reached.role_id)
+        )
+        select array_agg(distinct limits.environment_id)
+        from reached
+        join limits on limits.role_id = reached.role_id
+    );
+end;
+$$;

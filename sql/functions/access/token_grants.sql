@@ -58,10 +58,14 @@ begin
             )
             then 'a token needs permissions: state:view, state:read, state:write, outputs:read,'
                 ' metrics:read or admin'
-        when p_grant - '{permissions,environment,state_prefix,slice}'::text[] <> '{}'
-            or (p_grant - 'permissions') @? 'strict $.* ? (!(@.type() like_regex "string|null"))'
+        when p_grant - '{permissions,environment,state_prefix,slice,claims}'::text[] <> '{}'
+            or (p_grant - 'permissions' - 'claims')
+                @? 'strict $.* ? (!(@.type() like_regex "string|null"))'
             then 'besides permissions, a grant can have only the strings environment,'
-                ' state_prefix and slice'
+                ' state_prefix and slice, and in a rule the object claims'
+        when p_grant ? 'claims' and not kl_internal.is_condition(p_grant -> 'claims')
+            then 'the claims of a grant must be an object of non-empty strings or lists of them,'
+                ' such as {"groups": "shop"}'
         when p_grant ->> 'state_prefix' = ''
             then 'the state prefix is empty; omit it to allow all states'
         when p_grant ->> 'slice' = '' then 'the name of the slice is empty'
@@ -75,6 +79,20 @@ begin
             message = v_problem;
     end if;
 end;
+$$;
+
+-- An empty object or list would match every identity.
+create or replace function kl_internal.is_condition(p_claims jsonb)
+returns boolean
+language sql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+    select jsonb_typeof(p_claims) = 'object' and p_claims <> '{}' and not exists (
+        select
+        from jsonb_path_query(p_claims, '$.*') as claim (given)
+        left join lateral jsonb_path_query(claim.given, '$[*]') as element (value) on true
+        where jsonb_typeof(element.value) is distinct from 'string' or element.value = '""'
+    );
 $$;
 
 -- Inlined.
@@ -114,6 +132,11 @@ as $$
         case when count(distinct row(n.environment)) = 1 then min(n.environment) end,
         case when count(distinct row(n.state_prefix)) = 1 then min(n.state_prefix) end,
         case when count(distinct row(n.slice)) = 1 then min(n.slice) end,
-        jsonb_agg(to_jsonb(n) - 'no' order by n.no)
+        jsonb_agg(
+            to_jsonb(n) - 'no' || jsonb_strip_nulls(
+                jsonb_build_object('claims', p_grants -> (n.no::integer - 1) -> 'claims')
+            )
+            order by n.no
+        )
     from named as n;
 $$;

@@ -26,7 +26,8 @@ select
     kl_internal.web_url_or_null(
         coalesce(r.source #>> '{work,pull_request,url}', r.info #>> '{pull_request,url}')
     ) as pull_request_url,
-    nullif(r.source -> 'uncommitted', 'null') <> '[]' as has_uncommitted_edits
+    nullif(r.source -> 'uncommitted', 'null') <> '[]' as has_uncommitted_edits,
+    r.person
 from kl_internal.run_results as r
 join kl_internal.permitted_states as s on s.id = r.state_id
 where not r.is_edit and case
@@ -38,8 +39,8 @@ comment on view kl.apply_runs is
 'One row for each kl apply and each run of the state engine protocol, finished or not.
 
 kl apply -recursive has a row for each root module that it did not skip. If kl planned a root module
-more than once, the latest row has its result. The client reports the columns from lane on.
-kl state edit is no apply, and has no row.';
+more than once, the latest row has its result. The client reports the columns from lane on, except
+person. kl state edit is no apply, and has no row.';
 comment on column kl.apply_runs.lane is
 'native-slice or full-trunk-fallback if kl apply made or used a plan, otherwise null.';
 comment on column kl.apply_runs.invocation_id is 'The same in all rows of one kl apply command.';
@@ -61,6 +62,9 @@ comment on column kl.apply_runs.pull_request_url is 'The http or https URL of th
 comment on column kl.apply_runs.has_uncommitted_edits is
 'Whether the plan read files that differed from the commit. Null if that was not recorded, as for a
 plan without changes.';
+comment on column kl.apply_runs.person is
+'The signed-in person, as proven by the identity provider. Null for the token of a CI job, for one
+from kld token create, and for a run before release 0.14.';
 
 -- The pull request in which a run was planned, or else the one in which it ran. Inlined.
 create or replace function kl_internal.pull_request_number(p_source jsonb, p_info jsonb)

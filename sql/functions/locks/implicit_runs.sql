@@ -32,12 +32,13 @@ begin
                 detail = json_build_object('pointer', '/apply_id');
         end if;
         insert into kl_internal.apply_runs (
-            state_id, id, from_no, actor, principal, source_serial, implicit
+            state_id, id, from_no, actor, principal, source_serial, implicit, person
         )
         select
             v_state.id, p_apply_id, version.version_no, coalesce(p_holder, kl_internal.actor()),
-            (kl_internal.caller()).principal, version.serial, true
+            caller.principal, version.serial, true, kl_internal.person_of(caller.identity)
         from kl_internal.state_versions as version
+        cross join kl_internal.caller() as caller
         where version.state_id = v_state.id and version.version_no = v_state.version_no;
     end if;
     v_run := kl_internal.lock_run(p_apply_id, p_state);

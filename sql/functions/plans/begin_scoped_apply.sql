@@ -23,6 +23,7 @@ declare
     v_state   kl_internal.states%rowtype := kl_internal.lock_state_row(
         p_state, p_create => true, p_slice => p_slice
     );
+    v_caller  kl_internal.caller := kl_internal.caller();
     v_changed text[];
 begin
     perform kl_internal.require_release();
@@ -36,13 +37,14 @@ begin
     insert into kl_internal.apply_runs (
         state_id, id, from_no, actor, principal, source_serial, info, resources_planned, lane,
         slice, who, git_commit, blocks, has_objects, source, is_unnamed_job, block_texts,
-        is_saved_plan, module_reads
+        is_saved_plan, person, has_default_actor, module_reads
     )
     values (
-        v_state.id, p_apply_id, v_state.version_no, p_actor, (kl_internal.caller()).principal,
+        v_state.id, p_apply_id, v_state.version_no, p_actor, v_caller.principal,
         (kl_internal.current_version(v_state.id)).serial, coalesce(p_info, '{}'),
         p_resources_planned, p_lane, p_slice, p_who, p_git_commit, p_blocks, p_objects is not null,
         p_source, p_is_unnamed_job, p_block_texts, p_is_saved_plan,
+        kl_internal.person_of(v_caller.identity), kl_internal.has_default_actor(),
         array(
             select dependency.address
             from kl_internal.slices as slice

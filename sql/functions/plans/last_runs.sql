@@ -41,11 +41,13 @@ declare
     v_is_encrypted boolean := (kl_internal.current_version(v_state_id)).encrypted;
     v_reads_all    boolean :=
         kl_internal.may('state:read', v_state.environment_id, v_state.name, '');
+    v_person       text;
 begin
     if not kl_internal.has_run_with_commit(v_state_id) then
         return;
     end if;
 
+    v_person := kl_internal.acting_person();
     return query
     with changes as (
         select change.*
@@ -78,7 +80,7 @@ begin
         group by change.run_id, change.is_certain
     )
     select
-        run.id, run.actor, whose.is_own,
+        run.id, coalesce(kl_internal.acting_person_of(run), run.actor), whose.is_own,
         by_run.is_certain, run.started_at, run.git_commit, (run.info -> 'git_branch')::json,
         -- A short secret of another slice could be guessed from the hash of its file.
         case
@@ -89,7 +91,9 @@ begin
         by_run.addresses, whose.only_warns
     from by_run
     cross join lateral kl_internal.run_of(v_state_id, by_run.run_id) as run
-    cross join lateral kl_internal.whose_run(run, p_actor, p_is_unnamed_job, p_work::jsonb) as whose
+    cross join lateral kl_internal.whose_run(
+        run, v_person, p_actor, p_is_unnamed_job, p_work::jsonb
+    ) as whose
     where run.git_commit is not null
     order by by_run.version_no desc, by_run.is_certain desc;
 end;
@@ -109,6 +113,8 @@ host does not count, and all CI jobs without KL_ACTOR (p_is_unnamed_job) are one
 a revert of the run stops no apply, because the two have one actor or one pull request, or are CI
 jobs of the default branch. is_certain: false if encrypted or pruned versions may hide a later
 change. source: as given to kl.begin_scoped_apply. An encrypted state is searched only for p_blocks.
+If kl runs outside CI and without KL_ACTOR, a signed-in person is the actor. Two such persons are
+compared by their whole names.
 Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
 
 create or replace function kl_internal.has_run_with_commit(p_state_id uuid)

@@ -16,12 +16,15 @@ as $$
 declare
     v_state_id constant uuid := (kl_internal.find_state(p_state, 'state:read', p_slice)).id;
     v_paths    constant kl_internal.paths := (kl_internal.find_slice(v_state_id, p_slice)).writes;
+    v_person   constant text := kl_internal.acting_person();
 begin
     return query
     select
         given.address, object.address, version.actor, move.version_no,
-        move.is_inherited
-            or kl_internal.actor_key(version.actor, false) = kl_internal.actor_key(p_actor, false)
+        move.is_inherited or coalesce(
+            kl_internal.person_of(version.identity) = v_person,
+            kl_internal.actor_key(version.actor, false) = kl_internal.actor_key(p_actor, false)
+        )
     from unnest(p_addresses) as given (address)
     cross join lateral (
         select move.*
@@ -47,7 +50,8 @@ $$;
 comment on function kl.moved_away(text, text[], text, text) is
 'Find the objects that a state mv has taken from some addresses to others in the same state.
 
-only_warns: p_actor made the move, or a release before 0.13 did.
+only_warns: p_actor made the move, or a release before 0.13 did. Signed-in persons are compared as
+in kl.last_runs.
 Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
 
 -- The path of an object after a move and all later ones. Null if it has left the state.

@@ -45,12 +45,13 @@ begin
         -- root, and would never clear that mark.
         insert into kl_internal.apply_runs (
             state_id, from_no, actor, principal, status, info, error_summary, git_commit,
-            started_at, finished_at
+            started_at, finished_at, person
         )
         values (
             v_state.id, v_state.version_no, p_actor, v_principal,
             'aborted', p_info || v_outcome,
-            v_reason, p_git_commit, now(), now()
+            v_reason, p_git_commit, now(), now(),
+            kl_internal.person_of((kl_internal.caller()).identity)
         );
         return v_reason;
     end if;

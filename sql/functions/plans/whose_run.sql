@@ -4,10 +4,14 @@
 -- the actor decides only where nothing better is known. For example, Atlantis applies pull requests
 -- 1 and 2 under one name: neither is the other's own, and -skip-reverts spares both.
 --
+-- Many people share a system user, such as root. So if both sides have a signed-in person
+-- (access/people.sql), those names decide whether the actor is the same.
+--
 -- only_warns concerns an apply without -skip-reverts. A pipeline is meant to overwrite its earlier
 -- deployments, as in a rollback to a tag, or on a staging state for all pull requests. Inlined.
 create or replace function kl_internal.whose_run(
     p_run            kl_internal.apply_runs,
+    p_person         text,
     p_actor          text,
     p_is_unnamed_job boolean,
     p_work           jsonb
@@ -35,8 +39,11 @@ as $$
     ),
     same as (
         select
-            kl_internal.actor_key(p_run.actor, p_run.is_unnamed_job)
-                = kl_internal.actor_key(p_actor, p_is_unnamed_job) as actor,
+            coalesce(
+                kl_internal.acting_person_of(p_run) = p_person,
+                kl_internal.actor_key(p_run.actor, p_run.is_unnamed_job)
+                    = kl_internal.actor_key(p_actor, p_is_unnamed_job)
+            ) as actor,
             earlier.pull_number = caller.pull_number
                 and earlier.pull_url is not distinct from caller.pull_url as pull_request,
             -- If neither clone knows the default branch, nothing shows that a job is off it.

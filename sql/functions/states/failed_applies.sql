@@ -3,10 +3,10 @@ with (security_barrier)
 as
 select
     s.id as state_id, s.name as state_name, a.id as apply_id, a.status, a.actor, a.git_commit,
-    a.error_summary, a.finished_at
+    a.error_summary, a.finished_at, a.person
 from kl_internal.visible_states as s
 cross join lateral (
-    select r.id, r.status, r.actor, r.git_commit, r.error_summary, r.finished_at
+    select r.id, r.status, r.actor, r.git_commit, r.error_summary, r.finished_at, r.person
     from kl_internal.run_results as r
     where r.state_id = s.id and r.finished_at is not null and not r.is_edit
         and (r.status in ('committed', 'failed') or r.to_version_id is not null)

@@ -8,6 +8,7 @@ and reads whose removal is not applied yet.
 from dataclasses import dataclass, field
 
 from pyengine._workflows.configuration.addresses import node_of
+from pyengine._workflows.planning.state_client import if_supported
 from pyengine._workflows.roots.discovering.repository import Repository
 from pyengine._workflows.roots.root import DiscoveredRoot
 from pyengine.errors import KilolockError
@@ -22,6 +23,8 @@ class StateReaders:
     roots: set[DiscoveredRoot] = field(default_factory=set)
     # The reading states that have no root here.
     states: set[StateUrl] = field(default_factory=set)
+    # A state that the token may not view reads the root, and is not empty.
+    has_hidden: bool = False
     # Why the server's records could not be read.
     error: str | None = None
 
@@ -43,6 +46,7 @@ def find_readers(root: DiscoveredRoot, repository: Repository) -> StateReaders:
 
     try:
         rows = repository.servers.call(root, "output_consumers", state=own.state)
+        found.has_hidden = _has_hidden_readers(root, repository, own.state)
     except KilolockError as exc:
         rows = []
         if exc.code != "state_not_found":
@@ -58,6 +62,15 @@ def find_readers(root: DiscoveredRoot, repository: Repository) -> StateReaders:
             found.roots.update(candidates)
     found.roots.discard(root)
     return found
+
+
+def _has_hidden_readers(root: DiscoveredRoot, repository: Repository, state: str) -> bool:
+    with if_supported():  # since 0.14
+        return bool(repository.servers.call(root, "has_hidden_readers", state=state))
+    repository.reporter.notice(
+        f"the server is too old to check whether a state that you may not view reads {root.name}"
+    )
+    return False
 
 
 def is_empty(repository: Repository, root: DiscoveredRoot, address: StateUrl) -> bool:

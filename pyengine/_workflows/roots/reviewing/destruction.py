@@ -53,6 +53,8 @@ def name_remaining_readers(
         reasons.append(f'it is in the "after" of {names}, which this run does not select')
     if states:
         reasons.append(f"it is read by the state {shorten(states)}, which has no root module here")
+    if readers.has_hidden:
+        reasons.append("it is read by a state that this token may not view")
     if readers.error:
         reasons.append(f"its readers cannot be listed: {readers.error}")
     return f"{'; '.join(reasons)}. To destroy it anyway, apply with {OVERRIDE}" if reasons else None

@@ -1,0 +1,48 @@
+-- A team's token must not destroy a root module that another team reads, nor learn that team's
+-- state names. So this function searches with a grant for all states, and returns only yes or no.
+-- It reads the same views as kl.output_consumers, so it also covers the other databases.
+create or replace function kl.has_hidden_readers(p_state text)
+returns boolean
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set jit = off
+as $$
+declare
+    v_sent      constant text := coalesce(current_setting('kl.caller', true), '');
+    v_unlimited kl_internal.access_grant;
+    v_visible   uuid[];
+    v_hidden    uuid[];
+    v_is_read   boolean;
+begin
+    perform kl_internal.require_permission('state:view');
+    -- This raises an error unless the caller may view the state itself.
+    v_visible := array(select reader.state_id from kl.output_consumers(p_state) as reader);
+
+    v_unlimited.principal := (kl_internal.caller()).principal;
+    v_unlimited.permissions := '{state:view}';
+    perform set_config('kl.caller', array[v_unlimited]::text, true);  -- an error undoes this, too
+    v_hidden := array(
+        select reader.state_id
+        from kl.output_consumers(p_state) as reader
+        where reader.state_id <> all (v_visible)
+    );
+    v_is_read := exists (
+        select
+        from kl.states as reader
+        where reader.state_id = any (v_hidden) and (reader.encrypted or reader.output_count > 0)
+    ) or exists (
+        select
+        from kl.resources as object
+        where object.state_id = any (v_hidden) and object.mode = 'managed'
+    );
+    perform set_config('kl.caller', v_sent, true);
+    return v_is_read;
+end;
+$$;
+
+comment on function kl.has_hidden_readers(text) is
+'Return whether a state that the caller may not view reads the outputs of a state.
+
+kl.output_consumers lists only the other readers. A reader that has neither a managed object nor an
+output does not count.
+Raises: KL001, KL101, KL102, KL201, KL206.';
