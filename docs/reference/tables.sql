@@ -58,6 +58,11 @@ create table kl_internal.apply_runs (
     module_reads       text[],
     -- Terraform applies a plan that was saved earlier.
     is_saved_plan      boolean not null default false,
+    -- Who was signed in for a run. See functions/access/people.sql. The name that an identity
+    -- provider has proven. Null for a CI job's token, or a stored one.
+    person             text,
+    -- The client is no CI job and was given no actor, so the person outranks the actor.
+    has_default_actor  boolean not null default false,
     constraint apply_runs_pkey primary key (state_id, id),
     constraint apply_runs_lane_check check (lane = any (array['native-slice',
         'full-trunk-fallback'])),
