@@ -3,6 +3,7 @@
 import pytest
 
 from tests.support.branches import APPLY, Team
+from tests.support.scoped_plans import kl
 
 pytestmark = pytest.mark.slow
 
@@ -56,3 +57,37 @@ def test_a_checkout_with_both_addresses_applies(bob):
 def test_a_move_by_terraform_counts(team):
     team.main.terraform("state", "mv", OLD, NEW)
     assert STOP in team.clone("bob").kl(APPLY, 1)
+
+
+KEYED = """
+variable "keys" {}
+resource "terraform_data" "disk" { for_each = toset(split(",", var.keys)) }
+"""
+OLD_KEY, NEW_KEY = 'terraform_data.disk["old"]', 'terraform_data.disk["new"]'
+
+
+@pytest.fixture
+def at_old_key(terraform):
+    """Run kl as Bob, with a target on the key that Alice has moved."""
+    terraform.apply(KEYED, "-var=keys=old")
+    kl(terraform)("state", "mv", OLD_KEY, NEW_KEY, "-actor=alice")
+    terraform.variables["KL_ACTOR"] = "bob"
+    return lambda *words: kl(terraform).attempt(*words, f"-target={OLD_KEY}")
+
+
+@pytest.mark.opentofu
+def test_a_target_on_the_old_key_needs_the_new_key(terraform, at_old_key):
+    assert STOP in at_old_key("apply", "-auto-approve", "-var", "keys=old").err
+    assert terraform("state", "list").split() == [NEW_KEY]
+
+    reused = at_old_key("apply", "-auto-approve", "-var", "keys=old,new")
+    assert "old address" not in reused.err
+    assert terraform("state", "list").split() == [NEW_KEY, OLD_KEY]
+
+
+@pytest.mark.costly
+@pytest.mark.parametrize(("keys", "exit_code"), [("old", 1), ("old,new", 0)])
+def test_a_saved_plan_remembers_whether_it_has_the_new_key(terraform, at_old_key, keys, exit_code):
+    assert at_old_key("plan", "-out=saved", f"-var=keys={keys}").exit_code == 0
+    done = kl(terraform).attempt("apply", "saved")
+    assert (done.exit_code, STOP in done.err) == (exit_code, bool(exit_code))

@@ -119,7 +119,9 @@ def _judge_and_apply(
         for warning in warn_of_refusal(root, plan):
             root.reporter.notice(warning)
 
-    reverted_moves = find_reverted_moves(root, plan, manifest.reverted_moves if manifest else ())
+    reverted_moves = find_reverted_moves(
+        root, plan, None, manifest.reverted_moves if manifest else ()
+    )
     revert_warnings = warn_of_reverts(reverts) + warn_of_reverted_moves(reverted_moves)
     for warning in policy_report.lines() + revert_warnings + warnings(plan_links):
         root.reporter.notice(warning)

@@ -135,7 +135,7 @@ def plan_request(planner: Planner, request: Request) -> Planned:
         reverts, notices = _judge_reverts(root, variables, request, origins, last)
         objection = None
     left_out = last.options.hidden if last.options.skips_reverts else ()
-    reverted_moves = find_reverted_moves(root, last.plan, left_out)
+    reverted_moves = find_reverted_moves(root, last.plan, request.flags, left_out)
     notices += warn_of_reverted_moves(reverted_moves)
     coverage = strategy.coverage(last)
     planned = Planned(

@@ -222,7 +222,7 @@ class RootPlan:
         outcome.notices += self._add_values(outcome, last, show, previewed)
         variables = Variables(module.directory, task.request.flags)
         reverts = find_reverts(module, variables, last.plan, with_doubts=task.request.names_doubts)
-        reverted_moves = find_reverted_moves(module, last.plan)
+        reverted_moves = find_reverted_moves(module, last.plan, task.request.flags)
         verdict = judge(PlannedRoot(task, module, last, None, reverts, reverted_moves))
         if verdict.refusal:
             return self._stop(verdict.refusal.reason)

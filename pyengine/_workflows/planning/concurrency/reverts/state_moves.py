@@ -4,7 +4,6 @@ Such a move has no commit, so neither git nor a plan of the base can clear this 
 -skip-reverts does not leave it out. sql/functions/plans/moved_away.sql finds the moves.
 """
 
-import re
 import shlex
 from collections.abc import Collection, Mapping, Sequence
 
@@ -16,6 +15,7 @@ from pyengine._workflows.notices import as_warning
 from pyengine._workflows.planning.concurrency.reverts.last_runs import is_encrypted
 from pyengine._workflows.planning.guards.verdict import ALLOW_REVERTS
 from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.rounds import PlanFailedError, plan_directory
 from pyengine._workflows.terraform.plan import Plan
 from pyengine._workflows.text import shorten
 from pyengine.errors import KilolockError
@@ -32,9 +32,13 @@ class StateMove(msgspec.Struct, frozen=True):
 
 
 def find_reverted_moves(
-    root: RootModule, plan: Plan, dropped: Collection[str] = ()
+    root: RootModule, plan: Plan, flags: Sequence[str] | None, dropped: Collection[str] = ()
 ) -> list[StateMove]:
-    """Return the moves that a plan undoes. Its checkout is known to lack those in `dropped`."""
+    """Return the moves that a plan undoes. Its checkout is known to lack those in `dropped`.
+
+    `flags` are those of the plan. They are None for a saved plan, whose variables are not at hand,
+    and whose `dropped` already has the moves that Terraform was asked about.
+    """
     created = [
         change.address
         for change in plan.managed
@@ -48,11 +52,13 @@ def find_reverted_moves(
         planned.add(change.stored_address)
         if change.destroys or change.actions == ("forget",):
             lost.add(change.stored_address)
-    return [
-        move
-        for move in _read_moves(root, created)
-        if move.new_address in lost or not (move.new_address in planned or _may_keep(root, move))
-    ]
+    moves = _read_moves(root, created)
+    outside = {move.new_address for move in moves} - planned - lost
+    declared = {address for address in outside if node_of(address) in root.configuration}
+    if declared and flags is not None:
+        declared = _find_kept(root, flags, declared)
+    lost |= outside - declared
+    return [move for move in moves if move.new_address in lost]
 
 
 def warn_of_reverted_moves(
@@ -103,15 +109,35 @@ def _read_moves(root: RootModule, addresses: Sequence[str]) -> list[StateMove]:
     return msgspec.convert(rows, list[StateMove])
 
 
-def _may_keep(root: RootModule, move: StateMove) -> bool:
-    """Return whether the configuration may have a new address that is outside the plan's scope."""
-    block = node_of(move.new_address)
-    if block != node_of(move.address):
-        return block in root.configuration
-    # One block cannot have both `count` and `for_each`.
-    return _with_blank_keys(move.address) == _with_blank_keys(move.new_address)
+def _find_kept(root: RootModule, flags: Sequence[str], addresses: set[str]) -> set[str]:
+    """Return the stored instances that the configuration has. Only Terraform knows their keys."""
+    root.reporter.notice("planning again, to check the new addresses of a state mv")
+    targets = [f"-target={address}" for address in sorted(addresses)]
+    # Terraform refuses targets that leave out a pending `moved` block.
+    plan = _probe(root, flags, targets) or _probe(root, flags, [])
+    if plan is None:
+        root.reporter.notice(as_warning("that plan failed, so the new addresses count as missing"))
+        return set()
+
+    kept = set(plan.instances)
+    for change in plan.managed:
+        if change.deposed:
+            continue
+        if change.actions in (("delete",), ("forget",)):
+            kept.discard(change.stored_address)
+        else:
+            kept.add(change.stored_address)
+    return kept & addresses
 
 
-def _with_blank_keys(address: str) -> str:
-    without_strings = re.sub(r'"(?:[^"\\]|\\.)*"', '""', address)
-    return re.sub(r"\[\d+\]", "[0]", without_strings)
+def _probe(root: RootModule, flags: Sequence[str], targets: Sequence[str]) -> Plan | None:
+    """Plan without a refresh or a lock. Return None if Terraform fails."""
+    variables = [flag for flag in flags if flag.startswith("-var")]
+    try:
+        probe = plan_directory(root, [*variables, *targets, "-refresh=false", "-lock=false"])
+    except PlanFailedError:
+        if root.binary.interrupts:
+            raise KilolockError("terraform_failed", "the plan was interrupted") from None
+        return None
+    root.runs.end(probe.run)
+    return probe.plan
