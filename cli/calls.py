@@ -7,6 +7,7 @@ from typing import Any, Final, TypeVar
 import click
 
 from cli.options import settings_of
+from cli.output import print_notice
 from cli.terminal import Terminal
 from pyengine._workflows.client import Work
 from pyengine._workflows.client.connections import TerminatedError
@@ -40,6 +41,18 @@ def _invoking() -> Iterator[Invocation]:
 def call(ctx: click.Context, function: str, **arguments: Any) -> Any:  # noqa: ANN401 - any JSON
     """Call one function of `kl` and return its result. Arguments that are None are left out."""
     return invocation_of(ctx).connections.call(settings_of(ctx), function, **arguments)
+
+
+def rows_or_warn(
+    ctx: click.Context, purpose: str, function: str, **arguments: object
+) -> list[dict[str, Any]] | None:
+    """Return rows that only a message needs. A failure warns, and does not stop the command."""
+    try:
+        rows: list[dict[str, Any]] = call(ctx, function, **arguments)
+    except KilolockError as exc:
+        print_notice(f"warning: could not {purpose}: {exc.message}")
+        return None
+    return rows
 
 
 def use(ctx: click.Context, work: Work[T], **options: bool) -> T:

@@ -15,6 +15,7 @@ LOCK_THE_STATE: Final = frozenset(
         "delete_missing_state",
         "delete_slice",
         "delete_state",
+        "extend_slice",
         "finish_scoped_apply",
         "force_unlock",
         "ignore_drift",

@@ -3,6 +3,7 @@
 resources.py adds both commands to the group `kl state`.
 """
 
+import shlex
 import stat
 import sys
 from collections.abc import Iterator
@@ -12,14 +13,15 @@ from typing import Any, BinaryIO
 
 import click
 
-from cli.calls import use
+from cli.calls import rows_or_warn, use
 from cli.options import VERSION, VERSIONS, Command, format_of, shared_options
-from cli.output import print_json
+from cli.output import print_json, print_notice, title
 from cli.state_options import slice_of, slice_option, state_argument, state_option
 from pyengine import textfile
 from pyengine._workflows.client import ServerClient, decode
 from pyengine._workflows.text import cell
 from pyengine.errors import KilolockError
+from pyengine.wording import count
 
 
 @click.command(cls=Command)
@@ -113,7 +115,8 @@ def push(
     """Store a state file as the next version of a state.
 
     FILE can be - for standard input. The state is created if it does not exist. Pushing the current
-    version again changes nothing.
+    version again changes nothing. Objects that FILE lacks are removed from the state; kl lists
+    them, with the command that undoes the push.
 
     Examples:
       kl state push terraform.tfstate -state prod
@@ -128,8 +131,31 @@ def push(
     # `admin` and `create` concern only the embedded database, which kl uses without a server: they
     # connect as its owner, and create it if it is missing.
     written = use(ctx, work, admin=source == "apply", create=True)
+    version_no = written["version_no"]
+    dropped = None
+    if written["outcome"] == "written" and version_no > 1:
+        arguments = {"state": state, "slice": slice_name, "version_no": version_no}
+        dropped = rows_or_warn(ctx, "check for removed objects", "dropped_objects", **arguments)
+    undo = shlex.join(["kl", "rollback", "-state", state, "-undo", f"v{version_no}"])
+
     if format_of(ctx) == "json":
-        print_json({"state": state} | written)
-    else:
-        version = f"version v{written['version_no']}, serial {written['serial']}"
-        click.echo(f"{cell(state)}: {written['outcome']}, {version}")
+        removal = {"removed": dropped, "undo": undo} if dropped else {}
+        print_json({"state": state} | written | removal)
+        return
+    version = f"version v{version_no}, serial {written['serial']}"
+    click.echo(f"{cell(state)}: {written['outcome']}, {version}")
+    if dropped:
+        _warn_of_dropped(dropped)
+        how = " with a token for the whole state" if slice_name else ""
+        print_notice(f"to undo the push{how}, run: {undo}")
+
+
+def _warn_of_dropped(dropped: list[dict[str, Any]]) -> None:
+    print_notice(f"warning: the push has removed {count(len(dropped), 'object')}:")
+    for item in dropped:
+        line = f"  {title(item)}"
+        if item["moved_to"]:
+            line += f" (now at {item['moved_to']})"
+        elif item["is_replaced"]:
+            line += " (another object has its address)"
+        print_notice(line)

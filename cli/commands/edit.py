@@ -6,12 +6,12 @@ from typing import Any, BinaryIO
 import click
 from msgspec import Raw
 
-from cli.calls import call, invocation_of, use
+from cli.calls import call, invocation_of, rows_or_warn, use
 from cli.commands import editor
 from cli.commands.history import change_cells
 from cli.options import Command, format_of, shared_options
 from cli.output import print_json, print_list, print_notice, print_table
-from cli.state_options import ADDRESS, state_of, state_option
+from cli.state_options import ADDRESS, slice_of, state_option
 from pyengine import textfile
 from pyengine._workflows.editing import json_text, protocol
 from pyengine._workflows.editing.attributes import attributes_of, with_attributes
@@ -44,8 +44,10 @@ def edit(ctx: click.Context, address: str, patch: BinaryIO | None, *, dry_run: b
       kl state edit aws_db_instance.main
       kl state edit 'aws_subnet.private["a"]' -patch - -dry-run  # reads standard input
     """
-    state = state_of(ctx)
+    state, slice_name = slice_of(ctx)
     reading = use(ctx, lambda client: protocol.read(client, state, address))
+    if slice_name:
+        _warn_of_other_slice(ctx, reading, slice_name)
     try:
         if patch is None:
             result = _edit_in_editor(ctx, reading, dry_run=dry_run)
@@ -58,6 +60,16 @@ def edit(ctx: click.Context, address: str, patch: BinaryIO | None, *, dry_run: b
         # By then, "last" may mean a colleague's write.
         undo = ["kl", "rollback", f"-state={state}", f"-undo={result['new_version_id']}"]
         print_notice(f"to undo the edit, run: {shlex.join(undo)}")
+
+
+def _warn_of_other_slice(ctx: click.Context, reading: Reading, slice_name: str) -> None:
+    arguments = {"state": reading.state, "addresses": [reading.address]}
+    for member in rows_or_warn(ctx, "check the slice", "slice_members", **arguments) or ():
+        if member["slice"] != slice_name:
+            print_notice(
+                f"warning: {member['address']} belongs to the slice {member['slice']}, not to"
+                f" {slice_name}"
+            )
 
 
 def _edit_in_editor(ctx: click.Context, reading: Reading, *, dry_run: bool) -> dict[str, Any]:

@@ -17,6 +17,7 @@ from cli.options import VERSION, VERSIONS, Command, Group, format_of, shared_opt
 from cli.output import print_json, print_list, print_notice, print_pairs, print_table, title
 from cli.state_options import ADDRESS, STATE, slice_of, state_of, state_option
 from pyengine._workflows.text import cell, escaped
+from pyengine.errors import KilolockError
 from pyengine.wording import count
 
 _PAST_TENSE: Final = {"remove": "removed", "move": "moved", "rollback": "rolled back"}
@@ -186,9 +187,7 @@ def rm(ctx: click.Context, addresses: tuple[str, ...], *, dry_run: bool) -> None
     Examples:
       kl state rm module.legacy -dry-run
     """
-    result = call(
-        ctx, "remove_resources", state=state_of(ctx), addresses=addresses, apply=not dry_run
-    )
+    result = _repair(ctx, "remove_resources", addresses=addresses, apply=not dry_run)
     _print_result(ctx, result)
 
 
@@ -215,6 +214,9 @@ def mv(
     Recorded dependencies are updated, and nothing is overwritten. Several pairs of SOURCE and
     DESTINATION are moved atomically.
 
+    In a slice's directory, a renamed object stays in that slice. With -state, the destination
+    decides the slice. A warning names each change of a slice.
+
     Examples:
       kl state mv aws_instance.web aws_instance.shop
       kl state mv module.dns module.dns -to-state dns -create
@@ -224,10 +226,9 @@ def mv(
     if create and to_state is None:
         raise click.UsageError("-create needs -to-state NAME", ctx)
     pairs = zip(addresses[::2], addresses[1::2], strict=True)
-    result = call(
+    result = _repair(
         ctx,
         "move_resources",
-        state=state_of(ctx),
         moves=[{"address": source, "to": target} for source, target in pairs],
         to_state=to_state,
         create=create or None,  # older servers lack the argument
@@ -284,16 +285,28 @@ def rollback(
             f" add -state {state} to roll back the whole state",
             ctx,
         )
-    arguments: dict[str, Any] = {
-        "state": state,
-        "addresses": addresses or None,
-        "apply": not dry_run,
-    }
+    arguments = {"addresses": addresses or None, "apply": not dry_run}
     if undo is None:
-        result = call(ctx, "rollback_state", to=to, **arguments)
+        result = _repair(ctx, "rollback_state", to=to, **arguments)
     else:
-        result = call(ctx, "undo_change", change=undo, **arguments)
+        result = _repair(ctx, "undo_change", change=undo, **arguments)
     _print_result(ctx, result)
+
+
+def _repair(ctx: click.Context, function: str, **arguments: object) -> Any:  # noqa: ANN401 - any JSON
+    """Call the function of a repair for the state and the slice that the command addresses."""
+    name, slice_name = slice_of(ctx)
+    try:
+        return call(ctx, function, state=name, slice=slice_name or None, **arguments)
+    except KilolockError as exc:
+        if exc.code != "server_too_old" or not slice_name:
+            raise
+    result = call(ctx, function, state=name, **arguments)
+    print_notice(
+        "warning: this server is too old to keep objects in their slice, or to name a new owner;"
+        " check with: kl state list"
+    )
+    return result
 
 
 def _print_result(ctx: click.Context, result: dict[str, Any]) -> None:
@@ -323,7 +336,8 @@ def _print_result(ctx: click.Context, result: dict[str, Any]) -> None:
             for item in preview.get(locks_key) or ()
         ]
         print_list(f"locked in {cell(preview.get(state_key))}", locks, "-json")
-    print_list("warnings", preview["warnings"], "-json")
+    if preview["warnings"]:  # all of them, since a repair cannot be repeated with -json
+        click.echo("\n  ".join(["warnings:", *map(cell, preview["warnings"])]))
     click.echo(cell(f"{preview['state']}: {_summary(result, objects)}"))
 
 

@@ -571,6 +571,10 @@ create table kl_internal.objects (
     abbreviated   jsonb,
     -- Only Terraform before 0.15 has saved the object. See functions/masking/untraced_secrets.sql.
     untraced      boolean not null default false,
+    -- former_slice: the permanent slice that had the object when it was closed. Null: it is open,
+    -- the state had no slices, or a release before 0.14 closed it. See
+    -- functions/slices/membership.sql.
+    former_slice  text,
     constraint objects_pkey primary key (state_id, id)
 );
 create index objects_block_idx on kl_internal.objects (state_id, block);

@@ -1,5 +1,6 @@
 """kl rollback -undo takes back one change, and -to names the later work that it would drop."""
 
+import json
 import shlex
 
 import pytest
@@ -192,3 +193,57 @@ def test_the_advice_after_a_rollback_brings_later_work_back(run, put, stored):
     run("rollback -undo v4")
     run("rollback -undo v2")
     assert stored() == [thing("a"), thing("b")]
+
+
+def test_a_blocked_undo_prints_the_command_for_the_rest(at, run, put, stored):
+    put(
+        state(1, thing("a"), thing("b"), thing("c"), outputs=outputs(size=1)),
+        state(2, outputs=outputs(size=2)),
+        state(3, thing("a", "recreated"), thing("d", "b"), outputs=outputs(size=2)),
+    )
+    assert run("rollback -undo v2 -dry-run", 1).err.endswith(f"v2 output.size {C} -dry-run\n")
+    follow(at, run("rollback -undo v2", 1))
+    assert stored() == [thing("a", "recreated"), thing("c"), thing("d", "b")]
+    assert stored("outputs") == outputs(size=1)
+
+
+@pytest.mark.variant
+def test_the_rest_of_an_undo_omits_a_whole_chain_of_moves(run, put):
+    put(state(1, thing("a"), thing("b"), thing("d")))
+    run(f"state mv {A} {B} {B} {C} {D} {D}2")
+    put(state(3, thing("b", "a"), thing("c", "b", size=2), thing("d2", "d")))
+    assert run("rollback -undo v2", 1).err.endswith(f"-undo v2 {D}\n")
+    assert "the rest" not in run(f"rollback -undo v2 {B}", 1).err
+
+
+@pytest.mark.variant
+def test_an_undo_names_exchanged_ids_and_remaining_outputs(run, put):
+    marks = [[{"type": "get_attr", "value": "id"}]]
+    for serial in (1, 2):
+        secret = thing("b", f"hunter-{serial}", sensitive_attributes=marks)
+        put(state(serial, thing("a", f"vol-{serial}"), secret, outputs=outputs(size=serial)))
+    narrowed = run(f"rollback -undo v2 {A} -dry-run").lines
+    assert f"  {A}: Terraform forgets vol-2, and manages vol-1 again" in narrowed
+    assert "  these outputs still differ from v1: output.size" in narrowed
+
+    whole = run("rollback -undo v2").out.decode()
+    assert f"{B}: Terraform forgets" in whole
+    assert "hunter" not in whole
+    assert "still differ" not in whole
+
+
+def test_a_push_names_the_removed_objects_and_the_undo(at, run, put, stored, tmp_path):
+    before = [thing("a"), thing("b"), thing("c")]
+    put(state(1, *before))
+    (tmp_path / "old").write_text(json.dumps(state(2, thing("a", size=2), thing("b", "other"))))
+    pushed = run("state push old")
+    assert pushed.err.splitlines()[:3] == [
+        "kl: warning: the push has removed 2 objects:",
+        f"kl:   {B} (another object has its address)",
+        f"kl:   {C}",
+    ]
+    assert run("state push old").err == ""
+    follow(at, pushed)
+    assert stored() == before
+    removed = run("state push old -force -json").json["removed"]
+    assert [item["address"] for item in removed] == [B, C]

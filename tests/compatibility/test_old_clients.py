@@ -18,7 +18,7 @@ from pyengine._workflows.planning.state_client import StateClient
 from pyengine._workflows.policies.checking import stored_policies
 from pyengine.settings import load
 from tests.support import releases
-from tests.support.documents import lock_info, state
+from tests.support.documents import lock_info, resource, state
 from tests.support.equality import canonical
 from tests.support.monorepo import Monorepo
 from tests.support.releases import (
@@ -217,3 +217,21 @@ def test_an_older_review_with_a_loop_applies_as_before(service, checkouts, tmp_p
     old_kl("plan", "-recursive", "-values", "-var=job=1", "-out", "old.json")
     assert "ones: var.job;" in new_kl.attempt("apply", "-recursive", "-var=job=2", "old.json").out
     assert "1 applied" in new_kl("apply", "-recursive", "-var=job=1", "old.json")
+
+
+@pytest.mark.costly
+def test_a_repair_in_a_slice_warns_of_an_old_server(newest_cluster, old_database, checkouts, kl):
+    with (
+        newest_cluster.clone(old_database(newest_cluster, FORMAT_2)) as database,
+        checkouts[FORMAT_2].serving(database) as server,
+    ):
+        address = f"{server}/v1/states/sliced"
+        httpx.post(address, json=state(1, resource("a")), timeout=60).raise_for_status()
+        url = f"-state-url={address}?slice=net"
+        assert kl("slice", "create", "-name=net", "terraform_data.a", url).exit_code == 0
+        moved = kl("state", "mv", "terraform_data.a", "terraform_data.b", url)
+        assert moved.exit_code == 0, moved.err
+        assert "too old to keep objects in their slice" in moved.err
+        deleted = kl("slice", "delete", "net", url)
+        assert deleted.exit_code == 0, deleted.err
+        assert "could not list the objects" in deleted.err

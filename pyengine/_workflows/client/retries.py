@@ -37,7 +37,7 @@ READS: Final = frozenset(
     incomplete_notices is_failure_announced is_mirror_failure_announced refresh_source
     count_unmanaged list_unmanaged list_unmanaged_rules state_prefix unmanaged_gaps
     clean_commits is_locked last_runs mere_reverts outputs_losing_changes unread_objects
-    inventory_at moved_away
+    inventory_at moved_away dropped_objects slice_members
     """.split()  # noqa: SIM905 - one name per line would hide the rest of the module
 )
 # Steps of a plan, apply, edit or refresh. A second call changes nothing, or the server refuses it.

@@ -39,24 +39,37 @@ begin
                 and arrived.id in (select unnest(p_closed))
             group by move.other_state
         )
-        || array(
-            select format(
-                'these outputs still differ from v%s: %s', p_to_no,
-                kl_internal.name_some(array_agg(coalesce(present.address, old.address)))
-            )
-            from kl_internal.open_objects(p_state.id, outputs.paths) as present
-            full join kl_internal.objects_at(p_state.id, p_to_no, outputs.paths) as old
-                on old.path = present.path
-            where present.digest is distinct from old.digest
-            having count(*) > 0
-        )
+        || kl_internal.warn_of_other_outputs(p_state.id, p_to_no, p_paths)
         || kl_internal.warn_of_several_changes(
             p_state, p_to_no, p_restored || p_closed, p_paths <> '{(,)}', p_apply
+        );
+end;
+$$;
+
+-- The outputs that a rollback or an undo of only p_paths leaves different from version p_to_no.
+create or replace function kl_internal.warn_of_other_outputs(
+    p_state_id uuid,
+    p_to_no    bigint,
+    p_paths    kl_internal.paths
+)
+returns text[]
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select array(
+        select format(
+            'these outputs still differ from v%s: %s', p_to_no,
+            kl_internal.name_some(array_agg(coalesce(present.address, old.address)))
         )
+        from kl_internal.open_objects(p_state_id, outputs.paths) as present
+        full join kl_internal.objects_at(p_state_id, p_to_no, outputs.paths) as old
+            on old.path = present.path
+        where present.digest is distinct from old.digest
+        having count(*) > 0
+    )
     from (
         select kl_internal.paths(kl_internal.path_range(E'output\x02', E'output\x03')) - p_paths
     ) as outputs (paths);
-end;
 $$;
 
 -- With only the new address of a moved object, a rollback leaves that object no address at all.

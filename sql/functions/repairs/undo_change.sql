@@ -4,13 +4,15 @@
 -- current c back to b, and leaves d. If v3 had edited c, the undo would be refused.
 --
 -- undo_steps.sql finds what the change did, and undo_refusals.sql whether that can be taken back.
--- undo_warnings.sql names what the user must still check.
+-- undo_warnings.sql names what the user must still check, and partial_undo.sql what a refusal
+-- leaves possible.
 
 create or replace function kl.undo_change(
     p_state     text,
     p_change    text,
     p_addresses text[] default null,
-    p_apply     boolean default false
+    p_apply     boolean default false,
+    p_slice     text default ''
 )
 returns json
 language plpgsql volatile security definer
@@ -25,6 +27,7 @@ declare
     v_replaced bigint[];
     v_restored bigint[];
     v_closed   bigint[];
+    v_detail   jsonb;
 begin
     perform kl_internal.refuse_move_between_states(v_state, lower(v_saves));
     perform kl_internal.require_readable_since(v_state, lower(v_saves));
@@ -39,12 +42,16 @@ begin
     from unnest(v_selected) as step
     where step.kind not in ('bookkeeping', 'superseded', 'restored');
 
-    perform kl_internal.refuse_later_writes(v_state.id, v_saves, v_steps);
-    perform kl_internal.refuse_occupied(v_state.id, v_steps, v_replaced);
-    perform kl_internal.refuse_second_address(v_state.id, v_steps, v_replaced);
-
-    v_closed := v_replaced || kl_internal.stage_moves_back(v_state, v_steps, v_replaced, p_apply);
-    perform kl_internal.stage_restored(v_state.id, v_restored, 'v' || lower(v_saves) - 1);
+    begin
+        v_closed := kl_internal.stage_undo(v_state, v_saves, v_steps, p_apply);
+    exception when sqlstate 'KL202' or sqlstate 'KL307' then
+        get stacked diagnostics v_detail = pg_exception_detail;
+        raise exception using
+            errcode = sqlstate, detail = v_detail,
+            message = sqlerrm || kl_internal.advise_partial_undo(
+                v_state, v_saves, v_steps, v_detail -> 'addresses', p_apply
+            );
+    end;
 
     select version.* into v_before
     from kl_internal.version_of(v_state.id, lower(v_saves) - 1) as version;
@@ -65,12 +72,20 @@ begin
                 || kl_internal.warn_of_cloud(v_state.id, v_saves, v_steps)
                 || kl_internal.warn_of_later_moves(v_state.id, v_saves, v_steps)
                 || kl_internal.warn_of_other_states(v_state.id, v_restored)
+                || case when p_addresses is not null then kl_internal.warn_of_other_outputs(
+                    v_state.id, lower(v_saves) - 1, kl_internal.paths_below(p_addresses)
+                ) end
+                || kl_internal.warn_of_exchanges(v_state.id, v_steps)
+        ),
+        p_slice => p_slice,
+        p_arrivals => kl_internal.restored_arrivals(
+            v_state.id, array(select step.old_id from unnest(v_steps) as step)
         )
     );
 end;
 $$;
 
-comment on function kl.undo_change(text, text, text[], boolean) is
+comment on function kl.undo_change(text, text, text[], boolean, text) is
 'Undo one change of a state, and keep the changes that came after it. Real infrastructure is not
 changed.
 
@@ -79,6 +94,7 @@ change that changed anything. p_addresses: only these instances, resources, modu
 The result is one new version, as with kl.rollback_state. It fails if a later change has written one
 of the addresses, or if a removed object now has another address. Without p_apply this is a dry run,
 and the permission state:read is enough.
+p_slice: the caller''s slice. A warning names the objects of other slices.
 Locks: state row. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL202, KL203, KL206, KL301,
 KL303, KL307.';
 
@@ -161,6 +177,38 @@ begin
         where (v_paths @> step.old_path or v_paths @> step.new_path)
             and step.kind <> 'relinked'  -- its old list may name a move that is not selected
     );
+end;
+$$;
+
+-- Check the steps, and stage their result. Returns the objects to close.
+-- Raises: KL001, KL202, KL307, each with the addresses that block the undo.
+create or replace function kl_internal.stage_undo(
+    p_state kl_internal.states,
+    p_saves int8multirange,
+    p_steps kl_internal.undo_step[],
+    p_apply boolean
+)
+returns bigint[]
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_replaced   constant bigint[] := array(
+        select step.current_id from unnest(p_steps) as step where step.current_id is not null
+    );
+    v_dependents bigint[];
+begin
+    perform kl_internal.refuse_later_writes(p_state.id, p_saves, p_steps);
+    perform kl_internal.refuse_occupied(p_state.id, p_steps, v_replaced);
+    perform kl_internal.refuse_second_address(p_state.id, p_steps, v_replaced);
+
+    v_dependents := kl_internal.stage_moves_back(p_state, p_steps, v_replaced, p_apply);
+    perform kl_internal.stage_restored(
+        p_state.id,
+        array(select step.old_id from unnest(p_steps) as step where step.kind <> 'moved'),
+        'v' || lower(p_saves) - 1
+    );
+    return v_replaced || v_dependents;
 end;
 $$;
 

@@ -96,8 +96,8 @@ begin
             errcode = 'KL307',
             detail = json_build_object('addresses', v_addresses, 'actors', v_actors),
             message = format(
-                'later changes have written %s; name only the other addresses, and take back a '
-                    'move with kl state mv',
+                'later changes have written %s; undo those first, or take back a move with '
+                    'kl state mv',
                 kl_internal.name_some(v_phrases)
             );
     end if;
@@ -249,7 +249,7 @@ begin
             errcode = 'KL307',
             detail = json_build_object('addresses', v_addresses, 'actors', v_actors),
             message = format(
-                'the object of %s; move it with kl state mv, and name only the other addresses',
+                'the object of %s; move it with kl state mv',
                 kl_internal.name_some(v_phrases)
             );
     end if;

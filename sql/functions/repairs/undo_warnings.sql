@@ -84,3 +84,45 @@ as $$
         having count(*) > 0
     );
 $$;
+
+-- The addresses at which the undo puts another real object. Afterwards the state no longer has the
+-- ID of the present one, which the user may have to delete.
+create or replace function kl_internal.warn_of_exchanges(
+    p_state_id uuid,
+    p_steps    kl_internal.undo_step[]
+)
+returns text[]
+language sql stable
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set jit = off
+as $$
+    with exchanges as materialized (
+        select
+            step.old_address as address, step.old_id, present.id as present_id,
+            -- Two accounts can have objects of the same name.
+            case when old.object_id <> new.object_id then 'id' else 'arn' end as attribute
+        from unnest(p_steps) as step
+        cross join lateral kl_internal.open_object(p_state_id, step.old_path) as present
+        cross join lateral kl_internal.object_identity(p_state_id, step.old_id) as old
+        cross join lateral kl_internal.object_identity(p_state_id, present.id) as new
+        where step.mode = 'managed' and (old.object_id <> new.object_id or old.arn <> new.arn)
+            and present.id not in (
+                select moved.current_id
+                from unnest(p_steps) as moved
+                where moved.old_path <> moved.new_path and moved.current_id is not null
+            )
+    )
+    select array(
+        select format(
+            '%s: Terraform forgets %s, and manages %s again', exchange.address,
+            coalesce(present.attributes ->> exchange.attribute, '(sensitive)'),
+            coalesce(old.attributes ->> exchange.attribute, '(sensitive)')
+        )
+        from exchanges as exchange
+        -- These attributes are masked.
+        cross join lateral kl_internal.content_of(p_state_id, exchange.old_id) as old
+        cross join lateral kl_internal.content_of(p_state_id, exchange.present_id) as present
+        order by old.path
+    );
+$$;

@@ -12,12 +12,10 @@ language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_state   kl_internal.states%rowtype := kl_internal.lock_state_row(
+    v_state kl_internal.states%rowtype := kl_internal.lock_state_row(
         p_state, p_create => not p_permanent,
         p_permission => case when p_permanent then 'state:write' else 'state:read' end
     );
-    v_address text;
-    v_taken   record;
 begin
     perform kl_internal.refuse_encrypted(kl_internal.current_version(v_state.id));
     if p_slice !~ '^[A-Za-z0-9][A-Za-z0-9_-]{0,99}$' or p_slice = 'rest' then
@@ -28,40 +26,18 @@ begin
                     'reserved', p_slice
             );
     end if;
-    if p_writes = '{}' then
-        raise exception using
-            errcode = 'KL001', message = 'a slice needs at least one address', detail = '{}';
-    end if;
     if p_permanent and p_hidden <> '{}' then
         raise exception using
             errcode = 'KL001', message = 'only a temporary slice can hide instances', detail = '{}';
     end if;
-    foreach v_address in array p_writes || p_reads || p_seen loop
-        if v_address !~ '^(module\.[^.\[\s*]+(\.|$))*((data\.)?[^.\[\s*]+\.[^.\[\s*]+)?$'
-            or v_address = ''
-        then
-            raise exception using
-                errcode = 'KL001', detail = json_build_object('address', v_address),
-                message = format(
-                    'invalid address "%s": a slice takes modules, resources and outputs without '
-                        'instance keys', v_address
-                );
-        end if;
-    end loop;
+    perform kl_internal.require_slice_addresses(p_writes, p_reads || p_seen);
 
     if p_permanent then
-        select s.name, a.address into v_taken
-        from kl_internal.slices as s
-        cross join lateral unnest(s.writes || s.made) as a (address)
-        where s.state_id = v_state.id and s.permanent and s.name not in ('rest', p_slice)
-            and kl_internal.paths_below(array[a.address]) && kl_internal.paths_below(p_writes)
-        limit 1;
-        if found then
-            raise exception using
-                errcode = 'KL308', detail = json_build_object('slice', v_taken.name),
-                message = format('slice "%s" already contains %s', v_taken.name, v_taken.address);
-        end if;
+        perform kl_internal.refuse_overlap(v_state.id, p_slice, p_writes);
         perform kl_internal.change_rest(v_state);
+        perform kl_internal.record_event(
+            v_state.id, 'create_slice', json_build_object('slice', p_slice, 'addresses', p_writes)
+        );
     end if;
 
     delete from kl_internal.slices as s
@@ -93,6 +69,61 @@ state:read is enough to create a temporary slice, but not to write to it. p_hidd
 that a temporary slice lacks, although it has their blocks.
 Locks: state row. Raises: KL001, KL002, KL101, KL102, KL201, KL206, KL308.';
 
+-- p_others: the addresses that the slice only reads. Raises: KL001.
+create or replace function kl_internal.require_slice_addresses(p_writes text[], p_others text[])
+returns void
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_address text;
+begin
+    if coalesce(p_writes, '{}') = '{}' then
+        raise exception using
+            errcode = 'KL001', message = 'a slice needs at least one address', detail = '{}';
+    end if;
+    foreach v_address in array p_writes || p_others loop
+        if v_address !~ '^(module\.[^.\[\s*]+(\.|$))*((data\.)?[^.\[\s*]+\.[^.\[\s*]+)?$'
+            or coalesce(v_address, '') = ''
+        then
+            raise exception using
+                errcode = 'KL001', detail = json_build_object('address', v_address),
+                message = format(
+                    'invalid address "%s": a slice takes modules, resources and outputs without '
+                        'instance keys', v_address
+                );
+        end if;
+    end loop;
+end;
+$$;
+
+-- Raises: KL308 if a permanent slice other than p_slice has a part of the addresses.
+create or replace function kl_internal.refuse_overlap(
+    p_state_id uuid,
+    p_slice    text,
+    p_writes   text[]
+)
+returns void
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_taken record;
+begin
+    select s.name, a.address into v_taken
+    from kl_internal.slices as s
+    cross join lateral unnest(s.writes || s.made) as a (address)
+    where s.state_id = p_state_id and s.permanent and s.name not in ('rest', p_slice)
+        and kl_internal.paths_below(array[a.address]) && kl_internal.paths_below(p_writes)
+    limit 1;
+    if found then
+        raise exception using
+            errcode = 'KL308', detail = json_build_object('slice', v_taken.name),
+            message = format('slice "%s" already contains %s', v_taken.name, v_taken.address);
+    end if;
+end;
+$$;
+
 -- Whether a slice belongs to a plan that will no longer be applied.
 create or replace function kl_internal.is_forgotten(p_slice kl_internal.slices)
 returns boolean
@@ -100,10 +131,7 @@ language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
     select not p_slice.permanent and p_slice.created_at < now() - interval '30 days'
-        and not exists (
-            select from kl_internal.reservations as r
-            where r.state_id = p_slice.state_id and r.slice = p_slice.name and not r.waits
-        );
+        and not kl_internal.is_slice_locked(p_slice);
 $$;
 
 -- The addresses of "rest" are about to change, which makes its saved plans stale.
@@ -112,6 +140,8 @@ returns void
 language sql volatile
 set search_path = pg_catalog, pg_temp
 as $$
+    select kl_internal.store_serials(p_state.id, '{rest}');
+
     insert into kl_internal.slices as s (
         state_id, name, permanent, writes, reads, seen, serial_no, actor
     )

@@ -28,10 +28,15 @@ begin
             errcode = 'KL303', detail = json_build_object('lock', v_info),
             message = format('slice "%s" is locked by %s', p_slice, v_info ->> 'Who');
     end if;
-    delete from kl_internal.slices as s where s.state_id = v_state.id and s.name = p_slice;
     if v_slice.permanent and p_slice <> 'rest' then
         perform kl_internal.change_rest(v_state);
     end if;
+    if v_slice.permanent then
+        perform kl_internal.record_event(v_state.id, 'delete_slice', json_build_object(
+            'slice', p_slice, 'addresses', v_slice.writes || v_slice.made
+        ));
+    end if;
+    delete from kl_internal.slices as s where s.state_id = v_state.id and s.name = p_slice;
     perform kl_internal.forget_unwritten(v_state);
 end;
 $$;

@@ -67,7 +67,7 @@ comment on function kl.list_slices(text, text) is
 
 p_slice: only this slice.
 outdated: another client has changed an object in writes or reads since the slice''s last write.
-made: addresses outside writes at which objects were created through the slice. skipped: the
+made: addresses outside writes that the slice got by an upload or a repair. skipped: the
 outputs that the last write left out, because they were computed from values that had changed, or
 another client had written them. superseded: the outputs that another client had deleted, or had
 changed while the write did not. If an output is in both lists, seen_changed has the addresses of

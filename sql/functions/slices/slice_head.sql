@@ -87,3 +87,32 @@ as $$
     select jsonb_build_object('attributes', b.body -> 'attributes', 'status', b.body -> 'status')
     from kl_internal.projected(p_body) as b (body);
 $$;
+
+-- Call this before the paths of some slices change. slice_head counts past changes at the present
+-- paths, so a serial could otherwise fall, and make a stale plan valid again. A locked slice keeps
+-- its stored serial, which its holder's next save must exceed.
+create or replace function kl_internal.store_serials(p_state_id uuid, p_slices text[])
+returns void
+language sql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+    update kl_internal.slices as slice
+    set serial = (kl_internal.slice_head(p_state_id, version.version_no, slice.name)).serial,
+        serial_no = version.version_no
+    from kl_internal.current_version(p_state_id) as version
+    where slice.state_id = p_state_id and slice.name = any (p_slices)
+        and slice.serial_no < version.version_no and not version.encrypted
+        and not kl_internal.is_slice_locked(slice);
+$$;
+
+create or replace function kl_internal.is_slice_locked(p_slice kl_internal.slices)
+returns boolean
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select exists (
+        select
+        from kl_internal.reservations as held
+        where held.state_id = p_slice.state_id and held.slice = p_slice.name and not held.waits
+    );
+$$;

@@ -286,32 +286,10 @@ returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
-declare
-    v_made kl_internal.paths := kl_internal.paths_below(p_changes.made);
 begin
-    -- An object created through a slice joins it: otherwise the next plan would create it again.
-    -- The first permanent slice to write a new address gets it, regardless of other slices' locks.
-    if not (kl_internal.require_slice(p_state_id, p_slice)).permanent then
-        perform kl_internal.require_free(p_state_id, v_made, coalesce(p_lock.holder, ''), p_slice);
-    end if;
-    update kl_internal.reservations as r
-    set writes = case
-        when r.holder = p_lock.holder then r.writes + v_made
-        else r.writes - v_made
-    end
-    where r.state_id = p_state_id and r.slice <> '' and v_made <> '{}';
+    perform kl_internal.claim_for_upload(p_state_id, p_slice, p_lock.holder, p_changes.made);
     update kl_internal.slices as s
-    set made = array(
-            select distinct m.address
-            from unnest(s.made || p_changes.made) as m (address)
-            where exists (
-                select
-                from kl_internal.open_objects(
-                    p_state_id, kl_internal.instance_paths(p_state_id, array[m.address])
-                )
-            )
-        ),
-        skipped = p_changes.skipped, superseded = p_changes.superseded,
+    set skipped = p_changes.skipped, superseded = p_changes.superseded,
         clashing = p_changes.clashing, clashing_bodies = p_changes.clashing_bodies,
         lineage = case when p_version_no is null then s.lineage else p_head.lineage end,
         serial = case when p_version_no is null then s.serial else p_head.serial end,

@@ -2,14 +2,17 @@
 -- preview runs the same code and discards the write.
 
 -- p_preview: fields of the preview that only this operation has. p_head: fields of the document
--- that change as well. Raises: KL001, KL301, KL303.
+-- that change as well. p_slice: the slice that the command addresses. p_arrivals: see
+-- slices/membership.sql; null if there are none. Raises: KL001, KL301, KL303.
 create or replace function kl_internal.finish_operation(
-    p_state   kl_internal.states,
-    p_source  text,
-    p_closed  bigint[],
-    p_apply   boolean,
-    p_preview jsonb,
-    p_head    kl_internal.document_head default null
+    p_state    kl_internal.states,
+    p_source   text,
+    p_closed   bigint[],
+    p_apply    boolean,
+    p_preview  jsonb,
+    p_head     kl_internal.document_head default null,
+    p_slice    text default '',
+    p_arrivals kl_internal.arrival[] default null
 )
 returns jsonb
 language plpgsql volatile
@@ -18,16 +21,22 @@ as $$
 declare
     v_current   kl_internal.state_versions%rowtype := kl_internal.current_version(p_state.id);
     v_version   kl_internal.state_versions%rowtype;
-    v_conflicts kl_internal.conflict[] := kl_internal.operation_conflicts(p_state.id, p_closed);
+    v_conflicts kl_internal.conflict[];
     v_changes   boolean := p_closed <> '{}' or exists (
         select from kl_internal.staged_objects as s where s.xact = pg_current_xact_id()
     );
     v_missing   text[];
+    v_grown     kl_internal.paths;
+    v_of_slices text[];
 begin
-    if p_apply and cardinality(v_conflicts) > 0 then
-        perform kl_internal.raise_conflict(v_conflicts);
-    end if;
     begin
+        v_grown := kl_internal.claim_for_arrivals(p_state.id, p_arrivals);
+        v_conflicts := kl_internal.operation_conflicts(p_state.id, p_closed, v_grown);
+        if p_apply and cardinality(v_conflicts) > 0 then
+            perform kl_internal.raise_conflict(v_conflicts);
+        end if;
+        v_of_slices := kl_internal.warn_of_new_owners(p_state, p_arrivals)
+            || kl_internal.warn_of_owners(p_state.id, p_slice, p_preview);
         perform kl_internal.keep_shared(p_state.id);
         perform kl_internal.require_one_provider(p_state.id, p_closed);
         v_missing := kl_internal.missing_needs(p_state.id, p_closed);
@@ -37,6 +46,7 @@ begin
         v_version := kl_internal.write_version(
             p_state.id, (p_source, null, null, null), p_closed, '{}', p_head
         );
+        perform kl_internal.release_emptied(p_state.id, p_closed);
     exception
         when sqlstate 'KL999' then  -- rolls everything back, but keeps the variables
             perform kl_internal.clear_stage();
@@ -48,7 +58,8 @@ begin
             'conflicts', kl_internal.list_conflicts(v_conflicts), 'touches_cloud_objects', false,
             'note', 'only the state changes; nothing in the cloud is created, changed or destroyed'
         ) || p_preview || jsonb_build_object(
-            'warnings', coalesce(p_preview -> 'warnings', '[]') || to_jsonb(v_missing)
+            'warnings',
+            to_jsonb(v_of_slices) || coalesce(p_preview -> 'warnings', '[]') || to_jsonb(v_missing)
         ),
         'committed_serial', v_version.serial, 'new_version_id', v_version.id
     );
@@ -66,7 +77,12 @@ as $$
     where e.id = p_state.environment_id;
 $$;
 
-create or replace function kl_internal.operation_conflicts(p_state_id uuid, p_closed bigint[])
+-- The locks on the closed and the staged objects, and on p_other_paths.
+create or replace function kl_internal.operation_conflicts(
+    p_state_id    uuid,
+    p_closed      bigint[],
+    p_other_paths kl_internal.paths default '{}'
+)
 returns kl_internal.conflict[]
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
@@ -83,7 +99,7 @@ begin
     return array(
         select c
         from kl_internal.find_conflicts(
-            p_state_id, '', kl_internal.exact_paths(array(
+            p_state_id, '', p_other_paths + kl_internal.exact_paths(array(
                 select kl_internal.address_path(a.address) from unnest(v_addresses) as a (address)
             )),
             kl_internal.shared_paths(v_addresses)

@@ -3,7 +3,8 @@ create or replace function kl.move_resources(
     p_moves    json,
     p_to_state text default null,
     p_apply    boolean default false,
-    p_create   boolean default false
+    p_create   boolean default false,
+    p_slice    text default ''
 )
 returns json
 language plpgsql volatile security definer
@@ -17,6 +18,9 @@ declare
     v_to         kl_internal.states%rowtype := v_states[2];
     v_moved      record := kl_internal.plan_moves(v_from.id, v_to.id, p_moves);
     v_dependents bigint[] := kl_internal.dependents_of(v_from.id, v_moved.ids);
+    v_arrivals   kl_internal.arrival[] := kl_internal.moved_arrivals(
+        v_from, v_to, v_moved.ids, v_moved.addresses, p_slice
+    );
     v_head       kl_internal.document_head;
     v_source     jsonb;
     v_target     jsonb;
@@ -67,7 +71,8 @@ begin
     if v_from.id = v_to.id then
         perform kl_internal.stage_moved(v_from.id, v_moved.ids, v_moved.addresses, v_dependents);
         return kl_internal.finish_operation(
-            v_from, 'move', v_moved.ids || v_dependents, p_apply, v_preview
+            v_from, 'move', v_moved.ids || v_dependents, p_apply, v_preview,
+            p_slice => p_slice, p_arrivals => v_arrivals
         ) || '{"to_committed_serial": null, "to_version_id": null}'::jsonb;
     end if;
 
@@ -80,7 +85,9 @@ begin
             v_preview, '{warnings,0}', to_jsonb('the move creates the state ' || p_to_state)
         );
     end if;
-    v_target := kl_internal.finish_operation(v_to, 'move', '{}', p_apply, '{}', v_head);
+    v_target := kl_internal.finish_operation(
+        v_to, 'move', '{}', p_apply, '{}', v_head, p_arrivals => v_arrivals
+    );
     perform kl_internal.forget_unwritten(v_to);  -- after a preview
     v_preview := v_preview || jsonb_build_object(
         'to_state', v_target #> '{preview,state}',
@@ -91,7 +98,9 @@ begin
     if v_target ->> 'new_version_id' is not null then
         perform kl_internal.carry_findings(v_from.id, v_moved.ids, v_to.id, v_moved.addresses);
     end if;
-    v_source := kl_internal.finish_operation(v_from, 'move', v_moved.ids, p_apply, v_preview);
+    v_source := kl_internal.finish_operation(
+        v_from, 'move', v_moved.ids, p_apply, v_preview, p_slice => p_slice
+    );
     if v_target ->> 'new_version_id' is not null then
         perform kl_internal.record_arrivals(
             kl_internal.current_version(v_from.id), kl_internal.current_version(v_to.id)
@@ -104,7 +113,7 @@ begin
 end;
 $$;
 
-comment on function kl.move_resources(text, json, text, boolean, boolean) is
+comment on function kl.move_resources(text, json, text, boolean, boolean, text) is
 'Move resources to other addresses, in their state or in another one. Real infrastructure is not
 changed.
 
@@ -113,6 +122,8 @@ The moves are atomic, and never overwrite an object. Stored dependencies get the
 in dependents that stay behind in another state.
 Without p_apply this is a dry run, and the permission
 state:read is enough. p_create: create p_to_state if it does not exist. See also kl.pending_moves.
+p_slice: the caller''s slice. Its objects stay in it, unless another slice covers the destination,
+or has an object in its block or child module. A warning names each change of a slice.
 Locks: state rows. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL203, KL206, KL301, KL303.';
 
 -- Warnings about the data that does not follow objects into another state.

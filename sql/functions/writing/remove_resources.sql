@@ -1,7 +1,8 @@
 create or replace function kl.remove_resources(
     p_state     text,
     p_addresses text[],
-    p_apply     boolean default false
+    p_apply     boolean default false,
+    p_slice     text default ''
 )
 returns json
 language plpgsql volatile security definer
@@ -18,16 +19,17 @@ begin
         'warnings', case when v_dependents = '{}' then '[]' else jsonb_build_array(
             'dependents that still list a removed address: ' || cardinality(v_dependents)
         ) end
-    ));
+    ), p_slice => p_slice);
 end;
 $$;
 
-comment on function kl.remove_resources(text, text[], boolean) is
+comment on function kl.remove_resources(text, text[], boolean, text) is
 'Remove resources from a state. Real infrastructure is not changed.
 
 p_addresses: instances, resources or modules. Without a key, an address means all instances. All
 addresses are removed atomically, in one version. Without p_apply this is a dry run, and the
 permission state:read is enough.
+p_slice: the caller''s slice. A warning names the objects of other slices.
 Locks: state row. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL203, KL206, KL301, KL303.';
 
 -- The objects at and below addresses. Raises: KL001, KL203.

@@ -2,7 +2,8 @@ create or replace function kl.rollback_state(
     p_state     text,
     p_to        text,
     p_addresses text[] default null,
-    p_apply     boolean default false
+    p_apply     boolean default false,
+    p_slice     text default ''
 )
 returns json
 language plpgsql volatile security definer
@@ -94,12 +95,12 @@ begin
             'dependents', kl_internal.list_objects(
                 v_state.id, kl_internal.dependents_of(v_state.id, v_closed)
             )
-        ), v_head
+        ), v_head, p_slice, kl_internal.restored_arrivals(v_state.id, v_opened)
     );
 end;
 $$;
 
-comment on function kl.rollback_state(text, text, text[], boolean) is
+comment on function kl.rollback_state(text, text, text[], boolean, text) is
 'Roll a state, or some of its resources, back to an earlier version. Real infrastructure is not
 changed.
 
@@ -109,5 +110,6 @@ written, and committed_serial is null. Without p_apply this is a dry run, and th
 state:read is enough. Objects with a string that kl.scrub_state replaced cannot be restored.
 Nor can an object that has moved to an address outside p_addresses. To keep later changes, use
 kl.undo_change.
+p_slice: the caller''s slice. A warning names the objects of other slices.
 Locks: state row. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL202, KL203, KL206, KL301,
 KL303.';

@@ -1,0 +1,80 @@
+-- If some objects block an undo, its error has the command that undoes the others. That command is
+-- found by trying it, so it passes the same checks as the undo itself.
+
+-- The end of the error message, or "" if no step is left. The caller must raise that error, which
+-- discards the staged objects. p_blocked: the addresses of the first refusal.
+create or replace function kl_internal.advise_partial_undo(
+    p_state   kl_internal.states,
+    p_saves   int8multirange,
+    p_steps   kl_internal.undo_step[],
+    p_blocked jsonb,
+    p_apply   boolean
+)
+returns text
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_blocked jsonb := p_blocked;
+    v_detail  jsonb;
+    v_tried   kl_internal.undo_step[] := p_steps;
+    v_steps   kl_internal.undo_step[];
+begin
+    loop
+        v_steps := kl_internal.steps_apart_from(
+            v_tried, array(select jsonb_array_elements_text(v_blocked))
+        );
+        if cardinality(v_steps) in (0, cardinality(v_tried)) then
+            return '';
+        end if;
+        begin
+            perform kl_internal.stage_undo(p_state, p_saves, v_steps, p_apply => false);
+            exit;
+        exception when sqlstate 'KL001' or sqlstate 'KL202' or sqlstate 'KL307' then
+            get stacked diagnostics v_detail = pg_exception_detail;
+            v_blocked := v_detail -> 'addresses';
+            v_tried := v_steps;
+        end;
+    end loop;
+    return (
+        select format(
+            '. To undo the rest, run: kl rollback -state %s -undo v%s %s%s',
+            kl_internal.shell_word(kl_internal.short_name(p_state)), upper(p_saves) - 1,
+            string_agg(
+                distinct kl_internal.shell_word(coalesce(step.old_address, step.new_address)), ' '
+            ),
+            case when not p_apply then ' -dry-run' end
+        )
+        from unnest(v_steps) as step
+    );
+end;
+$$;
+
+-- The steps that addresses can select without selecting p_addresses. An address selects all steps
+-- with an end at or below it, so each step that is left out blocks its other end, too.
+create or replace function kl_internal.steps_apart_from(
+    p_steps     kl_internal.undo_step[],
+    p_addresses text[]
+)
+returns kl_internal.undo_step[]
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_steps   kl_internal.undo_step[] := p_steps;
+    v_blocked kl_internal.paths := kl_internal.paths_below(p_addresses);
+begin
+    while v_blocked <> '{}' loop
+        select
+            coalesce(array_agg(step) filter (where not ends.paths && v_blocked), '{}'),
+            coalesce(range_agg(ends.paths) filter (where ends.paths && v_blocked), '{}')
+        into v_steps, v_blocked
+        from unnest(v_steps) as step
+        cross join lateral kl_internal.paths_below(
+            array_remove(array[step.old_address, step.new_address], null)
+        ) as ends (paths)
+        where step.kind <> 'relinked';  -- no address selects it
+    end loop;
+    return v_steps;
+end;
+$$;

@@ -1,0 +1,65 @@
+-- What a repair tells about permanent slices. slices/membership.sql has the rules.
+
+-- The arrivals whose owner changes, or was unknown. Call it after their blocks are claimed.
+create or replace function kl_internal.warn_of_new_owners(
+    p_state    kl_internal.states,
+    p_arrivals kl_internal.arrival[]
+)
+returns text[]
+language sql stable strict
+set search_path = pg_catalog, pg_temp
+as $$
+    select array(
+        select format(
+            '%s, whose configuration must declare them: %s',
+            case
+                when arrival.last_slice is null then format(
+                    'these join the slice %s of %s', owner.slice, kl_internal.short_name(p_state)
+                )
+                else format(
+                    'these pass from the slice %s to the slice %s', arrival.last_slice, owner.slice
+                )
+            end,
+            kl_internal.name_some(array_agg(arrival.address))
+        )
+        from unnest(p_arrivals) as arrival
+        join kl_internal.slice_owners(p_state.id) as owner
+            on owner.paths @> kl_internal.config_path(arrival.address)
+        where owner.slice is distinct from arrival.last_slice
+        group by arrival.last_slice, owner.slice
+        order by arrival.last_slice, owner.slice
+    );
+$$;
+
+-- The objects of a preview that are outside p_slice, which the command addresses, and those that
+-- leave their slice for another state.
+create or replace function kl_internal.warn_of_owners(
+    p_state_id uuid,
+    p_slice    text,
+    p_preview  jsonb
+)
+returns text[]
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    with owned as (
+        select owner.slice, kl_internal.name_some(array_agg(listed.address)) as addresses
+        from jsonb_to_recordset(p_preview -> 'objects') as listed (address text, action text)
+        join kl_internal.slice_owners(p_state_id) as owner
+            on owner.paths @> kl_internal.config_path(listed.address)
+        where listed.action is distinct from 'no-op'
+        group by owner.slice
+    )
+    select array(
+        select format(
+            'these belong to the slice %s, not to %s: %s', owned.slice, p_slice, owned.addresses
+        )
+        from owned
+        where p_slice <> '' and owned.slice <> p_slice
+        union all
+        select format('these leave the slice %s: %s', owned.slice, owned.addresses)
+        from owned
+        where p_preview ? 'to_state'
+        order by 1
+    );
+$$;

@@ -1,0 +1,297 @@
+-- The rule: an object belongs to the permanent slice that covers its block, or else to "rest".
+--
+-- A slice covers the addresses that a user gave it (writes), and the blocks that it has claimed
+-- (made). An upload claims the blocks that it creates. A claim ends with the block's last object,
+-- so that another slice can import it. Each closed object therefore records its former slice.
+--
+-- A repair describes each object that it moves or restores as an arrival, which may want a slice.
+-- finish_operation.sql claims the blocks that are free, and names each change of an owner.
+--
+-- Example: the slice net has a.vpc, and "rest" has a.db[0].
+--
+--     repair                                  owner afterwards
+--     mv a.vpc a.main, addressed to net       net, which claims a.main
+--     mv a.vpc a.db[1], addressed to net      rest, with a warning: it has an object in that block
+--     mv a.vpc a.main, addressed to no slice  rest, with a warning
+
+-- The configuration paths of each permanent slice. No rows if the state has no such slice.
+create or replace function kl_internal.slice_owners(p_state_id uuid)
+returns table (slice text, paths kl_internal.paths)
+language plpgsql stable rows 3
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    return query
+    with covered as materialized (
+        select stored.name, kl_internal.paths_below(stored.writes || stored.made) as paths
+        from kl_internal.slices as stored
+        where stored.state_id = p_state_id and stored.permanent
+    )
+    select covered.name, covered.paths from covered where covered.name <> 'rest'
+    union all
+    select 'rest', kl_internal.all_paths()
+        - coalesce(range_agg(covered.paths) filter (where covered.name <> 'rest'), '{}')
+    from covered
+    having count(*) > 0;
+end;
+$$;
+
+-- The arrivals of a state mv. Call it before the move is recorded.
+-- p_slice: the slice that the command addresses, or "".
+create or replace function kl_internal.moved_arrivals(
+    p_from      kl_internal.states,
+    p_to        kl_internal.states,
+    p_ids       bigint[],
+    p_addresses text[],
+    p_slice     text
+)
+returns kl_internal.arrival[]
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select array_agg((
+        move.address, owner.slice,
+        case
+            when owner.slice = p_slice then p_slice
+            else kl_internal.slice_before_move(p_from, object.address, p_to.id, move.address)
+        end,
+        kl_internal.entered_container(object.address, move.address)
+    )::kl_internal.arrival)
+    from unnest(p_ids, p_addresses) as move (id, address)
+    cross join lateral kl_internal.object_of(p_from.id, move.id) as object
+    left join kl_internal.slice_owners(p_to.id) as owner
+        on p_from.id = p_to.id and owner.paths @> kl_internal.config_path(object.address)
+    where exists (select from kl_internal.slice_owners(p_to.id));
+$$;
+
+-- If a move takes back an earlier state mv: the slice that had the object before that one.
+create or replace function kl_internal.slice_before_move(
+    p_from        kl_internal.states,
+    p_source      text,
+    p_to_id       uuid,
+    p_destination text
+)
+returns text
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select departed.former_slice
+    from kl_internal.moves_from(p_to_id, p_destination) as earlier
+    join kl_internal.objects_ever_at(p_to_id, array[kl_internal.address_path(p_destination)])
+        as departed on departed.closed_no = earlier.version_no
+    where case
+        when p_from.id = p_to_id
+            then kl_internal.path_after_moves(earlier) = kl_internal.address_path(p_source)
+        else earlier.other_state = kl_internal.short_name(p_from) and earlier.to_address = p_source
+    end
+    order by earlier.version_no desc
+    limit 1;
+$$;
+
+-- The configuration path of the outermost module that a move enters. If it enters none: that of
+-- the destination's child module, or of its block in the root module.
+create or replace function kl_internal.entered_container(p_source text, p_destination text)
+returns text
+language plpgsql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_block     constant text := kl_internal.config_path(p_destination);
+    v_names     constant text[] := string_to_array(v_block, kl_internal.path_dot());
+    v_container text := v_block;
+begin
+    for v_length in 2 .. cardinality(v_names) - 2 by 2 loop
+        exit when v_names[v_length - 1] <> 'module';
+        v_container := array_to_string(v_names[:v_length], kl_internal.path_dot());
+        exit when not kl_internal.range_below(v_container) @> kl_internal.config_path(p_source);
+    end loop;
+    return v_container;
+end;
+$$;
+
+-- The arrivals of an undo or a rollback, which returns objects to the addresses of the contents
+-- p_ids. Each wants the slice that last had it at that address.
+create or replace function kl_internal.restored_arrivals(p_state_id uuid, p_ids bigint[])
+returns kl_internal.arrival[]
+language sql stable
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set jit = off
+as $$
+    with owners as materialized (
+        select owner.* from kl_internal.slice_owners(p_state_id) as owner
+    )
+    select array_agg((
+        old.address, history.slices[1], history.slices_here[1], kl_internal.config_path(old.address)
+    )::kl_internal.arrival)
+    from unnest(p_ids) as restored (id)
+    cross join lateral kl_internal.object_of(p_state_id, restored.id) as old
+    cross join lateral (
+        select
+            array_agg(known.slice order by later.version_no desc) as slices,
+            array_agg(known.slice order by later.version_no desc)
+                filter (where later.address = old.address) as slices_here
+        from kl_internal.later_contents(p_state_id, old.id) as later
+        cross join lateral kl_internal.object_of(p_state_id, later.id) as content
+        left join owners as owner
+            on later.closed_no is null and owner.paths @> kl_internal.config_path(later.address)
+        cross join lateral coalesce(owner.slice, content.former_slice) as known (slice)
+    ) as history
+    where exists (select from owners);
+$$;
+
+-- The blocks that each slice can claim for its arrivals.
+create or replace function kl_internal.free_blocks(
+    p_state_id uuid,
+    p_arrivals kl_internal.arrival[]
+)
+returns table (slice text, blocks text[])
+language sql stable strict
+set search_path = pg_catalog, pg_temp
+set jit = off
+as $$
+    with owners as materialized (
+        select owner.* from kl_internal.slice_owners(p_state_id) as owner
+    ),
+    wanted as materialized (
+        select
+            kl_internal.config_path(arrival.address) as block, min(arrival.wanted_slice) as slice,
+            min(arrival.container collate "C") as container  -- the outermost
+        from unnest(p_arrivals) as arrival
+        group by 1
+        -- A block has one owner, so its arrivals must agree.
+        having count(distinct coalesce(arrival.wanted_slice, '')) = 1
+    ),
+    uncovered as materialized (
+        select wanted.slice, wanted.container, array_agg(wanted.block) as blocks
+        from wanted
+        join owners as rest on rest.slice = 'rest' and rest.paths @> wanted.block
+        where wanted.slice <> 'rest'
+        group by wanted.slice, wanted.container
+    ),
+    free as materialized (
+        select uncovered.slice, uncovered.blocks
+        from uncovered
+        join owners as claimant on claimant.slice = uncovered.slice
+        where not exists (
+            select
+            from kl_internal.open_objects(
+                p_state_id, kl_internal.config_instances(p_state_id, array[uncovered.container])
+            ) as occupant
+            where not claimant.paths @> kl_internal.config_path(occupant.address)
+        )
+    )
+    select free.slice, array_agg(kl_internal.path_address(block.path) order by block.path)
+    from free
+    cross join lateral unnest(free.blocks) as block (path)
+    group by free.slice;
+$$;
+
+-- Claim the free blocks of a repair's arrivals. Returns all paths of the slices that have grown,
+-- which must not be locked: the next save of a running apply would drop the new objects.
+create or replace function kl_internal.claim_for_arrivals(
+    p_state_id uuid,
+    p_arrivals kl_internal.arrival[]
+)
+returns kl_internal.paths
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_claim record;
+    v_grown kl_internal.paths := '{}';
+begin
+    for v_claim in select * from kl_internal.free_blocks(p_state_id, p_arrivals) loop
+        perform kl_internal.store_serials(p_state_id, array[v_claim.slice, 'rest']);
+        update kl_internal.slices as slice
+        set made = slice.made || v_claim.blocks
+        where slice.state_id = p_state_id and slice.name = v_claim.slice;
+        v_grown := v_grown + (kl_internal.find_slice(p_state_id, v_claim.slice)).writes;
+    end loop;
+    return v_grown;
+end;
+$$;
+
+-- End the claims of the blocks that a repair has emptied by closing p_closed.
+create or replace function kl_internal.release_emptied(p_state_id uuid, p_closed bigint[])
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_slice   record;
+    v_emptied text[];
+begin
+    for v_slice in
+        select slice.name, array(
+            select unnest(slice.made)
+            intersect
+            select kl_internal.path_address(kl_internal.config_path(object.address))
+            from unnest(p_closed) as closed (id)
+            cross join lateral kl_internal.object_of(p_state_id, closed.id) as object
+        ) as touched
+        from kl_internal.slices as slice
+        where slice.state_id = p_state_id and slice.permanent and slice.made <> '{}'
+    loop
+        v_emptied := array(
+            select unnest(v_slice.touched)
+            except
+            select unnest(kl_internal.occupied_blocks(p_state_id, v_slice.touched))
+        );
+        continue when v_emptied = '{}';
+        perform kl_internal.store_serials(p_state_id, array[v_slice.name, 'rest']);
+        update kl_internal.slices as slice
+        set made = array(select unnest(slice.made) except select unnest(v_emptied) order by 1)
+        where slice.state_id = p_state_id and slice.name = v_slice.name;
+    end loop;
+end;
+$$;
+
+-- An object created through a slice joins it: otherwise the next plan would create it again.
+-- The first permanent slice to write a new address gets it, regardless of other slices' locks.
+-- p_holder: the ID of the upload's lock, or null. Raises: KL301, KL303.
+create or replace function kl_internal.claim_for_upload(
+    p_state_id uuid,
+    p_slice    text,
+    p_holder   text,
+    p_blocks   text[]
+)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_paths constant kl_internal.paths := kl_internal.paths_below(p_blocks);
+begin
+    if not (kl_internal.require_slice(p_state_id, p_slice)).permanent then
+        perform kl_internal.require_free(p_state_id, v_paths, coalesce(p_holder, ''), p_slice);
+    end if;
+    update kl_internal.reservations as held
+    set writes = case
+        when held.holder = p_holder then held.writes + v_paths
+        else held.writes - v_paths
+    end
+    where held.state_id = p_state_id and held.slice <> '' and v_paths <> '{}';
+    update kl_internal.slices as slice
+    set made = kl_internal.occupied_blocks(p_state_id, slice.made || p_blocks)
+    where slice.state_id = p_state_id and slice.name = p_slice and slice.made || p_blocks <> '{}';
+end;
+$$;
+
+-- Those of some blocks that have an object.
+create or replace function kl_internal.occupied_blocks(p_state_id uuid, p_blocks text[])
+returns text[]
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select array(
+        select distinct block.address
+        from unnest(p_blocks) as block (address)
+        where exists (
+            select
+            from kl_internal.open_objects(
+                p_state_id, kl_internal.instance_paths(p_state_id, array[block.address])
+            )
+        )
+    );
+$$;

@@ -1,0 +1,151 @@
+"""An object keeps its slice through repairs, or the command names the new owner."""
+
+import json
+
+import pytest
+
+from tests.support.documents import lock_info, output
+from tests.support.sliced_state import SLICES, SlicedState, new_resource
+
+VPN, DB, NEW = (f"terraform_data.{name}" for name in ("vpn", "db", "new"))
+
+
+@pytest.fixture
+def teams(backend):
+    sliced = SlicedState(backend)
+    sliced.apply("net", new_resource("vpn"), outputs={"vpn": output("up")})
+    sliced.apply("rest", new_resource("db"))
+    return sliced
+
+
+@pytest.fixture
+def run(kl, teams, monkeypatch):
+    def run_in(slice_name, line, code=0):
+        monkeypatch.setenv("KL_STATE_URL", teams.backend.slice(slice_name).address)
+        done = kl(*line.split())
+        assert done.exit_code == code, done.err
+        return (done.out.decode() + done.err).replace(teams.name, "prod")
+
+    return run_in
+
+
+def test_a_rename_keeps_the_slice_that_it_addresses(teams, run):
+    assert "warning" not in run("net", f"state mv {VPN} {NEW} module.net module.core")
+    assert teams.owner(NEW) == "net"
+    assert teams.owner("module.core.terraform_data.base") == "net"
+
+    handover = run("net", f"state mv {NEW} {NEW}2 -state {teams.name}")
+    assert "from the slice net to the slice rest" in handover
+    assert teams.owner(f"{NEW}2") == "rest"
+    assert "from the slice rest to the slice net" in run("", "rollback -undo last")
+    assert teams.owner(NEW) == "net"
+
+
+@pytest.mark.variant
+@pytest.mark.parametrize(
+    ("destination", "owner"),
+    [
+        (f"{DB}[1]", "rest"),
+        (f"module.rest.{VPN}", "rest"),
+        (f"module.rest[1].{VPN}", "rest"),
+        (f"module.rest.module.inner.{VPN}", "rest"),
+        (f"module.app.{VPN}", "app"),
+    ],
+)
+def test_an_occupied_destination_decides(teams, run, destination, owner):
+    for flag in ("-dry-run", ""):
+        printed = run("net", f"state mv {VPN} {destination} {flag}")
+        assert f"from the slice net to the slice {owner}" in printed
+    assert teams.owner(destination) == owner
+    assert teams.owner(DB) == "rest"
+
+
+@pytest.mark.variant
+@pytest.mark.parametrize("repair", ["-undo v4", "-to v3"])
+def test_restored_objects_and_outputs_return_to_their_slice(teams, run, repair):
+    teams.apply("net", destroyed="vpn", outputs={})
+    assert "slice" not in run("", f"rollback {repair}")
+    assert teams.owner(VPN) == "net"
+    assert list(teams.read("net")["outputs"]) == ["vpn"]
+
+
+@pytest.mark.variant
+def test_a_move_back_from_another_state_returns_to_the_slice(teams, run):
+    other = f"{teams.name}-other"
+    assert "leave the slice net" in run("net", f"state mv {VPN} {VPN} -to-state {other} -create")
+    back = run("", f"state mv {VPN} {VPN} -state {other} -to-state {teams.name}")
+    assert "join the slice net" in back
+    assert teams.owner(VPN) == "net"
+
+
+@pytest.mark.variant
+@pytest.mark.parametrize("heir", ["app", "rest"])
+def test_a_handover_by_removal_and_import_outlasts_a_rollback(teams, run, heir):
+    (vpn,) = (block for block in teams.read("net")["resources"] if block["name"] == "vpn")
+    run("net", f"state rm {VPN}")
+    vpn["instances"][0]["attributes"]["input"] = "imported"
+    assert teams.apply(heir, vpn) == 200
+    assert f"belong to the slice {heir}, not to net" in run("net", f"rollback -to v3 {VPN}")
+    assert teams.owner(VPN) == heir
+
+
+@pytest.mark.variant
+@pytest.mark.parametrize(
+    "line",
+    [
+        f"state rm {DB}",
+        f"state mv {DB} {NEW}",
+        f"rollback -undo v3 {DB}",
+        f"state edit {DB} -patch patch",
+    ],
+)
+def test_a_repair_warns_of_another_teams_object(run, tmp_path, line):
+    (tmp_path / "patch").write_text('{"id": "other"}')
+    assert "to the slice rest, not to net" in run("net", f"{line} -dry-run")
+    assert "the slice" not in run("rest", line)
+
+
+@pytest.mark.variant
+@pytest.mark.parametrize("locked", ["net", "rest"])
+def test_no_block_joins_a_slice_during_an_apply(teams, run, locked):
+    run("net", f"state rm {VPN}")
+    teams.backend.slice(locked).lock(lock_info("running", Who="bob@laptop"))
+    assert "bob@laptop" in run("", "rollback -undo last", 1)
+    assert "bob@laptop" in run("", f"slice add -name net {DB}", 1)
+
+
+def test_a_slice_is_extended_in_place(teams, run):
+    serials = {name: teams.read(name)["serial"] for name in SLICES}
+    assert "now has 3 objects" in run("", f"slice add -name net {DB}")
+    assert (teams.owner(DB), teams.owner(VPN)) == ("net", "net")
+    assert [name for name in SLICES if teams.read(name)["serial"] > serials[name]] == [
+        "net",
+        "rest",
+    ]
+
+    assert {VPN, DB, "output.vpn"} <= set(run("", "slice delete net").split())
+    events = teams.backend.rows(
+        "select kind from kl.events where state_name = %(name)s and kind ~ '_slice$'"
+        " and detail ->> 'slice' = 'net' order by event_id"
+    )
+    assert events == [("create_slice",), ("extend_slice",), ("delete_slice",)]
+
+
+@pytest.mark.variant
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        (f"app {VPN}", 'slice "net" already contains'),
+        (f"app {DB}[0]", "invalid address"),
+        (f"rest {VPN}", "cannot be extended"),
+        (f"typo {DB}", "not found"),
+    ],
+)
+def test_an_extension_is_checked(run, arguments, message):
+    assert message in run("", f"slice add -name {arguments}", 1)
+
+
+@pytest.mark.variant
+def test_a_push_to_a_slice_names_a_block_that_leaves_it(teams, run, tmp_path):
+    (tmp_path / "old").write_text(json.dumps(teams.read("net") | {"serial": 9, "resources": []}))
+    assert VPN in run("net", "state push old")
