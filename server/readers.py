@@ -39,6 +39,7 @@ REPORTS: Final = frozenset(
         "drift_history",
         "external_state_reads",
         "find_resources",
+        "has_hidden_readers",
         "health_checks",
         "holders_of",
         "incomplete_notice",
