@@ -40,7 +40,7 @@ def delete(
         readers = sorted({row["state"] for row in call(ctx, "output_consumers", state=name)})
         found = call(ctx, "object_users", state=name)
         users = sorted({row["state_name"] for row in found if row["relation"] == "uses"})
-        if call(ctx, "has_hidden_readers", state=name):
+        if _has_hidden_readers(ctx, name):
             print_notice(f"warning: a state that you may not view reads the outputs of {name}")
     except (KilolockError, click.ClickException) as exc:  # a token may write without viewing
         problem = exc.message
@@ -58,6 +58,16 @@ def delete(
         print_json({"state": name, "deleted": True, "readers": readers, "users": users})
     else:
         click.echo(f"{cell(name)}: deleted; to restore it: {kl_command('undelete', name)}")
+
+
+def _has_hidden_readers(ctx: click.Context, name: str) -> bool:
+    try:
+        return bool(call(ctx, "has_hidden_readers", state=name))
+    except KilolockError as exc:
+        if exc.code != "server_too_old":
+            raise
+    print_notice("the server is too old to check for readers that you may not view")
+    return False
 
 
 @click.command(cls=Command)
