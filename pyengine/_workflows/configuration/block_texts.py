@@ -1,11 +1,12 @@
 """Hash the text that all instances of a block share, for sql/functions/plans/stale_causes.sql.
 
 Two branches that add a key each must get the same hash. So `for_each` and `count` do not count, nor
-do comments, formatting and the order of arguments.
+do comments, formatting and the order of arguments. In a module call without keys, an argument that
+feeds a `for_each` inside the module stands for that `for_each`.
 """
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Callable, Container, Iterable, Iterator
 from functools import cache
 from hashlib import blake2b
 from typing import Final
@@ -28,17 +29,58 @@ def hash_texts(configuration: Configuration, blocks: Iterable[Node]) -> dict[str
     """
     nodes = {each for node in blocks for each in (node, *map(parent, enclosing(node.module)))}
     read_blocks = cache(_read_blocks)
+
+    def blocks_of(node: Node) -> Iterator[Element]:
+        directory = configuration.module(node.module)
+        for file in directory.files_of(node.key):  # with its overrides
+            yield from read_blocks(directory, file.name)[node.key]
+
     hashes = dict.fromkeys(map(show, nodes), "")
     for node in nodes:
         if node not in configuration:
             continue
-        directory = configuration.module(node.module)
+        ignored: set[str] = set(_IGNORED)
+        if node.kind == "module" and not configuration.repetition(node):
+            sources = _find_key_sources(configuration, node.called_module, blocks_of)
+            ignored |= _trace_to_variables(configuration, node.called_module, sources)
         digest = blake2b(digest_size=8)
-        for file in directory.files_of(node.key):  # with its overrides
-            for block in read_blocks(directory, file.name)[node.key]:
-                digest.update(_shared_text(block))
+        for block in blocks_of(node):
+            digest.update(_shared_text(block, ignored))
         hashes[show(node)] = digest.hexdigest()
     return hashes
+
+
+def _find_key_sources(
+    configuration: Configuration, module: str, blocks_of: Callable[[Node], Iterable[Element]]
+) -> set[Node]:
+    """Return the items to which the `for_each` of any block in or below a module refers."""
+    found: set[Node] = set()
+    for node in configuration.nodes("resource", "module", below=module):
+        if configuration.repetition(node) != "for_each":
+            continue
+        # The last override wins.
+        members = {member.name: member for block in blocks_of(node) for member in block.members()}
+        for reference in members["for_each"].references():
+            found.update(source for source, _ in configuration.resolve(node.module, reference))
+    return found
+
+
+def _trace_to_variables(configuration: Configuration, module: str, start: set[Node]) -> set[str]:
+    """Return the names of a module's variables from which some items inside it get their values.
+
+    The arguments of a resource or a provider, and the `count` of a call, are often shared settings,
+    so the search ends there.
+    """
+    names, seen, todo = set(), set(start), list(start)
+    while todo:
+        node = todo.pop()
+        if node.kind == "var" and node.module == module:
+            names.add(node.name)
+        elif node.kind in ("var", "local", "argument", "output", "data"):
+            new = {needed for needed, _ in configuration.edges(node, guesses=False)} - seen
+            seen |= new
+            todo += new
+    return names
 
 
 def _read_blocks(directory: ModuleDirectory, name: str) -> dict[str, list[Element]]:
@@ -52,9 +94,9 @@ def _read_blocks(directory: ModuleDirectory, name: str) -> dict[str, list[Elemen
     return blocks
 
 
-def _shared_text(block: Element) -> bytes:
+def _shared_text(block: Element, ignored: Container[str]) -> bytes:
     parts: list[bytes] = []
     for member in sorted(block.members(), key=lambda member: member.name):
-        if member.name not in _IGNORED:
+        if member.name not in ignored:
             parts += member.tokens() if isinstance(member, NativeElement) else [member.text()]
     return b"\0".join(parts)
