@@ -13,9 +13,10 @@ call. A node is an item's address.
   system. `side_effects` knows the blocks whose plan does more than read.
 - Values: `evaluation` computes simple expressions, with `variables` and `conversion`. A cut never
   depends on them.
-- Changes: `fingerprints` hashes the inputs of each block. `computed_paths`, `named_files` and
-  `data_files` connect blocks to the files that they read. `file_sets` and `listed_values` do so for
-  `fileset`. `block_texts` hashes only a block's own text.
+- Changes: `fingerprints` hashes the inputs of each block. `file_reads` says which files an item
+  reads, with `computed_paths`, `named_files` and `data_files`, and for `fileset` with `file_sets`
+  and `listed_values`. `input_files` matches edited files with those answers.
+  `block_texts` hashes only a block's own text.
 - Reads: `value_flow` follows an argument to its inputs, with `value_leaves`, `value_parts` and
   `function_reads`. `secret_flow` follows secrets with it.
 - Other states: `remote_states` finds the outputs that are read, and `remote_state_urls` the states.

@@ -1,17 +1,16 @@
-"""Find the items that may read a data file, such as a template, YAML or a function's code.
+"""Match the paths of data files, such as a template, YAML or a function's code.
 
-`kl plan -f FILE` plans those items. Paths are not evaluated here, but matched as patterns, in which
+file_reads.py combines this with evaluated paths. Here, paths are only patterns, in which
 `ANY` stands for computed text and `MODULE` for `path.module`.
 """
 
 import os
 import re
-from collections.abc import Container, Iterable, Iterator
+from collections.abc import Iterator
 from itertools import islice
 from pathlib import Path
 from typing import Final
 
-from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.configuration.expressions import (
     ANY,
     CONFIGURATION,
@@ -23,7 +22,6 @@ from pyengine._workflows.configuration.expressions import (
     template_code,
 )
 from pyengine._workflows.configuration.graph import Configuration
-from pyengine._workflows.configuration.variables import Variables
 
 _MOST_FILES: Final = 10_000
 _NO_TEMPLATES: Final = (*CONFIGURATION, ".zip", ".jar", ".gz", ".tfstate")
@@ -31,58 +29,9 @@ _LETTER_OR_DIGIT: Final = re.compile(r"[^\W_]")
 _STRING: Final = re.compile(rb'(?:([\w-]+)"?\s*[=:]\s*)?(%s)' % PATH)
 
 
-def users_of_file(configuration: Configuration, variables: Variables, path: Path) -> set[Node]:
-    """Return the items that may read a file, or that name it or a directory around it."""
-    around = _with_directories(configuration, path)
-    found = set()
-    for node, text, calls in _items(configuration, variables):
-        module = node.module
-        # A template that reads further files may read any file.
-        patterns = [
-            ANY if function == "templatefile" and _includes(configuration, module, each) else each
-            for function, each in calls
-        ]
-        reads_file = any(matches(configuration, module, pattern, path) for pattern in patterns)
-        if reads_file or _names_any(configuration, node, text, around):
-            found.add(node)
-    return found
-
-
-def find_named(
-    configuration: Configuration,
-    variables: Variables,
-    paths: Iterable[Path],
-    nodes: Container[Node] | None,
-) -> set[Path]:
-    """Return the files that some items read or name, alone or with a directory around them.
-
-    Unlike `users_of_file`, this needs evidence: a path that is wholly computed names no file.
-    """
-    patterns = set()
-    for node, text, calls in _items(configuration, variables, nodes):
-        for pattern in (*(each for _, each in calls), *_named_paths(node.key, text)):
-            if _LETTER_OR_DIGIT.search(pattern):
-                patterns.add((node.module, pattern))
-    expressions = {_expression_of(configuration, module, pattern) for module, pattern in patterns}
-    is_named = re.compile("|".join(expressions)).fullmatch
-    return {
-        path
-        for path in paths
-        if any(is_named(str(each)) for each in _with_directories(configuration, path))
-    }
-
-
-def _with_directories(configuration: Configuration, path: Path) -> list[Path]:
-    """Return a file with the directories around it, except those around the root module."""
-    return [path, *(p for p in path.parents if not configuration.directory.is_relative_to(p))]
-
-
-def _names_any(configuration: Configuration, node: Node, text: bytes, paths: list[Path]) -> bool:
-    """Return whether a string in an item's text can mean one of the paths."""
-    for pattern in _named_paths(node.key, text):
-        if any(matches(configuration, node.module, pattern, path) for path in paths):
-            return True
-    return False
+def is_vague(pattern: str) -> bool:
+    """Return whether a pattern has no part of a name, as that of a wholly computed path."""
+    return not _LETTER_OR_DIGIT.search(pattern)
 
 
 def literal_path(configuration: Configuration, module: str, pattern: str) -> Path:
@@ -97,11 +46,11 @@ def matches(configuration: Configuration, module: str, pattern: str, path: Path)
     """Return whether a path pattern in a module can mean an absolute path."""
     if ANY not in pattern:
         return os.path.realpath(literal_path(configuration, module, pattern)) == str(path.resolve())
-    expression = _expression_of(configuration, module, pattern)
+    expression = expression_of(configuration, module, pattern)
     return any(re.fullmatch(expression, str(each)) for each in (path, path.resolve()))
 
 
-def _expression_of(configuration: Configuration, module: str, pattern: str) -> str:
+def expression_of(configuration: Configuration, module: str, pattern: str) -> str:
     """Return a regular expression for the absolute paths that a pattern can mean."""
     if ANY not in pattern:
         return re.escape(os.path.realpath(literal_path(configuration, module, pattern)))
@@ -113,32 +62,6 @@ def _expression_of(configuration: Configuration, module: str, pattern: str) -> s
         directory, _, name = head.rpartition("/")
         start = f"{os.path.realpath(literal_path(configuration, module, directory))}/{name}"
     return ".*".join(map(re.escape, [start, *rest.rstrip("/").split(ANY)]))
-
-
-def _items(
-    configuration: Configuration, variables: Variables, nodes: Container[Node] | None = None
-) -> Iterator[tuple[Node, bytes, tuple[tuple[str, str], ...]]]:
-    """Yield each item with its text and file function calls, then each root variable's value.
-
-    With `nodes`, only those are yielded.
-    """
-
-    def is_wanted(node: Node) -> bool:
-        return node in configuration if nodes is None else node in nodes
-
-    for module in configuration.modules:
-        directory = configuration.module(module)
-        for file in directory.files:
-            if not any(is_wanted(Node(module, key)) for key in file.all_keys):
-                continue  # decoding its items would take time
-            for item in file.items():
-                text = directory.sources[file.name][item.start : item.end]
-                # The text of a call has its source and its arguments.
-                if is_wanted(node := Node(module, item.key)):
-                    yield node, b"" if node.kind == "module" else text, item.files
-    for name, texts in variables.texts.items():
-        if is_wanted(node := Node("", f"var.{name}")):
-            yield node, texts[-1], ()
 
 
 def templates(configuration: Configuration, module: str, pattern: str) -> list[bytes] | None:
@@ -169,18 +92,21 @@ def walk(top: Path, *, follow_links: bool = False) -> Iterator[Path]:
         yield from (Path(directory, name) for name in names)
 
 
-def _includes(configuration: Configuration, module: str, pattern: str) -> bool:
+def reads_further_files(configuration: Configuration, module: str, pattern: str) -> bool:
     """Return whether a template may read further files."""
-    found = templates(configuration, module, pattern)
+    try:
+        found = templates(configuration, module, pattern)
+    except OSError:
+        return True
     return found is None or any(FILE_CALL.search(template_code(text)) for text in found)
 
 
-def _named_paths(key: str, text: bytes) -> Iterator[str]:
+def named_paths(key: str, text: bytes) -> Iterator[str]:
     """Yield the patterns of the strings that look like paths."""
     for name, expression in _STRING.findall(text):
         pattern = path_pattern(expression)
         is_path = PATH_NAME.search(name.decode()) or PATH_NAME.search(key.partition(".")[2])
-        if _LETTER_OR_DIGIT.search(pattern):
+        if not is_vague(pattern):
             looks_like_path = "/" in pattern or ("." in pattern and ANY not in pattern)
             if is_path or looks_like_path:
                 yield pattern

@@ -26,20 +26,17 @@ import msgspec
 from msgspec import Struct
 
 from pyengine._workflows.configuration.addresses import Node, enclosing, parent, show
-from pyengine._workflows.configuration.computed_paths import ComputedPaths
-from pyengine._workflows.configuration.data_files import literal_path
 from pyengine._workflows.configuration.directory import stamp
 from pyengine._workflows.configuration.expressions import (
-    ANY,
     FILE_CALL,
     IMPURE_CALL,
     LOCATION,
-    literal_paths,
 )
+from pyengine._workflows.configuration.file_reads import File, FileReads, Unknown
 from pyengine._workflows.configuration.file_sets import Listing
 from pyengine._workflows.configuration.graph import ORDER, Configuration, Edge
 from pyengine._workflows.configuration.items import STATEMENTS, Item
-from pyengine._workflows.configuration.named_files import NamedFiles, content_digest
+from pyengine._workflows.configuration.named_files import content_digest
 from pyengine._workflows.configuration.provider_graph import default_name
 from pyengine._workflows.configuration.statements import Statements
 from pyengine._workflows.configuration.variables import Variables
@@ -61,9 +58,6 @@ _ALWAYS_PLANNED: Final = (
     *("argocd_*_token", "grafana_*_rotating_token", "cloudflare_origin_ca_certificate"),
     *("cloudflare_*access_service_token", "docker_service"),
 )
-# The argument that names the file which such a type reads. It is needed only for the types that
-# can be in `Surroundings.settled`.
-_FILE_ARGUMENTS: Final = {"okta_app_oauth": "logo"}
 _PROVIDER_KINDS: Final = ("provider", "passed", "required", "meta")
 _encode: Final = msgspec.msgpack.Encoder().encode
 
@@ -96,8 +90,7 @@ class Fingerprints:
         self._chain = cache(self._hash_chain)
         self._object_shape = cache(self._describe_object_shape)
         self._pins = cache(self._hash_pins)
-        self._named_files, self._digest_of = NamedFiles(configuration), cache(content_digest)
-        self._computed_paths = ComputedPaths(configuration, variables)
+        self._reads, self._digest_of = FileReads(configuration, variables), cache(content_digest)
         # The intermediate items that a fingerprint has covered so far.
         self._used: set[Node] = set()
         # For each hashed file, its `stamp` at that time and the items that read it.
@@ -155,8 +148,7 @@ class Fingerprints:
         """Return whether a block may read a file. The digest of a volatile one can omit it."""
         for node in self._with_intermediates(block):
             for item in self._configuration.items(node):
-                named = (self._named_files.find(node.module, path) for path in item.paths)
-                if item.files or any(files != [] for files in named):
+                if item.files or any(self._reads.of_strings(node, item.paths)):
                     return True
         return False
 
@@ -234,20 +226,12 @@ class Fingerprints:
             else:
                 intermediates.append(dependency)
 
-        for item in configuration.items(node):
-            inputs += (item.digest, self._pins(module, item.providers))
-            if item.facts or item.files:
-                volatile = self._add_calls(node, item, inputs) or volatile
-            volatile = volatile or self._add_named_files(node, item.paths, inputs)
-        volatile = volatile or self._add_file_argument(node, inputs)
-
+        volatile = self._add_items(node, inputs, volatile)
         if module:
             inputs.append(configuration.installed[module])
         elif kind == "var":
-            assignments = self._variables.texts.get(node.name)
-            inputs.append(assignments)
-            paths = literal_paths(assignments[-1], node.name) if assignments else ()
-            volatile = volatile or self._add_named_files(node, paths, inputs)
+            inputs.append(self._variables.texts.get(node.name))
+            volatile = volatile or self._add_reads(node, self._reads.of_value(node), inputs)
 
         # Whether these items are valid depends on the existence of the blocks that they name.
         if kind in STATEMENTS:
@@ -255,6 +239,18 @@ class Fingerprints:
         elif kind == "argument":
             inputs.append(Node(node.called_module, f"var.{node.parameter}") in configuration)
         return Fingerprint(_hash(inputs), tuple(reads), volatile), intermediates
+
+    def _add_items(self, node: Node, inputs: list[object], volatile: str | None) -> str | None:
+        """Add an item with its overrides and files. The strings of a volatile one name no files."""
+        for item in self._configuration.items(node):
+            inputs += (item.digest, self._pins(node.module, item.providers))
+            if item.facts or item.files:
+                volatile = self._add_calls(node, item, inputs) or volatile
+            if item.paths and not volatile:
+                volatile = self._add_reads(node, self._reads.of_strings(node, item.paths), inputs)
+        if node in self._surroundings.settled and not volatile:
+            return self._add_reads(node, self._reads.of_argument(node), inputs)
+        return volatile
 
     def _volatile_kind(self, node: Node, kind: str) -> str | None:
         """Return the reason if an item's kind or type alone makes it volatile."""
@@ -292,20 +288,6 @@ class Fingerprints:
         pins = self._surroundings.providers
         return _hash([(name, pins.get(name)) for name in sources])
 
-    def _add_named_files(
-        self, node: Node, paths: Iterable[str], inputs: list[object]
-    ) -> str | None:
-        """Add the files that constant strings name, since a provider may read them."""
-        for pattern in paths:
-            files = self._named_files.find(node.module, pattern)
-            if files is None:
-                return f"{show(node)} names a directory with too many files to hash"
-            for path in files:
-                self._watch_file(path, node)
-                name = os.path.relpath(path, self._configuration.directory)
-                inputs.append((os.fsencode(name), self._digest_of(path)))
-        return None
-
     def _watch_file(self, path: Path, user: Node) -> None:
         """Remember that an item reads a file, for `files` and `users_of_written_files`."""
         _, users = self._files.setdefault(path, (stamp(path), set()))
@@ -324,53 +306,49 @@ class Fingerprints:
                 return f"{show(node)} calls {function}()"
         if item.fact("location") is not None:
             inputs.append(self._surroundings.location)
-        volatile = self._add_files(node, self._computed_paths.of_calls(node, item), inputs)
-        return volatile or self._add_listings(node, item, inputs)
+        return self._add_reads(node, self._reads.of_calls(node, item), inputs)
 
-    def _add_listings(self, node: Node, item: Item, inputs: list[object]) -> str | None:
-        """Add the names that `fileset` returns, and the content, which a provider may read."""
-        listings = self._computed_paths.listings(node, item)
-        if listings is None:
-            return f"{show(node)} calls fileset() for files that kl cannot list"
-        for listing in listings:
-            paths = listing.paths
-            for path in paths:
-                self._watch_file(path, node)
-            inputs.append((listing.names, [self._digest_of(path) for path in paths]))
+    def _add_reads(
+        self, node: Node, reads: Iterable[File | Listing | Unknown], inputs: list[object]
+    ) -> str | None:
+        """Add the content of files, also of those that only a provider may read."""
+        listings = []
+        for read in reads:
+            if isinstance(read, Unknown):
+                return f"{show(node)} {read.reason}"
+            if isinstance(read, Listing):
+                listings.append(read)
+                paths = read.paths
+                for path in paths:
+                    self._watch_file(path, node)
+                inputs.append((read.names, [self._digest_of(path) for path in paths]))
+            elif read.function is None:
+                self._watch_file(read.path, node)
+                name = os.path.relpath(read.path, self._configuration.directory)
+                inputs.append((os.fsencode(name), self._digest_of(read.path)))
+            elif volatile := self._add_content(node, read, inputs):
+                return volatile
         if listings:
             self._listings[node] = listings
         return None
 
-    def _add_file_argument(self, node: Node, inputs: list[object]) -> str | None:
-        """Add the file that the provider reads for a resource in `Surroundings.settled`."""
-        is_settled_resource = node in self._surroundings.settled and node.kind == "resource"
-        if not is_settled_resource or node.type not in _FILE_ARGUMENTS:
-            return None
-        reads = self._computed_paths.of_argument(node, _FILE_ARGUMENTS[node.type])
-        return self._add_files(node, reads, inputs)
-
-    def _add_files(
-        self, node: Node, reads: Iterable[tuple[str, str]], inputs: list[object]
-    ) -> str | None:
-        """Add the content of files. `reads` has pairs of a file function and a path pattern."""
-        for function, pattern in reads:
-            if ANY in pattern:
-                return f"{show(node)} reads a computed path that kl cannot evaluate"
-            path = literal_path(self._configuration, node.module, pattern)
-            try:
-                self._watch_file(path, node)
-                if not path.exists():
-                    inputs.append(None)
-                    continue
-                if not path.is_file():
-                    return f"{show(node)} reads something that is not a regular file"
-                content = b"" if function == "fileexists" else path.read_bytes()
-            except OSError:  # in `try(file(var.key), var.key)`, the error would quote a secret
-                return f"{show(node)} reads a path that kl cannot open"
-            calls = (FILE_CALL, IMPURE_CALL, LOCATION) if function == "templatefile" else ()
-            if any(call.search(content) for call in calls):
-                return f"the template of {show(node)} reads files or the clock"
-            inputs.append(blake2b(content).digest())
+    def _add_content(self, node: Node, file: File, inputs: list[object]) -> str | None:
+        """Add a file that a function reads."""
+        path = file.path
+        try:
+            self._watch_file(path, node)
+            if not path.exists():
+                inputs.append(None)
+                return None
+            if not path.is_file():
+                return f"{show(node)} reads something that is not a regular file"
+            content = b"" if file.function == "fileexists" else path.read_bytes()
+        except OSError:  # in `try(file(var.key), var.key)`, the error would quote a secret
+            return f"{show(node)} reads a path that kl cannot open"
+        calls = (FILE_CALL, IMPURE_CALL, LOCATION) if file.function == "templatefile" else ()
+        if any(call.search(content) for call in calls):
+            return f"the template of {show(node)} reads files or the clock"
+        inputs.append(blake2b(content).digest())
         return None
 
 

@@ -8,10 +8,11 @@ git is optional. If it is missing or fails, the functions return None or False. 
 `may_be_unmerged`, whose safe result inside a repository is True.
 """
 
+import os
 from collections.abc import Sequence
 from pathlib import Path
 
-from pyengine._workflows.git.command import output
+from pyengine._workflows.git.command import output, paths
 
 
 def current_commit(directory: Path) -> str | None:
@@ -58,6 +59,12 @@ def tree_in(clone: Path) -> str | None:
 def ignores(path: Path) -> bool:
     """Return whether a file is untracked, and matches an ignore rule."""
     return output(path.parent, "check-ignore", "--quiet", "--", path.name) is not None
+
+
+def list_tracked(directory: Path) -> set[Path]:
+    """Return all tracked files of the checkout around a directory."""
+    found = paths(directory, "ls-files", "-z", "--", ":/")
+    return {Path(os.path.normpath(path)) for path in found}
 
 
 def tracks(directory: Path, path: Path) -> bool:

@@ -30,9 +30,9 @@ from pyengine._workflows.configuration.addresses import (
     show,
 )
 from pyengine._workflows.configuration.cut import Scope
-from pyengine._workflows.configuration.data_files import users_of_file
 from pyengine._workflows.configuration.directory import File, read_file
 from pyengine._workflows.configuration.expressions import CONFIGURATION
+from pyengine._workflows.configuration.input_files import users_of_file
 from pyengine._workflows.configuration.items import OBJECTS, STATEMENTS, kind_of
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.concurrency.reverts.messages import advise_update

@@ -8,9 +8,8 @@ from pathlib import Path
 from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node
-from pyengine._workflows.configuration.data_files import users_of_file
 from pyengine._workflows.configuration.expressions import CONFIGURATION
-from pyengine._workflows.configuration.input_files import find_inputs
+from pyengine._workflows.configuration.input_files import find_inputs, users_of_file
 from pyengine._workflows.configuration.side_effects import runs_code
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.root_module import RootModule

@@ -1,0 +1,166 @@
+"""Answer which files an item reads: with files, with patterns, or with "unknown".
+
+| Answer        | -changed (fingerprints) | -f (input_files) | Reverts (input_files)        |
+|---------------|-------------------------|------------------|------------------------------|
+| File, Listing | hashes the files        | matches them     | matches them                 |
+| Pattern       | -                       | matches it       | matches it, if not vague     |
+| Unknown       | always plans the block  | matches any file | matches any tracked file     |
+
+All three ask here, so a file that -changed hashes is also an input for the other two.
+"""
+
+from collections.abc import Container, Iterable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from pyengine._workflows.configuration.addresses import Node
+from pyengine._workflows.configuration.computed_paths import ComputedPaths, FileRead
+from pyengine._workflows.configuration.data_files import (
+    is_vague,
+    literal_path,
+    named_paths,
+    reads_further_files,
+)
+from pyengine._workflows.configuration.expressions import ANY, literal_paths
+from pyengine._workflows.configuration.file_sets import Listing
+from pyengine._workflows.configuration.graph import Configuration
+from pyengine._workflows.configuration.items import Item
+from pyengine._workflows.configuration.named_files import NamedFiles
+from pyengine._workflows.configuration.variables import Variables
+
+# The argument that names the file which the provider of such a resource type reads.
+_FILE_ARGUMENTS: Final = {"okta_app_oauth": "logo"}
+
+
+@dataclass(frozen=True)
+class File:
+    """One file, which need not exist."""
+
+    path: Path
+    # The function that reads it. None if a string names it, so that a provider may read it.
+    function: str | None = None
+
+
+@dataclass(frozen=True)
+class Pattern:
+    """A path as it is written (data_files.py). It also finds deleted files, and unread ones."""
+
+    module: str
+    text: str
+    # A string may name a directory around the file. The argument of a function may not.
+    may_be_directory: bool
+
+
+@dataclass(frozen=True)
+class Unknown:
+    """Files that kl cannot list."""
+
+    # The end of a sentence about the item.
+    reason: str
+    # The item's patterns cover these files.
+    has_pattern: bool = False
+
+
+Read = File | Listing | Pattern | Unknown
+
+
+class FileReads:
+    """The files that the items of a configuration read with the given variables."""
+
+    def __init__(self, configuration: Configuration, variables: Variables) -> None:
+        self._configuration, self._variables = configuration, variables
+        self._computed_paths = ComputedPaths(configuration, variables)
+        self._named_files = NamedFiles(configuration)
+
+    def of_items(self, nodes: Container[Node] | None = None) -> Iterator[tuple[Node, Read]]:
+        """Yield every answer for some items, or for all. The other methods give parts of this."""
+        wanted = self._configuration if nodes is None else nodes
+        for node, item, text in self._items(wanted):
+            for read in self._of_item(node, item, text):
+                yield node, read
+        for name, texts in self._variables.texts.items():
+            if (node := Node("", f"var.{name}")) in wanted:
+                for read in (*self.of_value(node), *_patterns_in(node, texts[-1])):
+                    yield node, read
+
+    def of_calls(self, node: Node, item: Item) -> Iterator[File | Listing | Unknown]:
+        """Yield what an item's file functions read."""
+        has_pattern = not any(is_vague(pattern) for _, pattern in item.files)
+        paths = self._computed_paths.of_calls(node, item)
+        yield from self._locate(node, paths, has_pattern=has_pattern)
+        listings = self._computed_paths.listings(node, item)
+        if listings is None:
+            yield Unknown("calls fileset() for files that kl cannot list", has_pattern)
+        else:
+            yield from listings
+
+    def of_strings(self, node: Node, strings: Iterable[str]) -> Iterator[File | Unknown]:
+        """Yield the existing files that constant strings name, such as those in `Item.paths`."""
+        for string in strings:
+            paths = self._named_files.find(node.module, string)
+            if paths is None:
+                yield Unknown("names a directory with too many files to hash", not is_vague(string))
+            else:
+                yield from map(File, paths)
+
+    def of_value(self, variable: Node) -> Iterator[File | Unknown]:
+        """Yield the files that the given value of a root variable names."""
+        if assignments := self._variables.texts.get(variable.name):
+            yield from self.of_strings(variable, literal_paths(assignments[-1], variable.name))
+
+    def of_argument(self, node: Node) -> Iterator[File | Unknown]:
+        """Yield the file that a resource's provider is known to read."""
+        if node.kind == "resource" and node.type in _FILE_ARGUMENTS:
+            paths = self._computed_paths.of_argument(node, _FILE_ARGUMENTS[node.type])
+            yield from self._locate(node, paths, has_pattern=False)
+
+    def _of_item(self, node: Node, item: Item, text: bytes) -> Iterator[Read]:
+        if item.files:
+            calls = list(self.of_calls(node, item))
+            yield from calls
+            for _, pattern in item.files:
+                yield Pattern(node.module, pattern, may_be_directory=False)
+            for template in _templates_of(item, calls):
+                if reads_further_files(self._configuration, node.module, template):
+                    yield Unknown("has a template that reads further files")
+        yield from self.of_strings(node, item.paths)
+        yield from self.of_argument(node)
+        if node.kind != "module":  # the text of a call has its source and its arguments
+            yield from _patterns_in(node, text)
+
+    def _locate(
+        self, node: Node, paths: Iterable[FileRead], *, has_pattern: bool
+    ) -> Iterator[File | Unknown]:
+        for function, path in paths:
+            if ANY in path:
+                yield Unknown("reads a computed path that kl cannot evaluate", has_pattern)
+            else:
+                yield File(literal_path(self._configuration, node.module, path), function)
+
+    def _items(self, wanted: Container[Node]) -> Iterator[tuple[Node, Item, bytes]]:
+        """Yield some items, each with its text."""
+        for module in self._configuration.modules:
+            directory = self._configuration.module(module)
+            for file in directory.files:
+                if not any(Node(module, key) in wanted for key in file.all_keys):
+                    continue  # decoding its items would take time
+                for item in file.items():
+                    if (node := Node(module, item.key)) in wanted:
+                        yield node, item, directory.sources[file.name][item.start : item.end]
+
+
+def _patterns_in(node: Node, text: bytes) -> Iterator[Pattern]:
+    for pattern in named_paths(node.key, text):
+        yield Pattern(node.module, pattern, may_be_directory=True)
+
+
+def _templates_of(item: Item, calls: Iterable[Read]) -> set[str]:
+    """Return the paths of an item's templates, and their patterns if some paths are unknown."""
+    found = set()
+    for read in calls:
+        if isinstance(read, File) and read.function == "templatefile":
+            found.add(str(read.path))
+        elif isinstance(read, Unknown) and read.has_pattern:
+            found.update(path for function, path in item.files if function == "templatefile")
+    return found
