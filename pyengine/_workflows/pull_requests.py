@@ -7,8 +7,10 @@ name, and the others detach HEAD.
 import re
 from collections.abc import Mapping
 from functools import partial
+from pathlib import Path
 from typing import Final
 
+import msgspec
 from msgspec import Struct
 
 from pyengine._variables import read_trimmed
@@ -17,6 +19,8 @@ from pyengine._workflows.text import as_web_url
 # Atlantis gives a number below 1 to a command without a pull request.
 _NUMBER: Final = re.compile(r"[1-9][0-9]{0,8}")
 _GITHUB_REF: Final = re.compile(r"refs/pull/(\d+)/\w+")
+# For these events, GITHUB_REF names a branch.
+_GITHUB_EVENTS: Final = ("pull_request_target", "issue_comment")
 
 
 class PullRequest(Struct, frozen=True):
@@ -29,6 +33,20 @@ class PullRequest(Struct, frozen=True):
     target: str | None = None
 
 
+class _Subject(Struct):
+    """The pull request or the issue of a GitHub event."""
+
+    number: int
+    state: str = "open"
+    # An issue has this field if it is a pull request.
+    pull_request: object = None
+
+
+class _Event(Struct):
+    pull_request: _Subject | None = None
+    issue: _Subject | None = None
+
+
 def find_pull_request(env: Mapping[str, str]) -> PullRequest | None:
     """Return the pull request for which the command runs, if any."""
     read = partial(read_trimmed, env)
@@ -39,8 +57,7 @@ def find_pull_request(env: Mapping[str, str]) -> PullRequest | None:
         url = f"{read('CI_MERGE_REQUEST_PROJECT_URL')}/-/merge_requests/{number}"
         branch = read("CI_MERGE_REQUEST_SOURCE_BRANCH_NAME")
         target = read("CI_MERGE_REQUEST_TARGET_BRANCH_NAME")
-    elif ref := _GITHUB_REF.fullmatch(read("GITHUB_REF")):
-        number = ref[1]
+    elif number := _find_github_number(env):
         url = f"{read('GITHUB_SERVER_URL')}/{read('GITHUB_REPOSITORY')}/pull/{number}"
         branch, target = read("GITHUB_HEAD_REF"), read("GITHUB_BASE_REF")
     else:
@@ -49,6 +66,23 @@ def find_pull_request(env: Mapping[str, str]) -> PullRequest | None:
     if not _NUMBER.fullmatch(number):
         return None
     return PullRequest(int(number), as_web_url(url), _as_branch(branch), _as_branch(target))
+
+
+def _find_github_number(env: Mapping[str, str]) -> str:
+    read = partial(read_trimmed, env)
+    if ref := _GITHUB_REF.fullmatch(read("GITHUB_REF")):
+        return ref[1]
+    if read("GITHUB_EVENT_NAME") not in _GITHUB_EVENTS:
+        return ""
+    try:
+        event = msgspec.json.decode(Path(read("GITHUB_EVENT_PATH")).read_bytes(), type=_Event)
+    except (OSError, msgspec.DecodeError):
+        return ""
+
+    is_comment = event.issue is not None and event.issue.pull_request is not None
+    subject = event.issue if is_comment else event.pull_request
+    # The job of a closed pull request applies the default branch.
+    return str(subject.number) if subject and subject.state == "open" else ""
 
 
 def _as_branch(name: str) -> str | None:

@@ -38,3 +38,25 @@ def test_each_platform_names_it(variables, path):
 )
 def test_other_jobs_have_none(variables):
     assert find_pull_request(variables) is None
+
+
+@pytest.mark.parametrize(
+    ("name", "event", "is_found"),
+    [
+        ("pull_request_target", '{"pull_request": {"number": 7, "state": "open"}}', True),
+        ("pull_request_target", '{"pull_request": {"number": 7, "state": "closed"}}', False),
+        ("issue_comment", '{"issue": {"number": 7, "state": "open", "pull_request": {}}}', True),
+        ("issue_comment", '{"issue": {"number": 7, "state": "closed", "pull_request": {}}}', False),
+        ("issue_comment", '{"issue": {"number": 7, "state": "open"}}', False),
+        ("issue_comment", "[", False),
+        ("push", '{"pull_request": {"number": 7, "state": "open"}}', False),
+    ],
+)
+def test_a_github_event_names_an_open_one(tmp_path, name, event, is_found):
+    (tmp_path / "event.json").write_text(event)
+    variables = GITHUB | {
+        "GITHUB_REF": "refs/heads/main",
+        "GITHUB_EVENT_NAME": name,
+        "GITHUB_EVENT_PATH": str(tmp_path / "event.json"),
+    }
+    assert find_pull_request(variables) == (find_pull_request(GITHUB) if is_found else None)
