@@ -86,6 +86,8 @@ class Round:
     # None if Terraform planned the real directory.
     cut: Cut | None = None
     options: RoundOptions = ORDINARY
+    # With -minimal-refresh, no provider has read the objects that the plan leaves unchanged.
+    is_minimal: bool = False
 
     @property
     def lane(self) -> str:
@@ -317,7 +319,11 @@ class Workplace:
         has_changes = plan.has_changes or (self._code == CHANGES and not plan.is_tested)
         if terraform_flags.is_on(self._flags, "-refresh-only"):
             has_changes = has_changes or plan.has_drift or self._code == CHANGES
-        return Round(self.run, self._output, has_changes, plan, set())
+        is_minimal = terraform_flags.refreshes_minimally(self._flags)
+        if is_minimal:
+            read = (change.address for change in plan.managed if change.actions != ("no-op",))
+            plan = replace(plan, state=plan.state.only_with(read))
+        return Round(self.run, self._output, has_changes, plan, set(), is_minimal=is_minimal)
 
     def show(self) -> bytes:
         """Return the plan as `terraform show -json` describes it."""

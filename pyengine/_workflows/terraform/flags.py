@@ -11,12 +11,14 @@ from pyengine.errors import KilolockError
 VARIABLES: Final = ("TF_CLI_ARGS", "TF_CLI_ARGS_plan", "TF_CLI_ARGS_apply")
 _TARGETING: Final = ("-target", "-target-file", "-exclude", "-exclude-file", "-invoke")
 _FILES_OF_PLAN: Final = ("-out", "-generate-config-out")
+# With this flag of Terraform 1.17, a plan refreshes only the objects that it would change.
+_MINIMAL_REFRESH: Final = "-minimal-refresh"
 # `terraform plan` refuses these.
 _ONLY_OF_APPLY: Final = ("-auto-approve", "-backup", "-state-out")
 # A plan file has the result of these. Any other flag, even an unknown one, is also for the apply.
 _ONLY_OF_PLAN: Final = (
     *(*_TARGETING, *_FILES_OF_PLAN),
-    *("-destroy", "-refresh", "-refresh-only", "-replace", "-detailed-exitcode"),
+    *("-destroy", "-refresh", "-refresh-only", _MINIMAL_REFRESH, "-replace", "-detailed-exitcode"),
 )
 _WITH_VALUE: Final = (
     *("-var", "-var-file", "-replace", "-lock-timeout", "-parallelism", "-backend-config"),
@@ -109,8 +111,16 @@ def narrows_plan(flags: Sequence[str]) -> bool:
     return bool(values(flags, *_TARGETING)) or is_on(flags, "-refresh-only")
 
 
+def refreshes_minimally(flags: Sequence[str]) -> bool:
+    """Return whether a plan refreshes, but reads no object that it leaves unchanged."""
+    is_ordinary = is_on(flags, "-refresh", default=True) and not is_on(flags, "-refresh-only")
+    return is_ordinary and is_on(flags, _MINIMAL_REFRESH)
+
+
 def of_plan(flags: Sequence[str]) -> list[str]:
     """Return the flags for `terraform plan`, except those that kl sets itself."""
+    if not refreshes_minimally(flags):  # Terraform refuses it beside the other modes of refresh
+        flags = without(flags, _MINIMAL_REFRESH)
     return without(flags, *_ONLY_OF_APPLY, "-out", "-detailed-exitcode")
 
 

@@ -82,8 +82,11 @@ class Recorder:
             self.receipts.record(probed, probe.plan.state, outline.version_no)
             evaluated = (node for node in last.plan.evaluated if node.kind == "resource")
             planned = {node for node in evaluated if not choice.is_partial(node)}
+        if last.is_minimal and find_drift(last.plan.state):
+            return  # such a plan stands neither for one with a refresh, nor for one without
+        has_read = self.refreshes and not last.is_minimal
         self.receipts.record(
-            planned - may_change, last.plan.state, outline.version_no, refreshed=self.refreshes
+            planned - may_change, last.plan.state, outline.version_no, refreshed=has_read
         )
 
     def _planned(self, last: Round) -> set[Node]:
@@ -112,7 +115,7 @@ class Recorder:
         frozen = last.options.frozen
         changing = {change.node for change in last.plan.managed}
         planned = self._planned(last).union(edited if choice else ()) - frozen
-        if not self.refreshes:
+        if not self.refreshes or last.is_minimal:
             readings.mark(planned - changing, (), outline.version_no)
             return
 

@@ -151,7 +151,7 @@ def _store_receipts(
                 "record_receipts",
                 version_no=version_no,
                 receipts=receipts,
-                refreshed=task.request.refreshes,
+                refreshed=task.request.refreshes and not last.is_minimal,
             )
         else:
             reason = "this token cannot cache plan results"
