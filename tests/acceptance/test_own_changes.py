@@ -163,13 +163,18 @@ def test_a_hotfix_of_a_long_lived_branch_is_protected(folder, backend, other_rel
 
 
 @pytest.mark.costly
-def test_only_an_inherited_removal_without_a_commit_warns(folder, backend):
+def test_only_an_inherited_removal_without_a_commit_is_left_out(folder, backend):
     team = Team(folder, backend, SEATS)
     alice, bob = team.clone("alice"), team.clone("bob")
     alice.commit("seats.yml", "", GUEST)
     alice.terraform.apply()
     bob.commit("seats.yml", "ben: old-ben\n", "")
-    assert 'warning: this plan destroys terraform_data.seat["guest"], which' in bob.kl(SKIP)
+    printed = bob.kl(SKIP)
+    assert 'left out: the destruction of terraform_data.seat["guest"], which' in printed
+    assert team.has('"guest"')
+    assert not team.has("old-ben")
+    bob.follow(printed, "guest")
+    assert not team.has('"guest"')
 
 
 def test_git_that_refuses_the_checkout_is_named(folder, backend):

@@ -37,7 +37,7 @@ VIEW = {
     "unmanaged_gaps", "has_hidden_readers",
 }  # fmt: skip
 SLICE = {
-    "dropped_objects",
+    "dropped_objects", "once_configured",
     "begin_scoped_apply", "force_unlock", "list_resources", "list_slices", "lock_state",
     "read_outputs", "record_state_reads", "slice_access", "state_outline", "stored_providers",
     "unconfigured_resources", "unlock_state", "open_drift", "pending_moves", "settle_moves",

@@ -89,7 +89,6 @@ def test_hosts_do_not_distinguish_actors(shop, run, caller, is_own):
 
 
 def test_a_clean_plan_vouches_for_what_it_has_seen_unchanged(shop):
-    assert shop.record_clean_plan(1) == [False]  # no run needs it
     shop.apply("ann", A, a=2)
     shop.apply("bob", B, b=2)
     assert shop.record_clean_plan(2) == [True]
@@ -102,6 +101,23 @@ def test_a_clean_plan_vouches_for_what_it_has_seen_unchanged(shop):
     assert shop.actors(clean_commits=[MERGE]) == {B: "bob"}
     shop.record_clean_plan(3, planned=[B])
     assert shop.actors(clean_commits=[MERGE]) == {}
+
+
+def test_an_object_was_configured_if_a_plan_has_kept_it_since_its_last_change(shop):
+    def configured(commit=MERGE):
+        return shop.call("once_configured", addresses=[A, B, "terraform_data.c"], commits=[commit])
+
+    assert shop.record_clean_plan(1, changed=[B]) == [True]
+    shop.write(c=1)
+    assert configured() == [A]
+    assert configured(COMMIT) == []
+    shop.write(source="refresh", a=2)
+    assert configured() == [A]
+    shop.write(a=None)
+    shop.write(a=2)
+    assert configured() == []
+    shop.prune()
+    assert configured() == []
 
 
 def pull(number, repository="app"):

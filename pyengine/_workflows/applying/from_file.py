@@ -22,7 +22,7 @@ from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.conflicts.links import Link, Relation, warnings
 from pyengine._workflows.invocation import STOPPED, Failure
 from pyengine._workflows.planning.concurrency.changes import find_undoing_changes
-from pyengine._workflows.planning.concurrency.reverts.last_runs import read_last_runs
+from pyengine._workflows.planning.concurrency.reverts.last_runs import is_encrypted, read_last_runs
 from pyengine._workflows.planning.concurrency.reverts.messages import (
     warn_of_refusal,
     warn_of_reverts,
@@ -158,7 +158,12 @@ def _recall_reverts(root: RootModule, plan: Plan, manifest: Manifest) -> list[Re
     if not saved:
         return []
     work = manifest.source.work if manifest.source else None
-    runs = read_last_runs(root, find_undoing_changes(root, plan), work=work)
+    if objects is None or is_encrypted(root):
+        changes = find_undoing_changes(root, plan)
+    else:  # an updated checkout may judge the outputs differently
+        reverted = set(objects)
+        changes = [change for change in plan.changes if change.address in reverted]
+    runs = read_last_runs(root, changes, work=work)
     reverts = [Revert(run, saved[run.run_id]) for run in runs if run.run_id in saved]
     if objects is None:
         return reverts

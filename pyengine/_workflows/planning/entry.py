@@ -15,6 +15,7 @@ from pyengine._workflows.conflicts.links import Link, warnings
 from pyengine._workflows.planning import state_reads
 from pyengine._workflows.planning.affected_states import reader_notices
 from pyengine._workflows.planning.changed.strategy import ChangedScope
+from pyengine._workflows.planning.concurrency.changes import loses_sensitive
 from pyengine._workflows.planning.concurrency.reverts.base.origins import Origins
 from pyengine._workflows.planning.concurrency.reverts.clean_plans import record_clean_plan
 from pyengine._workflows.planning.concurrency.reverts.messages import (
@@ -38,6 +39,7 @@ from pyengine._workflows.planning.concurrency.reverts.state_moves import (
 )
 from pyengine._workflows.planning.concurrency.reverts.ways_out import (
     name_ways_out,
+    needs_way_out,
     repeat_variables,
 )
 from pyengine._workflows.planning.guards import policies
@@ -200,9 +202,10 @@ def _judge_reverts(
     origins.judge([revert for revert in reverts if revert.stops_apply], changes)
     reverts = origins.without_own(reverts)
     if reverts and describe_work(root).is_default_job:
-        reverts = with_superseded(origins.find_superseded(changes), reverts)
-    stopping = [revert for revert in reverts if revert.stops_apply]
-    ways_out = name_ways_out(root, repeat_variables(root, request.flags), stopping, changes)
+        harmless = [each for each in changes if not loses_sensitive(root, last.plan, each)]
+        reverts = with_superseded(origins.find_superseded(harmless), reverts)
+    named = [revert for revert in reverts if needs_way_out(root, revert)]
+    ways_out = name_ways_out(root, repeat_variables(root, request.flags), named, changes)
     return reverts, warn_of_reverts(reverts) + ways_out
 
 

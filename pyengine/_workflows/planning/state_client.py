@@ -26,6 +26,8 @@ class Feature(StrEnum):
 
     # Locks and readings of single instances, since 0.12.
     INSTANCES = "instances"
+    # kl.once_configured, since 0.14.
+    ONCE_CONFIGURED = "once_configured"
 
 
 class StateClient:

@@ -104,6 +104,8 @@ class Plan:
     has_drift: bool
     # Whether kl has read the file of a known release, and so overlooks no kind of change.
     is_tested: bool
+    # The root outputs that are stored as sensitive. `show -json` adds those that become sensitive.
+    sensitive_outputs: frozenset[Node] = frozenset()
 
     @property
     def has_changes(self) -> bool:

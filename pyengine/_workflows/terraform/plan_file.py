@@ -24,7 +24,7 @@ from pyengine._workflows.terraform import tfplan_pb2 as proto
 from pyengine._workflows.terraform.plan import Plan, PlannedChange, differing_attributes
 from pyengine._workflows.terraform.prior_state import PriorState
 from pyengine._workflows.terraform.shown_plan import read_shown
-from pyengine._workflows.terraform.state_blocks import Pulled
+from pyengine._workflows.terraform.state_blocks import Pulled, read_sensitive_outputs
 
 # The first and the last minor release of 1.x whose format is known to match tfplan.proto.
 _TESTED: Final = {"terraform": (5, 16), "tofu": (9, 12)}
@@ -54,9 +54,10 @@ def read_plan(
     """
     state, plan = None, proto.Plan()
     with suppress(*_UNREADABLE), zipfile.ZipFile(path) as parts:
-        state = PriorState.from_documents(parts.read("tfstate"), parts.read("tfstate-prev"))
+        stored = parts.read("tfstate-prev")
+        state = PriorState.from_documents(parts.read("tfstate"), stored)
         plan = proto.Plan.FromString(parts.read("tfplan"))
-        return _read_protobuf(plan, state, "tofu" if tofu else "terraform")
+        return _read_protobuf(plan, state, stored, "tofu" if tofu else "terraform")
 
     # Fall back to `show -json`, but keep the parts of the file that were readable.
     types = {}  # `show -json` omits the type of a partly unknown output
@@ -68,7 +69,7 @@ def read_plan(
     return read_shown(show(), state, types, pulled)
 
 
-def _read_protobuf(plan: proto.Plan, state: PriorState, binary: str) -> Plan:
+def _read_protobuf(plan: proto.Plan, state: PriorState, stored: bytes, binary: str) -> Plan:
     """Convert a decoded plan. Raises one of `_UNREADABLE` if its format cannot be trusted."""
     major, minor, _ = map(int, plan.binary_version.split("."))
     oldest, newest = _TESTED[binary]
@@ -99,6 +100,7 @@ def _read_protobuf(plan: proto.Plan, state: PriorState, binary: str) -> Plan:
         is_errored=plan.errored,
         has_drift=bool(plan.drift),
         is_tested=True,
+        sensitive_outputs=read_sensitive_outputs(stored) if plan.output_changes else frozenset(),
     )
 
 

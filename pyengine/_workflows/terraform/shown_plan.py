@@ -62,6 +62,11 @@ def read_shown(
         is_errored=shown.get("errored", False),
         has_drift=bool(shown.get("resource_drift")),
         is_tested=False,
+        sensitive_outputs=frozenset(
+            Node.root_output(name)
+            for name, change in shown.get("output_changes", {}).items()
+            if change.get("before_sensitive")
+        ),
     )
 
 

@@ -47,6 +47,14 @@ class _StateDocument(Struct, frozen=True):
     resources: list[_Resource] = []
 
 
+class _Output(Struct, frozen=True):
+    sensitive: bool = False
+
+
+class _Outputs(Struct, frozen=True):
+    outputs: dict[str, _Output] = {}
+
+
 # The objects of each block, by the result of `object_key`.
 Blocks = dict[Node, dict[str, Instance]]
 Key = int | str | None
@@ -121,6 +129,12 @@ def read_blocks(document: bytes) -> Blocks:
                 instance.address = address.removeprefix(".")
             found.setdefault(node, {})[key] = instance
     return found
+
+
+def read_sensitive_outputs(document: bytes) -> frozenset[Node]:
+    """Return the outputs that a state document marks as sensitive."""
+    outputs = msgspec.json.decode(document, type=_Outputs).outputs
+    return frozenset(Node.root_output(name) for name in outputs if outputs[name].sensitive)
 
 
 def read_keys(document: bytes) -> StoredKeys:

@@ -27,12 +27,12 @@ $$;
 
 comment on function kl.record_clean_plans(text[], text[], bigint[], text, text[], text[]) is
 'Record that plans from a commit without uncommitted edits have found objects unchanged, for
-kl.last_runs.
+kl.last_runs and kl.once_configured.
 
 The states are in one environment. p_version_nos: for each, a version that is not newer than its
 plan. p_planned: the addresses that the plans cover; "" is everything. p_changed: those among them
 that change, or that were left out. Returns for each state whether its plan was recorded. That needs
-the permission state:write, and a run with a commit. A state keeps its newest 1,000 plans.
+the permission state:write. A state keeps its newest 1,000 plans.
 Raises: KL001, KL101, KL102, KL201, KL205, KL206, KL309.';
 
 create or replace function kl.clean_commits(p_state text, p_slice text default '')
@@ -76,9 +76,7 @@ declare
     v_unchanged kl_internal.paths;
 begin
     -- Otherwise a reader could switch the guard off.
-    if not kl_internal.may('state:write', v_state.environment_id, v_state.name, p_slice)
-        or not kl_internal.has_run_with_commit(v_state.id)
-    then
+    if not kl_internal.may('state:write', v_state.environment_id, v_state.name, p_slice) then
         return false;
     end if;
 

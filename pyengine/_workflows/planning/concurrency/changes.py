@@ -81,7 +81,7 @@ def find_undoing_changes(root: RootModule, plan: Plan) -> list[PlannedChange]:
     """Return the changes with which a plan could undo something.
 
     A mere move or import undoes nothing. Nor does an output that follows the plan's resources,
-    although unrelated applies often share one.
+    although unrelated applies often share one, unless it would reveal a secret.
     """
     changes = [change for change in plan.managed if change.actions != ("no-op",)]
     resources = {change.node for change in changes}
@@ -89,9 +89,19 @@ def find_undoing_changes(root: RootModule, plan: Plan) -> list[PlannedChange]:
     for change in plan.changes:
         if is_root_output(change.node) and change.actions != ("no-op",):
             inputs = configuration.closure([change.node]) if change.node in configuration else ()
-            if resources.isdisjoint(inputs):
+            if resources.isdisjoint(inputs) or loses_sensitive(root, plan, change):
                 changes.append(change)
     return changes
+
+
+def loses_sensitive(root: RootModule, plan: Plan, change: PlannedChange) -> bool:
+    """Return whether a change takes `sensitive` from a root output, so that the apply prints it."""
+    if change.actions != ("update",) or change.node not in plan.sensitive_outputs:
+        return False
+    configuration = root.configuration
+    return (
+        change.node not in configuration or configuration.fact(change.node, "sensitive") != "true"
+    )
 
 
 def describe_objects(changes: Iterable[PlannedChange]) -> list[dict[str, Any]]:

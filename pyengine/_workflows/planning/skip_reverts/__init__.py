@@ -1,5 +1,6 @@
 """-skip-reverts: plan everything except the reverts that concurrency/reverts finds.
 
 `selection` leaves them out of the planner's rounds. `objections` then decides whether the remaining
-plan can be applied without them, and `report` names them.
+plan can be applied without them, and `report` names them. `unrecorded` adds the destructions of
+objects that no commit is known to have written.
 """

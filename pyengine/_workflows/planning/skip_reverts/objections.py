@@ -14,7 +14,6 @@ from pyengine._workflows.configuration.addresses import (
 from pyengine._workflows.configuration.units import is_keyed, unit_instance, unit_of
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.concurrency.reverts.base.origins import Origin
-from pyengine._workflows.planning.concurrency.reverts.messages import name_remedy
 from pyengine._workflows.planning.concurrency.reverts.search import (
     Revert,
     find_reverts,
@@ -28,6 +27,7 @@ from pyengine._workflows.planning.guards.verdict import Guard, Objection
 from pyengine._workflows.planning.hints import names
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import Round
+from pyengine._workflows.planning.skip_reverts.report import advise
 from pyengine._workflows.planning.skip_reverts.selection import SkippedReverts
 from pyengine._workflows.terraform.plan import Plan, PlannedChange
 from pyengine._workflows.terraform.state_changes import as_plain_json
@@ -77,6 +77,8 @@ def find_stop(
     is_emptied = not last.has_changes and bool(skipped.changes or skipped.outputs)
     if causes := of_other_branches(root, reverts):
         reason = _name_remaining(skipped, last, causes)
+    elif foreign := [each.address for each in last.plan.managed if _is_foreign(skipped, each)]:
+        reason = f"only a scoped plan can leave out the destruction of {shorten(foreign)}"
     elif need := _find_need(root, skipped, last.plan):
         user, needed = need
         causes = only_for({needed}, skipped.reverts)
@@ -89,7 +91,11 @@ def find_stop(
         reason = f"nothing is left to apply without the reverts, and {doubt}"
     else:
         return None
-    return Stop(Objection(Guard.NOT_SKIPPED, f"{reason}; {name_remedy(root, causes)}"), causes)
+    return Stop(Objection(Guard.NOT_SKIPPED, f"{reason}; {advise(root, skipped, causes)}"), causes)
+
+
+def _is_foreign(skipped: SkippedReverts, change: PlannedChange) -> bool:
+    return change.destroys and change.address in skipped.foreign
 
 
 def _find_doubt(root: RootModule, variables: Variables, skipped: SkippedReverts) -> str | None:
@@ -98,7 +104,7 @@ def _find_doubt(root: RootModule, variables: Variables, skipped: SkippedReverts)
         doubt = "a commit of the default branch may be meant to undo that work"
         return None if skipped.has_pending_outputs else doubt
 
-    objects = objects_of(skipped.reverts)
+    objects = objects_of(skipped.reverts).union(skipped.foreign)
     inputs = _find_inputs(root, skipped.changes)
     for address in sorted(objects):
         judgement = skipped.origins.of(address)
@@ -216,8 +222,8 @@ def _find_users(
     identifiers = [encode_json(each)[1:-1] for each in values if each and isinstance(each, str)]
     # Stored dependencies have no keys, so only the values tell which instance an object uses.
     is_one_of_many = is_keyed(root.configuration, destroyed.node) and identifiers
-    for address, dependencies in skipped.dependencies.items():
-        if destroyed.node in dependencies:
-            stored = encode_json(as_plain_json(skipped.changes[address].before))
+    for address, change in skipped.changes.items():
+        if destroyed.node in skipped.dependencies[address]:
+            stored = encode_json(as_plain_json(change.before))
             if not is_one_of_many or any(each in stored for each in identifiers):
                 yield address

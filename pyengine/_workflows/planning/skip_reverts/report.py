@@ -4,11 +4,13 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
 
+from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.notices import as_warning
 from pyengine._workflows.planning.concurrency.reverts.base.origins import Origin
 from pyengine._workflows.planning.concurrency.reverts.messages import name_remedy
 from pyengine._workflows.planning.concurrency.reverts.search import Revert, only_for
 from pyengine._workflows.planning.concurrency.reverts.ways_out import (
+    name_destructions,
     name_ways_out,
     name_work,
     repeat_variables,
@@ -44,10 +46,21 @@ def after_failure(
     objects = shorten(
         [f"{address} of {actor}" for address, actor in sorted(skipped.actors.items())]
     )
+    advice = advise(root, skipped, skipped.reverts)
     return [
         *ways_out(root, request, skipped, skipped.reverts),
-        f"the plan fails without the changes to {objects}; {name_remedy(root, skipped.reverts)}",
+        f"the plan fails without the changes to {objects}; {advice}",
     ]
+
+
+def advise(root: RootModule, skipped: SkippedReverts, causes: Sequence[Revert]) -> str:
+    """Say what ends a stop. Without `causes`, no run is behind it."""
+    if skipped.foreign and not causes:
+        return (
+            "if a colleague has added these objects, plan again once you have their blocks;"
+            " otherwise destroy them with the commands above"
+        )
+    return name_remedy(root, causes)
 
 
 def find_unconfirmed(skipped: SkippedReverts) -> list[Revert]:
@@ -67,11 +80,35 @@ def ways_out(
     causes: Sequence[Revert],
     remaining: Sequence[PlannedChange] = (),
 ) -> list[str]:
-    """Return the commands for some reverts, with all else that is left out of the same branches."""
+    """Return the commands for some reverts, with all else that is left out of the same branches.
+
+    The commands for the foreign objects follow.
+    """
     branches = {name_work(revert.run) for revert in causes}
     related = [revert for revert in chain(*skipped.rounds) if name_work(revert.run) in branches]
     changes = [*skipped.changes.values(), *remaining]
-    return name_ways_out(root, repeat_variables(root, request.flags), [*causes, *related], changes)
+    flags = repeat_variables(root, request.flags)
+    return [
+        *name_ways_out(root, flags, [*causes, *related], changes),
+        *name_destructions(root, flags, _group_foreign(skipped)),
+    ]
+
+
+def _group_foreign(skipped: SkippedReverts) -> list[list[PlannedChange]]:
+    """Return each foreign object alone, except those that depend on one another."""
+    blocks = {change.node for change in skipped.foreign.values()}
+    linked: dict[Node, frozenset[Node]] = {}
+    for address, change in skipped.foreign.items():
+        if needed := skipped.dependencies[address] & blocks:
+            joined = frozenset(
+                chain(*(linked.get(each, [each]) for each in (change.node, *needed)))
+            )
+            linked.update(dict.fromkeys(joined, joined))
+
+    groups = defaultdict(list)
+    for address, change in sorted(skipped.foreign.items()):
+        groups[linked.get(change.node) or address].append(change)
+    return list(groups.values())
 
 
 def _name_left_out(skipped: SkippedReverts) -> Iterator[str]:
@@ -82,6 +119,11 @@ def _name_left_out(skipped: SkippedReverts) -> Iterator[str]:
         by_author[author].update(run.addresses)
     for author, objects in sorted(by_author.items()):
         yield f"left out: {shorten(sorted(objects))}, which would revert the work of {author}"
+    if spared := skipped.foreign.keys() & skipped.changes.keys():
+        yield (
+            f"left out: the destruction of {shorten(sorted(spared))}, which a colleague may have"
+            " imported, or applied with plain Terraform"
+        )
     if skipped.outputs:
         yield (
             f"left for after the apply: {names(skipped.outputs)}; each is written only if it"
@@ -100,13 +142,14 @@ def _name_unconfirmed(skipped: SkippedReverts) -> Iterator[str]:
 def _name_unrecorded(skipped: SkippedReverts) -> Iterator[str]:
     """Name the destroyed objects that plain Terraform may have created from another branch."""
     origins = skipped.origins
-    inherited = [each for each in skipped.unrecorded if origins.of(each).origin is Origin.INHERITED]
+    destroyed = [each for each in skipped.unrecorded.addresses if each not in skipped.foreign]
+    inherited = [each for each in destroyed if origins.of(each).origin is Origin.INHERITED]
     if inherited:
         yield as_warning(
             f"this plan destroys {shorten(inherited)}, which the branch's base lacks, too. The last"
             " write has no commit, so it may be a colleague's apply with plain Terraform"
         )
-    for obstacle, objects in _by_obstacle(skipped, skipped.unrecorded).items():
+    for obstacle, objects in _by_obstacle(skipped, destroyed).items():
         yield (
             f"kl has not checked that this branch has removed {shorten(objects)}; the base cannot"
             f" be planned, because {obstacle}"

@@ -14,7 +14,7 @@ An output that may have a colleague's change is computed after the apply, when i
 and is written only if it keeps that change.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -23,7 +23,6 @@ from pyengine._workflows.configuration.cut import Cut
 from pyengine._workflows.configuration.units import unit_instance, unit_of
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.concurrency.reverts.base.origins import Origin, Origins
-from pyengine._workflows.planning.concurrency.reverts.last_runs import read_last_runs
 from pyengine._workflows.planning.concurrency.reverts.search import (
     Revert,
     find_missing_runs,
@@ -39,6 +38,7 @@ from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.round_options import RoundOptions
 from pyengine._workflows.planning.rounds import Round
+from pyengine._workflows.planning.skip_reverts.unrecorded import Unrecorded, find_unrecorded
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.plan import Plan, PlannedChange
 from pyengine._workflows.terraform.state_changes import changes_output
@@ -65,11 +65,13 @@ class SkippedReverts:
         # The reverts of each round. A dependent's revert may vanish once another is left out.
         self.rounds: list[list[Revert]] = []
         # The objects that the last round destroys, and whose last write has no commit.
-        self.unrecorded: list[str] = []
+        self.unrecorded = Unrecorded()
+        # Such objects of all rounds that the checkout has never had. They must stay.
+        self.foreign: dict[str, PlannedChange] = {}
         # The changes that are left out, by address, and the actor of each.
         self.changes: dict[str, PlannedChange] = {}
         self.actors: dict[str, str] = {}
-        # The blocks on which each of those objects depends in the state.
+        # The blocks on which each of those objects, and each foreign one, depends in the state.
         self.dependencies: dict[str, set[Node]] = {}
         self._hidden: set[str] = set()
         self._frozen: set[Node] = set()
@@ -182,6 +184,10 @@ class SkippedReverts:
         changes = [change for change in plan.changes if change.address not in self.changes]
         reverts = self._find_reverts(changes)
         self.rounds.append(reverts)
+        foreign = self.unrecorded.find_foreign(self.origins)
+        for change in foreign:
+            self.foreign[change.address] = change
+            self.dependencies[change.address] = plan.state.stored_dependencies(change.address, "")
         if last.cut is None:
             return False
         for change in plan.changes:
@@ -191,7 +197,7 @@ class SkippedReverts:
             self._list_instances(last.cut, plan)
 
         managed = only_for({change.address for change in plan.managed}, reverts)
-        found = self._find_mere_reverts(plan, managed)
+        found = self._find_mere_reverts(plan, managed) + foreign
         self._add(plan, found, reverts)
         self._allows_destroy = False
         has_deferred = self._defer_outputs(plan, reverts)
@@ -213,20 +219,9 @@ class SkippedReverts:
             root, self._variables, changes, with_doubts=True, trusts_own_files=False
         )
         suspects = of_other_branches(root, found)
-        self.unrecorded = self._find_unrecorded(changes, objects_of(found))
-        self.origins.judge(suspects, changes, self.unrecorded)
+        self.unrecorded = find_unrecorded(root, changes, objects_of(found))
+        self.origins.judge(suspects, changes, self.unrecorded.addresses)
         return self.origins.without_own(suspects)
-
-    def _find_unrecorded(self, changes: Iterable[PlannedChange], recorded: set[str]) -> list[str]:
-        removals = [
-            change
-            for change in changes
-            if change.is_managed and change.actions == ("delete",) and not change.deposed
-            if change.address not in recorded
-        ]
-        runs = read_last_runs(self._root, removals)
-        with_commit = {address for run in runs for address in run.addresses}
-        return [change.address for change in removals if change.address not in with_commit]
 
     def _find_mere_reverts(self, plan: Plan, reverts: Sequence[Revert]) -> list[PlannedChange]:
         """Return the changes that surely only undo missing runs."""
@@ -276,19 +271,19 @@ class SkippedReverts:
         self.reverts += only_for({change.address for change in found}, reverts)
         for change in found:
             self.changes[change.address] = change
-            self.actors[change.address] = actors[change.address]
+            self.actors[change.address] = actors.get(change.address, "an import or plain Terraform")
             self.dependencies[change.address] = plan.state.stored_dependencies(change.address, "")
             if change.actions == ("delete",):
-                self._hidden.add(change.address)
+                self._hidden.add(change.stored_address)
 
         unfreezable = {
             change.node
             for change in plan.managed
-            if change.address not in self._hidden
+            if change.stored_address not in self._hidden
             and not (change.address in self.changes and change.can_be_ignored)
         }
         for change in found:
-            if change.address in self._hidden:
+            if change.stored_address in self._hidden:
                 continue
             if change.node in unfreezable:
                 self._excluded.add(change.address)

@@ -128,7 +128,7 @@ def advise_against(
     if not reverts or ALLOW_REVERTS in root.invocation.overrides:
         return None
     runs = [_describe(revert, revert.run.addresses) for revert in reverts]
-    way_out = name_ways_out(root, repeat_variables(root, flags), reverts, changes)[:1]
+    way_out = name_ways_out(root, repeat_variables(root, flags), reverts, changes, only_first=True)
     return "; ".join([shorten(runs, 3), name_remedy(root, reverts), *way_out])
 
 

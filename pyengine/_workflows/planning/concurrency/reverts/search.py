@@ -91,7 +91,7 @@ def find_missing_runs(
     runs = [
         run for run in runs if not _is_contained(run, contained, trusts_own_files=trusts_own_files)
     ]
-    if runs and (clean := history.find_contained(tree, _read_clean_commits(root))):
+    if runs and (clean := history.find_contained(tree, read_clean_commits(root))):
         # A run that has ended meanwhile makes the plan stale, so it need not be judged.
         doubtful = {run.run_id for run in runs}
         runs = [run for run in read(clean_commits=clean) if run.run_id in doubtful]
@@ -135,7 +135,8 @@ def with_superseded(objects: Collection[str], reverts: Sequence[Revert]) -> list
     return only_for(objects_of(reverts).difference(objects), reverts) + superseded
 
 
-def _read_clean_commits(root: RootModule) -> list[str]:
+def read_clean_commits(root: RootModule) -> list[str]:
+    """Return the commits that have a clean plan of the state."""
     return list(root.state.call("clean_commits", slice=root.state.slice_name))
 
 
