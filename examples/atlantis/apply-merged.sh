@@ -1,7 +1,10 @@
 #!/usr/bin/env bash
-# Apply the default branch after a merge, and spare the pull requests that are applied but not merged.
+# After a merge, write the outputs of the default branch. Nobody reviews this job's plan, so it never
+# changes a resource: it lists such changes, and exits with status 2.
+#
 # Run it in an initialized root module of a full clone. Its arguments, such as -var-file, go to kl.
-set -u
+# It needs jq. For OpenTofu, set KL_IAC_BIN=tofu.
+set -euo pipefail
 
 if [ "$(git rev-parse --is-shallow-repository)" != false ]; then
     echo 'This needs a git checkout with its full history, and no shallow clone.' >&2
@@ -11,44 +14,72 @@ fi
 KL_ACTOR=merge-$(git rev-parse --short=12 HEAD)
 export KL_ACTOR
 # As in repos.yaml.
-[ ! -f env/default.tfvars ] || set -- -var-file=env/default.tfvars "$@"
-
-notices=$(mktemp)
-trap 'rm -f "$notices"' EXIT
-apply() {
-    # The expected stop below must not be announced as a failure.
-    KL_WEBHOOK='' kl apply -changed -skip-reverts -allow-removed -auto-approve -input=false -lock-timeout=10m "$@" 2>"$notices" &
-    # A cancelled job signals only this shell. Terraform must get the signal, and time to save the state.
-    trap 'kill -TERM $!; wait; cat "$notices" >&2; exit 1' INT TERM
-    wait $!
-    status=$?
-    trap - INT TERM
-}
-
-# A pull request that applies at the same time can lock the plan's objects, or make it incomplete or stale.
-met_another_apply() {
-    local errors='Error acquiring the state lock|Saved plan is stale'
-    local lines='^kl: (another run is changing|since the plan,|.* in a run that ended after this one began)'
-    if grep 'Error: ' "$notices" | grep -qvE "$errors"; then
-        return 1 # a failed apply is never repeated
-    fi
-    grep -qE "$errors|$lines" "$notices"
-}
-
-apply "$@"
-while met_another_apply; do
-    cat "$notices" >&2
-    [ $SECONDS -lt 1800 ] || exit 1
-    sleep 15
-    apply "$@"
-done
-
-only_reverts='^kl: invalid_request: nothing is left to apply without the reverts'
-if [ $status = 1 ] && grep -q "$only_reverts" "$notices"; then
-    echo 'The default branch is applied, except where it would undo this unmerged work:'
-    grep -E '^kl: (left out:|only if|and then|warning:)' "$notices"
-    sed -n 's/^kl: left for after the apply: \([^;]*\).*/Not updated until that work is merged: \1/p' "$notices"
-    exit 0
+if [ -f env/default.tfvars ]; then
+    set -- -var-file=env/default.tfvars "$@"
 fi
-cat "$notices" >&2
-exit $status
+
+scope=(-changed -skip-reverts -allow-removed)
+scratch=$(mktemp -d)
+trap 'rm -rf "$scratch"' EXIT
+
+plan() {
+    kl plan "${scope[@]}" -refresh=false -input=false -lock-timeout=10m "$@"
+}
+
+fail_with_log() {
+    cat "$scratch/log" >&2
+    exit 1
+}
+
+list_resource_changes() {
+    "${KL_IAC_BIN:-terraform}" show -json "$scratch/plan" | jq -r '
+        .resource_changes[]?
+        | select(.mode == "managed")
+        | [
+            (select(.previous_address) | "move"),
+            (select(.change.importing) | "import"),
+            (.change.actions[] | select(. != "no-op"))
+          ] as $actions
+        | select($actions != [])
+        | "  \(.address): \($actions | join(", "))"'
+}
+
+# The value of a -var may be a secret, so the printed command takes it from the environment.
+print_variable() {
+    local name=${1%%=*}
+    printf " -var=%s=\"\${TF_VAR_%s?}\"" "$name" "${name//-/_}"
+}
+
+print_arguments() {
+    while [ $# -gt 0 ]; do
+        case $1 in
+            -var | --var) shift; print_variable "$1" ;;
+            -var=* | --var=*) print_variable "${1#*=}" ;;
+            *) printf ' %q' "$1" ;;
+        esac
+        shift
+    done
+}
+
+# The first plan is not saved, because -out refuses a plan that has only reverts of open pull requests.
+status=0
+plan "$@" -detailed-exitcode >"$scratch/log" || status=$?
+if [ $status = 0 ]; then
+    echo 'The default branch has nothing to apply, apart from what kl has named as left out.'
+    exit 0
+elif [ $status != 2 ]; then
+    fail_with_log
+fi
+
+plan "$@" -out="$scratch/plan" >"$scratch/log" 2>&1 || fail_with_log
+changes=$(list_resource_changes)
+if [ -n "$changes" ]; then
+    cat >&2 <<END
+The default branch would change these resources, so nothing was applied:
+$changes
+If an object was only renamed or imported, use kl state mv or kl state rm instead of deleting it.
+To review and apply the changes, run: kl apply ${scope[*]}$(print_arguments "$@")
+END
+    exit 2
+fi
+kl apply -lock-timeout=10m "$@" "$scratch/plan"

@@ -4,8 +4,8 @@ import os
 
 import pytest
 
-from tests.support.atlantis import Pull, apply_merged
-from tests.support.branches import Team
+from tests.support.atlantis import EXAMPLE, Pull, apply_merged
+from tests.support.branches import Team, shell
 
 pytestmark = pytest.mark.slow
 
@@ -111,5 +111,53 @@ def test_a_pull_request_that_renames_a_file_after_its_apply_counts_as_merged(tea
     pull.deliver()
     pull.merge()
     team.main.shell("rm web.tf; commit removal; touch README.md; commit later")
-    apply_merged(team)
+    printed = apply_merged(team, 2)
+    assert "terraform_data.web: delete" in printed
+    assert team.has('"web"')
+    team.main.kl(f"{printed.rpartition('run: kl ')[2]} -auto-approve")
     assert not team.has('"web"')
+
+
+def test_the_job_prints_changes_of_resources_without_the_values_of_variables(team):
+    team.main.commit("web.tf", "", 'variable "a" {}\nvariable "b" {}\nR "web" { input = var.a }')
+    printed = apply_merged(team, 2, "-var 'a=top secret' --var=b=secret=2")
+    assert "terraform_data.web: create" in printed
+    assert printed.endswith('-allow-removed -var=a="${TF_VAR_a?}" -var=b="${TF_VAR_b?}"\n')
+    assert "secret" not in printed
+    assert not team.has('"web"')
+
+
+def test_the_job_of_0_13_2_still_applies_and_spares_an_import(team, tmp_path):
+    script = tmp_path / "apply-merged.sh"
+    script.write_text(shell(EXAMPLE, "git show dffd9396:./apply-merged.sh"))
+    script.chmod(0o755)
+    pull = Pull(team, 1, "db.tf", "", 'R "db" {}')
+    pull.clone.terraform("import", "terraform_data.db", "production")
+    team.main.commit("repos.yml", "b: old-b", "")
+    team.main.commit("README.md", "", "Now the base lacks that key, too.")
+    apply_merged(team, script=script)
+    assert not team.has("old-b")
+    assert "left out: the destruction of terraform_data.db" in apply_merged(team, script=script)
+    assert team.has("production")
+
+
+@pytest.mark.costly
+def test_the_author_takes_back_a_rename_and_an_import(folder, backend):
+    team = Team(folder, backend, 'R "db" {}\nR "web" {}')
+    text = 'R "main" {}\nmoved {\nfrom = T.db\nto = T.main\n}\n'
+    text += 'R "logs" {}\nimport {\nto = T.logs\nid = "x"\n}'
+    Pull(team, 1, "main.tf", 'R "db" {}', text).deliver()
+    team.main.terraform.variables["KL_ACTOR"] = "carol@laptop"
+    lines = team.main.kl("plan -changed").splitlines()
+    position = next(n for n, line in enumerate(lines) if "only if pull request 1" in line)
+    assert "destroys terraform_data.logs, terraform_data.main;" in lines[position - 1]
+    assert "kl state mv or kl state rm" in lines[position - 1]
+    team.main.kl("state mv terraform_data.main terraform_data.db")
+    team.main.kl("state rm terraform_data.logs")
+    assert "No changes" in team.main.terraform("plan")
+
+
+def test_a_drift_check_reads_every_object_and_cannot_be_applied(team):
+    check = Pull(team, -1, "README.md", "", "words")
+    assert 'terraform_data.repo["b"]: Refreshing state' in check.plan()
+    assert "needs a pull request" in check.apply(1)
