@@ -9,7 +9,7 @@
 All three ask here, so a file that -changed hashes is also an input for the other two.
 """
 
-from collections.abc import Container, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -75,12 +75,15 @@ class FileReads:
 
     def of_items(self, nodes: Container[Node] | None = None) -> Iterator[tuple[Node, Read]]:
         """Yield every answer for some items, or for all. The other methods give parts of this."""
-        wanted = self._configuration if nodes is None else nodes
-        for node, item, text in self._items(wanted):
+
+        def is_wanted(node: Node) -> bool:
+            return node in self._configuration if nodes is None else node in nodes
+
+        for node, item, text in self._items(is_wanted):
             for read in self._of_item(node, item, text):
                 yield node, read
         for name, texts in self._variables.texts.items():
-            if (node := Node("", f"var.{name}")) in wanted:
+            if is_wanted(node := Node("", f"var.{name}")):
                 for read in (*self.of_value(node), *_patterns_in(node, texts[-1])):
                     yield node, read
 
@@ -138,15 +141,15 @@ class FileReads:
             else:
                 yield File(literal_path(self._configuration, node.module, path), function)
 
-    def _items(self, wanted: Container[Node]) -> Iterator[tuple[Node, Item, bytes]]:
+    def _items(self, is_wanted: Callable[[Node], bool]) -> Iterator[tuple[Node, Item, bytes]]:
         """Yield some items, each with its text."""
         for module in self._configuration.modules:
             directory = self._configuration.module(module)
             for file in directory.files:
-                if not any(Node(module, key) in wanted for key in file.all_keys):
+                if not any(is_wanted(Node(module, key)) for key in file.all_keys):
                     continue  # decoding its items would take time
                 for item in file.items():
-                    if (node := Node(module, item.key)) in wanted:
+                    if is_wanted(node := Node(module, item.key)):
                         yield node, item, directory.sources[file.name][item.start : item.end]
 
 
