@@ -149,3 +149,12 @@ def test_an_extension_is_checked(run, arguments, message):
 def test_a_push_to_a_slice_names_a_block_that_leaves_it(teams, run, tmp_path):
     (tmp_path / "old").write_text(json.dumps(teams.read("net") | {"serial": 9, "resources": []}))
     assert VPN in run("net", "state push old")
+
+
+@pytest.mark.variant
+def test_a_rollback_names_the_slice_to_which_an_object_had_returned(teams, run):
+    run("", f"state mv {VPN} {NEW}")
+    run("", f"state rm {NEW}")
+    run("", "rollback -to v3")
+    assert teams.owner(VPN) == "net"
+    assert "from the slice net to the slice rest" in run("", "rollback -to v4")

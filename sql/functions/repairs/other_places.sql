@@ -26,6 +26,50 @@ begin
 end;
 $$;
 
+-- Each content of p_ids, and the later contents with which its object has returned to the state.
+-- A returned object may have no link to its last content, so later_contents can miss it.
+create or replace function kl_internal.reappearances(p_state_id uuid, p_ids bigint[])
+returns table (old_id bigint, id bigint)
+language sql stable
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set jit = off
+as $$
+    with old as materialized (
+        select object.id, object.closed_no
+        from unnest(p_ids) as given (id)
+        cross join lateral kl_internal.object_of(p_state_id, given.id) as object
+    ),
+    returned as materialized (
+        select written.id
+        from (
+            select object.id
+            from kl_internal.objects as object
+            where object.state_id = p_state_id
+                and object.opened_no > (select min(old.closed_no) from old)
+            order by object.opened_no
+            offset 0  -- by version, and not through all objects
+        ) as written
+        left join lateral kl_internal.link_to(p_state_id, written.id) as link on true
+        where link.previous_id is null or link.relation in ('restored', 'successor')
+    ),
+    same_objects as (
+        select
+            array_agg(object.id) filter (where object.id in (select old.id from old)) as old_ids,
+            array_agg(object.id) filter (where object.id in (table returned)) as ids
+        from kl_internal.identities_of(p_state_id, p_ids || array(table returned)) as object
+        where object.mode = 'managed' and exists (select from returned)
+        group by object.kind,
+            coalesce(object.unique_id, object.arn, object.document ->> 'attributes', object.path)
+    )
+    select old.id, old.id from old
+    union
+    select earlier.id, later.id
+    from same_objects as same
+    cross join lateral unnest(same.old_ids) as earlier (id)
+    cross join lateral unnest(same.ids) as later (id);
+$$;
+
 -- The other addresses at which this state has the objects p_restored, apart from p_closed.
 -- It compares all that was written since. Older objects are found through the query cache, so that
 -- the cost does not grow with the state.

@@ -120,24 +120,27 @@ set jit = off
 as $$
     with owners as materialized (
         select owner.* from kl_internal.slice_owners(p_state_id) as owner
-    )
-    select array_agg((
-        old.address, history.slices[1], history.slices_here[1], kl_internal.config_path(old.address)
-    )::kl_internal.arrival)
-    from unnest(p_ids) as restored (id)
-    cross join lateral kl_internal.object_of(p_state_id, restored.id) as old
-    cross join lateral (
+    ),
+    histories as (
         select
-            array_agg(known.slice order by later.version_no desc) as slices,
+            old.address, array_agg(known.slice order by later.version_no desc) as slices,
             array_agg(known.slice order by later.version_no desc)
                 filter (where later.address = old.address) as slices_here
-        from kl_internal.later_contents(p_state_id, old.id) as later
+        from kl_internal.reappearances(p_state_id, p_ids) as seen
+        cross join lateral kl_internal.object_of(p_state_id, seen.old_id) as old
+        cross join lateral kl_internal.later_contents(p_state_id, seen.id) as later
         cross join lateral kl_internal.object_of(p_state_id, later.id) as content
         left join owners as owner
             on later.closed_no is null and owner.paths @> kl_internal.config_path(later.address)
         cross join lateral coalesce(owner.slice, content.former_slice) as known (slice)
-    ) as history
-    where exists (select from owners);
+        where exists (select from owners)
+        group by old.id, old.address
+    )
+    select array_agg((
+        history.address, history.slices[1], history.slices_here[1],
+        kl_internal.config_path(history.address)
+    )::kl_internal.arrival)
+    from histories as history;
 $$;
 
 -- The blocks that each slice can claim for its arrivals.
