@@ -32,6 +32,7 @@ SCALARS = {
     ),
     "kl rollback": "-to -undo",
     "kl show": "-root",
+    "kl slice add": "-name",
     "kl slice create": "-name",
     "kl state edit": "-patch",
     "kl state mv": "-to-state",
