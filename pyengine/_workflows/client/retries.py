@@ -24,7 +24,7 @@ READS: Final = frozenset(
     list_slices list_states list_tags locate_resources match_root_receipts migration_status
     new_dependents open_drift output_consumers provider_configs provider_schema read_outputs
     drift_origins incomplete_notice object_users pending_moves resources_at unsearched_states
-    later_runs stale_causes has_hidden_readers
+    dependency_closure later_runs stale_causes has_hidden_readers
     recorded_reads refresh_page require_access require_not_deleted required_providers resource_at
     resource_timeline sibling_roots slice_access stale_states state_heads state_history state_id
     state_outline state_status stored_providers unconfigured_resources unmatched_receipts

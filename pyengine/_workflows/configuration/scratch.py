@@ -20,7 +20,7 @@ import msgspec
 from pyengine._workflows.configuration.addresses import Node, show
 from pyengine._workflows.configuration.cut import Cut
 from pyengine._workflows.configuration.data_files import matches
-from pyengine._workflows.configuration.directory import File
+from pyengine._workflows.configuration.directory import File, read_file
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.installed import write_installed
 from pyengine._workflows.configuration.items import FallbackError
@@ -102,6 +102,23 @@ class Scratch:
     def copy_of(self, module: str) -> Path:
         """Return the directory with the cut files of a module."""
         return self._modules / module if module else self.shadow.root
+
+    def append(self, module: str, text: str) -> None:
+        """Add blocks to a module, in which paths mean the same as in the real directory."""
+        name = max(self._plain_files(module), default=_VERSIONS)
+        if not module and name == _VERSIONS:
+            self.require_unseen(name)
+        source = text.encode()
+        parsed = read_file(name, source)
+        if parsed.bad_line:
+            raise FallbackError("kl cannot copy an expression")
+        with (self.copy_of(module) / name).open("ab") as file:
+            file.write(edited(source, self._path_edits(module, parsed)))
+
+    def _plain_files(self, module: str) -> list[str]:
+        """Return the files to which kl can append. `fileset` could list a new one."""
+        files = self._configuration.module(module).files
+        return [file.name for file in files if not file.is_json and "override" not in file.name]
 
     def make_unknown(self, variables: AbstractSet[Node]) -> None:
         """Replace the references to some root variables, which the cut lacks, with unknown values.
@@ -195,10 +212,7 @@ class Scratch:
             block = [f'{node.kind} "{node.type}" "{node.name}" {{', *lines, "}"]
             texts.setdefault((node.module, _OVERRIDE), []).extend(block)
         limits = self._version_limits()
-        # Append to an existing file of the root module if possible, since `fileset` could list a
-        # new one.
-        files = configuration.module("").files
-        plain = [file.name for file in files if not file.is_json and "override" not in file.name]
+        plain = self._plain_files("")
         for version, module in limits.items():
             line = f'terraform {{ required_version = "{version}" }} # in {show(Node(module))}'
             texts.setdefault(("", max(plain, default=_VERSIONS)), []).append(line)

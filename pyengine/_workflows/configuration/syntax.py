@@ -31,6 +31,8 @@ PathUse = tuple[str, int, int]
 _PATH_MODULE: Final = re.compile(rb"path\s*\.\s*module\b")
 _FUNCTION: Final = re.compile(rb"(?:core\s*::\s*)?(\w*)")
 _ALIGNED: Final = re.compile(rb"(?m)^([\w-]+)[ \t]+=[ \t]*")
+_INDEXED: Final = re.compile(rb"[\w-]+\.[\w-]+\[")
+_LOOKUP: Final = re.compile(rb"lookup\(\s*([\w-]+\.[\w-]+)\s*,")
 _WRAPPERS: Final = ("body", "expression", "collection_value", "object")
 
 
@@ -59,6 +61,37 @@ class NativeFile:
     def elements(self) -> list["NativeElement"]:
         """Return the top-level blocks and arguments."""
         return [NativeElement(self, node) for node in _members(self._root)]
+
+    def starts_between(self, start: int, end: int, *, guesses: bool = False) -> list[int]:
+        """Return the `starts` in a range, and with `guesses` also the `other_starts`."""
+        found = _between(self.starts, start, end)
+        return found + _between(self.other_starts, start, end) if guesses else found
+
+    def index_key_at(self, start: int) -> tuple[int, int] | None:
+        """Return the range of KEY, if `x.y[KEY]` begins at an offset."""
+        match = _INDEXED.match(self.text, start)
+        index = match and self._enclosing(match.end() - 1, "new_index")
+        if match and index and index.start_byte == match.end() - 1:
+            return index.start_byte + 1, index.end_byte - 1
+        return None
+
+    def lookup_key_at(self, start: int) -> tuple[int, int] | None:
+        """Return the range of KEY, if the `x.y` of `lookup(x.y, KEY, ...)` begins at an offset."""
+        arguments = self._enclosing(start, "function_arguments")
+        if arguments is None or arguments.parent is None:
+            return None
+        match = _LOOKUP.match(self.text, arguments.parent.start_byte)
+        values = [node for node in arguments.children if node.type == "expression"]
+        is_expanded = any(node.type == "ellipsis" for node in arguments.children)
+        if match and match.start(1) == start and len(values) > 1 and not is_expanded:
+            return values[1].byte_range
+        return None
+
+    def _enclosing(self, offset: int, kind: str) -> "Node | None":
+        node = self._root.descendant_for_byte_range(offset, offset + 1)
+        while node and node.type != kind:
+            node = node.parent
+        return node
 
     def path_uses(self) -> Iterator[PathUse]:
         """Yield `path.module`, calls of `abspath`, and computed paths of file functions."""
@@ -146,7 +179,7 @@ class NativeElement:
 
     def _references_at(self, starts: list[int]) -> list[Reference]:
         text = self._file.text
-        inside = starts[bisect_left(starts, self.start) : bisect_left(starts, self.end)]
+        inside = _between(starts, self.start, self.end)
         return [reference for start in inside if (reference := reference_at(text, start))]
 
     def uncuttable_reason(self) -> str | None:
@@ -169,6 +202,10 @@ def edited(source: bytes, edits: Iterable[Edit]) -> bytes:
 def blank(source: bytes, start: int, end: int) -> Edit:
     """Return the edit that leaves only the line ends of a range."""
     return start, end, b"\n" * source.count(b"\n", start, end)
+
+
+def _between(offsets: list[int], start: int, end: int) -> list[int]:
+    return offsets[bisect_left(offsets, start) : bisect_left(offsets, end)]
 
 
 def _members(outer: "Node") -> "Iterator[Node]":

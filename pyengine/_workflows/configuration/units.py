@@ -8,7 +8,7 @@ itself. A unit is *keyed* if it has either. The first key in an object's address
 import re
 from typing import Final
 
-from pyengine._workflows.configuration.addresses import Node, enclosing, parent
+from pyengine._workflows.configuration.addresses import Node, enclosing, parent, show
 from pyengine._workflows.configuration.graph import Configuration
 
 _UP_TO_FIRST_KEY: Final = re.compile(r'[^\[]+\[(?:\d+|"(?:[^"\\]|\\.)*")\]')
@@ -30,6 +30,11 @@ def is_keyed(configuration: Configuration, node: Node) -> bool:
     if node not in configuration:
         return True
     return unit_of(configuration, node) != node or bool(configuration.repetition(node))
+
+
+def no_instance(unit: Node) -> str:
+    """Return a target that selects nothing. Without any, Terraform plans a dependency whole."""
+    return f'{show(unit)}["kl-none"]'
 
 
 def unit_instance(address: str) -> str:

@@ -8,14 +8,16 @@
 
 import re
 from dataclasses import dataclass
+from functools import partial
 
-from pyengine._workflows.configuration.addresses import addresses
+from pyengine._workflows.configuration.addresses import addresses, node_of, show
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.conflicts.links import Link, warnings
 from pyengine._workflows.planning import state_reads
 from pyengine._workflows.planning.affected_states import reader_notices
 from pyengine._workflows.planning.changed.strategy import ChangedScope
 from pyengine._workflows.planning.concurrency.changes import loses_sensitive
+from pyengine._workflows.planning.concurrency.locking import has_plain_key
 from pyengine._workflows.planning.concurrency.reverts.base.origins import Origins
 from pyengine._workflows.planning.concurrency.reverts.clean_plans import record_clean_plan
 from pyengine._workflows.planning.concurrency.reverts.messages import (
@@ -58,6 +60,7 @@ from pyengine._workflows.planning.rounds import PlanFailedError, Round, Workplac
 from pyengine._workflows.planning.skip_reverts import report as skip_report
 from pyengine._workflows.planning.skip_reverts.objections import find_remaining, find_stop
 from pyengine._workflows.planning.skip_reverts.selection import SkippedReverts
+from pyengine._workflows.planning.state_client import Feature
 from pyengine._workflows.planning.unfinished_runs import (
     name_blocking_lock,
     read_unfinished,
@@ -166,11 +169,29 @@ def plan_request(planner: Planner, request: Request) -> Planned:
             f" {names(last.outdated)}; kl apply stores the new one"
         )
 
-    # The server makes the plan stale if one of these blocks gets a new dependent before the apply.
-    if request.will_apply and last.cut and (blocks := last.plan.destroyed):
-        root.state.call("record_destroyed", slice=last.run.name, blocks=addresses(blocks))
+    if request.will_apply and last.cut and last.plan.destroyed:
+        _record_destroyed(root, strategy, last)
     _report_plan(root, request, planned)
     return planned
+
+
+def _record_destroyed(root: RootModule, strategy: Strategy, last: Round) -> None:
+    """Have the server make the plan stale if something that it destroys gets a new dependent."""
+    record = partial(
+        root.state.call,
+        "record_destroyed",
+        slice=last.run.name,
+        blocks=addresses(last.plan.destroyed),
+    )
+    if not root.state.supports(Feature.KEYS):
+        record()
+        return
+    destroying = [change for change in last.plan.managed if change.destroys]
+    objects = {each for change in destroying for each in (change.address, change.stored_address)}
+    record(
+        objects=sorted(each if has_plain_key(each) else show(node_of(each)) for each in objects),
+        version_no=strategy.probed_no if isinstance(strategy, ChangedScope) else None,
+    )
 
 
 def _report_failure(

@@ -25,6 +25,8 @@ class RoundOptions:
     skips_reverts: bool = False
     # The plan ignores `prevent_destroy`, to find reverts. Another one follows.
     allows_destroy: bool = False
+    # If false, no installed provider is started, or even verified against the lock file.
+    has_providers: bool = True
 
 
 # A plan of all instances, under a lock.

@@ -216,7 +216,9 @@ def scratch_workplace(
         )
         run = root.runs.new_with_slice(cut, options)
         (scratch.data / RECORD).write_bytes(root.backend.for_slice(run.name))
-        yield Workplace(root, run, flags, scratch), scratch
+        if not options.has_providers:
+            (scratch.shadow.root / ".terraform.lock.hcl").unlink(missing_ok=True)
+        yield Workplace(root, run, flags, scratch, relayed=options.has_providers), scratch
 
 
 class Workplace:

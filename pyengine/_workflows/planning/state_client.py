@@ -28,6 +28,8 @@ class Feature(StrEnum):
     INSTANCES = "instances"
     # kl.once_configured, since 0.14.
     ONCE_CONFIGURED = "once_configured"
+    # Dependencies on single instances, and receipts for single entries, since 0.14.
+    KEYS = "keys"
 
 
 class StateClient:

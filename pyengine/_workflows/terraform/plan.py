@@ -77,6 +77,11 @@ class PlannedChange:
         return updates_or_replaces and not (self.moved_from or self.is_import or self.is_tainted)
 
     @property
+    def is_removal(self) -> bool:
+        """Return whether the object leaves the state, so that no argument is evaluated for it."""
+        return self.actions in (("delete",), ("forget",))
+
+    @property
     def destroys(self) -> bool:
         """Return whether the current object is destroyed or replaced."""
         return not self.deposed and ("delete" in self.actions or len(self.actions) > 1)

@@ -28,7 +28,7 @@ from pyengine._workflows.terraform.state_blocks import Pulled, read_sensitive_ou
 
 # The first and the last minor release of 1.x whose format is known to match tfplan.proto.
 _TESTED: Final = {"terraform": (5, 16), "tofu": (9, 12)}
-_UNREADABLE: Final = (zipfile.BadZipFile, DecodeError, LookupError, ValueError, TypeError)
+UNREADABLE: Final = (zipfile.BadZipFile, DecodeError, LookupError, ValueError, TypeError)
 _FORMAT: Final = 3
 _parse_provider: Final = cache(ProviderAddress.parse)
 _ACTIONS: Final = {
@@ -53,7 +53,7 @@ def read_plan(
     objects that its refresh did not find.
     """
     state, plan = None, proto.Plan()
-    with suppress(*_UNREADABLE), zipfile.ZipFile(path) as parts:
+    with suppress(*UNREADABLE), zipfile.ZipFile(path) as parts:
         stored = parts.read("tfstate-prev")
         state = PriorState.from_documents(parts.read("tfstate"), stored)
         plan = proto.Plan.FromString(parts.read("tfplan"))
@@ -62,7 +62,7 @@ def read_plan(
     # Fall back to `show -json`, but keep the parts of the file that were readable.
     types = {}  # `show -json` omits the type of a partly unknown output
     for output in plan.output_changes:
-        with suppress(*_UNREADABLE):
+        with suppress(*UNREADABLE):
             kind, _ = msgpack.unpackb(output.change.values[-1].msgpack)
             types[output.name] = msgspec.json.decode(kind)
     pulled = pull() if pull and not state else None
@@ -70,7 +70,7 @@ def read_plan(
 
 
 def _read_protobuf(plan: proto.Plan, state: PriorState, stored: bytes, binary: str) -> Plan:
-    """Convert a decoded plan. Raises one of `_UNREADABLE` if its format cannot be trusted."""
+    """Convert a decoded plan. Raises one of `UNREADABLE` if its format cannot be trusted."""
     major, minor, _ = map(int, plan.binary_version.split("."))
     oldest, newest = _TESTED[binary]
     if plan.format_version != _FORMAT or major != 1 or not oldest <= minor <= newest:

@@ -37,7 +37,7 @@ begin
     insert into kl_internal.apply_runs (
         state_id, id, from_no, actor, principal, source_serial, info, resources_planned, lane,
         slice, who, git_commit, blocks, has_objects, source, is_unnamed_job, block_texts,
-        is_saved_plan, person, has_default_actor, module_reads
+        is_saved_plan, person, has_default_actor, module_reads, key_reads
     )
     values (
         v_state.id, p_apply_id, v_state.version_no, p_actor, v_caller.principal,
@@ -51,6 +51,11 @@ begin
             cross join lateral unnest(slice.reads) as dependency (address)
             where slice.state_id = v_state.id and slice.name = p_slice and not slice.permanent
                 and strpos(dependency.address, '[') > 0
+        ),
+        (
+            select slice.key_reads
+            from kl_internal.slices as slice
+            where slice.state_id = v_state.id and slice.name = p_slice
         )
     )
     on conflict (state_id, id) do nothing;  -- the first response was lost

@@ -14,12 +14,18 @@ end;
 $$;
 
 comment on function kl.new_dependents(text, text) is
-'List the objects that began to depend on a block after a plan decided to replace or destroy it.
+'List the objects that began to depend on an object after a plan decided to replace or destroy it.
 
 If there are any, the plan over this slice is stale. See kl.record_destroyed.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
-create or replace function kl.record_destroyed(p_state text, p_slice text, p_blocks text[])
+create or replace function kl.record_destroyed(
+    p_state      text,
+    p_slice      text,
+    p_blocks     text[],
+    p_objects    text[] default null,
+    p_version_no bigint default null
+)
 returns void
 language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
@@ -35,49 +41,184 @@ begin
             message = 'destroyed blocks can be recorded only once, and only for a plan''s slice';
     end if;
     update kl_internal.slices as s
-    set destroys = p_blocks
-    where s.state_id = v_state.id and s.name = p_slice;
+    set destroys = p_blocks, destroyed_objects = p_objects, dependents_no = p_version_no
+    where s.state_id = v_state.id and s.name = p_slice and s.destroys is null;
 end;
 $$;
 
-comment on function kl.record_destroyed(text, text, text[]) is
+comment on function kl.record_destroyed(text, text, text[], text[], bigint) is
 'Record which blocks the plan over a slice replaces or destroys.
 
 If one of them has a new dependent when the apply locks the slice, the slice''s serial rises, and
-Terraform refuses the plan as stale.
+Terraform refuses the plan as stale. p_objects: the destroyed instances of those blocks; by default,
+all that the slice may write. p_version_no: the version at which the plan has seen their dependents,
+if that was before the slice was created.
 Locks: state row. Raises: KL001, KL101, KL102, KL205, KL206.';
 
+-- The objects that have begun to depend on something that the plan over a slice destroys, each with
+-- the version that did so. Every write since the plan counts, because a later one may hide its run.
+--
+-- 1. A write never counts if its run is known to have read only other instances of the block.
+-- 2. Otherwise it counts if the object did not depend on the block before.
+-- 3. An earlier dependent of the block counts if it has begun to read a destroyed instance.
 create or replace function kl_internal.dependents_since_plan(p_state_id uuid, p_slice text)
 returns table (address text, version_no bigint)
-language sql stable
+language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
-    select distinct o.address, o.opened_no
-    from kl_internal.slices as s
-    join kl_internal.objects as o
-        on o.state_id = s.state_id and o.opened_no > s.base_no and o.closed_no is null
-    join kl_internal.dependency_sets as d on d.state_id = o.state_id and d.digest = o.dependencies
-    cross join lateral unnest(d.config_paths) as t (path)
-    where s.state_id = p_state_id and s.name = p_slice and s.destroys is not null
-        and t.path in (select kl_internal.address_path(b.name) from unnest(s.destroys) as b (name))
-        and not exists (
+declare
+    v_blocks  text[];  -- configuration paths
+    v_objects text[];
+    v_seen_no bigint;
+begin
+    select
+        array(select kl_internal.address_path(block) from unnest(slice.destroys) as block),
+        coalesce(slice.destroyed_objects, slice.writes), least(slice.dependents_no, slice.base_no)
+    into v_blocks, v_objects, v_seen_no
+    from kl_internal.slices as slice
+    where slice.state_id = p_state_id and slice.name = p_slice and slice.destroys is not null;
+    if not found then
+        return;
+    end if;
+
+    return query
+    with writes as materialized (
+        select
+            written.address, written.opened_no, dependency.path as block, written.body,
+            (
+                select earlier.body
+                from kl_internal.objects as earlier
+                where earlier.state_id = p_state_id and earlier.path = written.path
+                    and earlier.opened_no < written.opened_no and earlier.closed_no > v_seen_no
+                    and dependency.path
+                        = any (kl_internal.stored_dependencies(p_state_id, earlier.dependencies))
+                order by earlier.opened_no desc
+                limit 1
+            ) as earlier_body
+        from kl_internal.objects as written
+        cross join lateral kl_internal.open_object(p_state_id, written.path) as present
+        cross join lateral unnest(kl_internal.stored_dependencies(p_state_id, written.dependencies))
+            as dependency (path)
+        where written.state_id = p_state_id and written.opened_no > v_seen_no
+            and dependency.path = any (v_blocks)
+            and dependency.path
+                = any (kl_internal.stored_dependencies(p_state_id, present.dependencies))
+    ),
+    destroyed as materialized (
+        select
+            kl_internal.config_path(object.address) as block,
+            kl_internal.first_instance(object.address) as instance,
+            kl_internal.id_arn_and_name(object.body) as identifiers
+        from kl_internal.open_objects(
+            p_state_id, kl_internal.instance_paths(p_state_id, v_objects)
+        ) as object
+        where strpos(object.address, '[') > 0
+    )
+    select distinct writes.address, writes.opened_no
+    from writes
+    left join kl_internal.state_versions as version
+        on version.state_id = p_state_id and version.version_no = writes.opened_no
+    left join lateral kl_internal.run_of(p_state_id, kl_internal.uuid_or_null(version.run_id))
+        as run on true
+    cross join lateral (
+        select
+            kl_internal.searchable_attributes(writes.earlier_body) as before,
+            kl_internal.searchable_attributes(writes.body) as after,
+            run.key_reads -> coalesce(kl_internal.first_instance(writes.address), writes.address)
+                as reads
+        offset 0  -- once for each write, and not for each destroyed object
+    ) as dependent
+    where case
+        when kl_internal.reads_other_instances(
+            p_state_id, run.module_reads, writes.block, v_objects
+        ) then false
+        when writes.earlier_body is null then true
+        when version.source = 'refresh' then false
+        else exists (
             select
-            from kl_internal.objects as e
-            join kl_internal.dependency_sets as k
-                on k.state_id = e.state_id and k.digest = e.dependencies
-            where e.state_id = o.state_id and e.path = o.path and e.opened_no <= s.base_no
-                and e.closed_no > s.base_no and t.path = any (k.config_paths)
+            from destroyed
+            where destroyed.block = writes.block and kl_internal.has_begun_to_read(
+                destroyed.identifiers, dependent.before, dependent.after,
+                p_has_key => (dependent.reads -> split_part(destroyed.instance, '[', 1))
+                    ? destroyed.instance
+            )
         )
-        and not kl_internal.reads_other_instances(s.state_id, o.opened_no, t.path, s.writes);
+    end;
+end;
 $$;
 
--- Whether the run that wrote a version has read a block only in single module instances, none of
--- which has any of p_writes. The objects of a new module key need none of another key.
+-- Whether a write has made a dependent use an object. It has if the dependent has gained one of the
+-- object's identifiers. If the run says that the dependent reads the object's key (p_has_key), it
+-- is enough that the dependent had none of them before.
+create or replace function kl_internal.has_begun_to_read(
+    p_identifiers text[],
+    p_before      text,
+    p_after       text,
+    p_has_key     boolean
+)
+returns boolean
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_identifier text;
+    v_was_reader boolean := false;
+begin
+    foreach v_identifier in array p_identifiers loop
+        if kl_internal.has_identifier(p_before, v_identifier) then
+            v_was_reader := true;
+        elsif kl_internal.has_identifier(p_after, v_identifier) then
+            return true;
+        end if;
+    end loop;
+    return p_has_key is true and not v_was_reader;
+end;
+$$;
+
+-- Whether a text has an identifier as a whole word. "dev-ops" is another name than "dev", but a
+-- generated ID, which ends in hexadecimal digits, also counts beside a hyphen. Inlined.
+create or replace function kl_internal.has_identifier(p_text text, p_identifier text)
+returns boolean
+language sql stable
+as $$
+    select pg_catalog.strpos(p_text, p_identifier) > 0 and p_text ~ pg_catalog.format(
+        '(?<!%1$s)%2$s(?!%1$s)',
+        case when p_identifier ~ '[0-9a-f]{6}$' then '[[:alnum:]]' else '[[:alnum:]_-]' end,
+        pg_catalog.regexp_replace(p_identifier, '[]().*+?^$|{}\\[]', '\\\&', 'g')
+    );
+$$;
+
+create or replace function kl_internal.id_arn_and_name(p_body json)
+returns text[]
+language sql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+    select array(
+        select identifier.value
+        from kl_internal.projected(p_body) as object (body)
+        cross join unnest(array['id', 'arn', 'name']) as attribute (name)
+        cross join lateral jsonb_extract_path_text(object.body, 'attributes', attribute.name)
+            as identifier (value)
+        where identifier.value <> ''
+    );
+$$;
+
+-- An object's attributes as JSON text, in which an escaped line break does not join two words.
+create or replace function kl_internal.searchable_attributes(p_body json)
+returns text
+language sql immutable strict
+set search_path = pg_catalog, pg_temp
+as $$
+    select regexp_replace(kl_internal.projected(p_body) ->> 'attributes', '\\[nrt]', ' ', 'g');
+$$;
+
+-- Whether a run has read a block only in single instances, none of which is among p_destroyed.
+-- p_reads has the instances that the run has locked for reading.
 create or replace function kl_internal.reads_other_instances(
     p_state_id    uuid,
-    p_version_no  bigint,
+    p_reads       text[],
     p_config_path text,
-    p_writes      text[]
+    p_destroyed   text[]
 )
 returns boolean
 language plpgsql stable
@@ -86,15 +227,11 @@ as $$
 declare
     v_reads constant text[] := array(
         select dependency.address
-        from kl_internal.state_versions as version
-        cross join lateral kl_internal.run_of(p_state_id, kl_internal.uuid_or_null(version.run_id))
-            as run
-        cross join lateral unnest(run.module_reads) as dependency (address)
-        where version.state_id = p_state_id and version.version_no = p_version_no
-            and kl_internal.config_path(dependency.address) = p_config_path
+        from unnest(p_reads) as dependency (address)
+        where kl_internal.config_path(dependency.address) = p_config_path
     );
 begin
     return v_reads <> '{}' and not
-        kl_internal.paths_below(v_reads) && kl_internal.instance_paths(p_state_id, p_writes);
+        kl_internal.paths_below(v_reads) && kl_internal.instance_paths(p_state_id, p_destroyed);
 end;
 $$;

@@ -70,11 +70,15 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
     v_paths  kl_internal.slice_paths := kl_internal.find_slice(p_state_id, p_slice);
+    v_slice  kl_internal.slices%rowtype;
     v_needed text[];  -- configuration paths
 begin
     if p_slice <> '' and not (kl_internal.require_slice(p_state_id, p_slice)).permanent then
-        v_needed := kl_internal.whole_dependencies(
-            p_state_id, v_paths.writes, (kl_internal.require_slice(p_state_id, p_slice)).reads
+        v_slice := kl_internal.require_slice(p_state_id, p_slice);
+        v_needed := array(
+            select unnest(kl_internal.whole_dependencies(p_state_id, v_paths.writes, v_slice.reads))
+            except
+            select unnest(v_slice.keyed_blocks)  -- kl.narrow_slice has checked these
         );
         v_paths.reads := v_paths.reads + kl_internal.config_instances(p_state_id, v_needed)
             - v_paths.writes;

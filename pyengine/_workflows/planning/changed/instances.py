@@ -1,28 +1,29 @@
 """Choose the instances that a refreshing `-changed` targets in its large blocks.
 
-One edited key of a `for_each` should not cost a read of all its siblings. kl evaluates no keys, so
+One edited key of a `for_each` should not cost a read of all its siblings. kl evaluates nothing, so
 it lets Terraform find them: a *probe* plans the scope without a refresh. The final plan then
 targets the instances that the probe changes, and those that no provider has read since their last
-write. It still refreshes every object that it changes.
+write. It still refreshes every object that it changes, and the instances that those read by key.
 
 The choice is made for each unit (configuration/units.py). In doubt, a unit is planned whole.
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 from functools import partial
 from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of, show
 from pyengine._workflows.configuration.cut import Cut
 from pyengine._workflows.configuration.remote_states import remote_states
-from pyengine._workflows.configuration.units import is_keyed, unit_instance, unit_of
+from pyengine._workflows.configuration.units import is_keyed, no_instance, unit_instance, unit_of
 from pyengine._workflows.planning.changed.causes import Causes
 from pyengine._workflows.planning.changed.outline import Outline
 from pyengine._workflows.planning.changed.readings import Readings
 from pyengine._workflows.planning.changed.reasons import Reason
 from pyengine._workflows.planning.changed.receipts import Receipts
 from pyengine._workflows.planning.concurrency.locking import find_keyed_data
+from pyengine._workflows.planning.keys.closure import KeyClosure, Needs
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import Round
 from pyengine._workflows.terraform.plan import PlannedChange
@@ -38,6 +39,7 @@ class InstanceChoice:
         root: RootModule,
         receipts: Receipts,
         outline: Outline,
+        keys: KeyClosure,
         probe: Round,
         causes: Causes,
         reviewed: Collection[str],
@@ -46,6 +48,7 @@ class InstanceChoice:
         assert probe.cut is not None
         self._root, self._receipts, self._causes = root, receipts, causes
         self._unit_of = partial(unit_of, root.configuration)
+        self._keys, self._outline, self._probed = keys, outline, probe.cut.keep
         self.probe = probe
         # The units that are planned in part, each with its targets. One without any is left out.
         self.chosen: dict[Node, set[str]] = {}
@@ -57,7 +60,11 @@ class InstanceChoice:
         self._shared = {self._unit_of(node_of(each)) for each in outline.applying_instances}
         self._sizes: dict[Node, int] = {}
         planned = {*causes, *(change.node for change in probe.plan.managed)}
-        for node in planned:
+        # The units that are in the plan only because others refer to them by key.
+        self._only_read = keys.read_by_key(node for node in planned if node.is_object)
+        self._only_read -= set(map(self._unit_of, planned))
+        read = (node for node in self._probed if self._unit_of(node) in self._only_read)
+        for node in planned.union(read):
             unit = self._unit_of(node)
             is_candidate = outline.is_large(node) or unit in self._shared
             if is_candidate and node in root.configuration and is_keyed(root.configuration, node):
@@ -69,8 +76,9 @@ class InstanceChoice:
         self._exclude_edited()
         self._exclude_special()
         self._add_targets(reviewed)
-        self._exclude_dependencies(probe.plan.managed)
+        self._add_dependencies(probe.plan.managed)
         self._exclude_for_outputs()
+        self._add_reads_of_unchanged()
 
     def scope(self) -> frozenset[Node]:
         """Return the blocks of the final plan. The probe has shown that no other one changes."""
@@ -99,10 +107,13 @@ class InstanceChoice:
         return self._unit_of(node) in self.chosen
 
     def revise(self, last: Round) -> bool:
-        """Plan the dependencies of changes that only the refresh has shown whole. Return if any."""
-        count = len(self.chosen)
-        self._exclude_dependencies([*self.probe.plan.managed, *last.plan.managed])
-        return len(self.chosen) < count
+        """Plan the dependencies of changes that only the refresh has shown. Return if any."""
+        probed = {(change.address, change.actions) for change in self.probe.plan.managed}
+        if all((change.address, change.actions) in probed for change in last.plan.managed):
+            return False
+        before = {unit: set(targets) for unit, targets in self.chosen.items()}
+        self._add_dependencies([*self.probe.plan.managed, *last.plan.managed])
+        return self.chosen != before
 
     def give_up(self, reason: str) -> None:
         """Plan all units whole."""
@@ -112,7 +123,8 @@ class InstanceChoice:
         """Return a line for each large unit."""
         lines = {unit: f"all instances, because {why}" for unit, why in self.whole.items()}
         for unit, targets in self.chosen.items():
-            lines[unit] = f"{len(targets)} of its instances, which change or must be read"
+            count = len(targets - {no_instance(unit)})
+            lines[unit] = f"{count} of its instances, which change or must be read"
         return [f"  {show(unit)}: refreshed {line}" for unit, line in sorted(lines.items())]
 
     def _exclude(self, units: Iterable[Node], reason: str) -> None:
@@ -169,8 +181,8 @@ class InstanceChoice:
         self._exclude(map(self._unit_of, always_planned), "it is always planned")
         self._exclude(map(self._unit_of, self.probe.outdated), "its stored settings change")
 
-    def _exclude_dependencies(self, changes: Iterable[PlannedChange]) -> None:
-        """Plan whole the units that another unit's change depends on.
+    def _add_dependencies(self, changes: Sequence[PlannedChange]) -> None:
+        """Plan the instances that another unit's change reads by key, or else their whole unit.
 
         A keyed target also narrows a dependency, so the change could read an unrefreshed object.
         New entries of one data file are the exception: they usually read only one another. But
@@ -184,11 +196,59 @@ class InstanceChoice:
                 blocks[unit].add(change.node)
         creating = {unit for unit in actions if actions[unit] == {("create",)}}
 
+        needs = self._find_needs([change.address for change in changes if not change.is_removal])
         for unit, nodes in blocks.items():
-            needed = set(map(self._unit_of, self._root.configuration.closure(nodes))) - {unit}
-            if unit in creating:
-                needed -= creating - set(map(self._unit_of, find_keyed_data(self._root, nodes)))
-            self._exclude(needed, f"a change of {show(unit)} depends on it")
+            needed = set(map(self._unit_of, self._root.configuration.closure(nodes)))
+            with_data = set(map(self._unit_of, find_keyed_data(self._root, nodes)))
+            by_key = self._keys.read_by_key(nodes) - with_data
+            for other in needed & self.chosen.keys():
+                are_both_new = {unit, other} <= creating and other not in with_data
+                if other in by_key and other not in needs.reasons:
+                    self._add_instances(other, needs.instances.get(other, set()))
+                elif other != unit and not are_both_new:
+                    cause = f": {needs.reasons[other]}" if other in needs.reasons else ""
+                    self._exclude([other], f"a change of {show(unit)} depends on it{cause}")
+
+    def _add_reads_of_unchanged(self) -> None:
+        """Plan the keys that the unchanged objects of the final plan read.
+
+        Their drift can still change a reader, and `replace_triggered_by` fails without them.
+        """
+        blocks = {node for node in self._root.configuration.closure(self.scope()) if node.is_object}
+        units = set(map(self._unit_of, blocks)) & self.chosen.keys()
+        by_key = self._keys.read_by_key(blocks) & units
+        needs = self._find_needs(self._planned_objects(blocks)) if by_key else Needs()
+        for unit in units:
+            outside = {node for node in blocks if self._unit_of(node) != unit}
+            is_narrow = unit in by_key and unit not in needs.reasons
+            if is_narrow and unit not in map(self._unit_of, find_keyed_data(self._root, outside)):
+                self._add_instances(unit, needs.instances.get(unit, set()) - self._locked)
+            elif unit in self._only_read:
+                self._exclude([unit], needs.reasons.get(unit, "a planned block depends on it"))
+
+    def _planned_objects(self, blocks: set[Node]) -> set[str]:
+        """Return what the final plan evaluates in some blocks: instances, or large blocks whole."""
+        found = {show(node) for node in blocks if node.kind == "data" and not self.is_partial(node)}
+        removed = {change.address for change in self.probe.plan.managed if change.is_removal}
+        for address in self.probe.plan.instances - removed:
+            node = node_of(address)
+            if node not in blocks:
+                continue
+            targets = self.chosen.get(self._unit_of(node))
+            if targets is None:
+                found.add(show(node) if self._outline.is_large(node) else address)
+            elif unit_instance(address) in targets:
+                found.add(address)
+        return found
+
+    def _find_needs(self, objects: Collection[str]) -> Needs:
+        return self._keys.find(objects, self.chosen.keys(), self._probed)
+
+    def _add_instances(self, unit: Node, instances: set[str]) -> None:
+        # The unit must keep a target, even if -skip-reverts takes all real ones away.
+        self.chosen[unit] |= {*instances, no_instance(unit)}
+        if len(self.chosen[unit]) > _MOST_TARGETS:
+            self._exclude([unit], "so many of them change or must be read")
 
     def _exclude_for_outputs(self) -> None:
         """Keep the targets from dropping or falsifying a change of an output."""

@@ -17,6 +17,7 @@ from pyengine._workflows.planning.changed.causes import Causes
 from pyengine._workflows.planning.changed.instances import InstanceChoice
 from pyengine._workflows.planning.changed.outline import Outline
 from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
+from pyengine._workflows.planning.concurrency.locking import Reservation
 from pyengine._workflows.planning.concurrency.reverts.messages import advise_against
 from pyengine._workflows.planning.concurrency.reverts.search import (
     Revert,
@@ -48,6 +49,8 @@ class ChangedResult(Protocol):
     refreshes: bool
     # Why each block is in the scope.
     causes: Causes
+    # What the apply would lock.
+    reservation: Reservation | None
 
     @property
     def choice(self) -> InstanceChoice | None:
@@ -75,6 +78,9 @@ def notices(changed: ChangedResult, last: Round, request: Request) -> Iterator[s
     if explain and last.cut:
         yield from map(RoutineNotice, _explain(changed, last.cut.keep))
         yield from map(RoutineNotice, changed.choice.explain() if changed.choice else ())
+        whole = changed.reservation.reasons if changed.reservation else {}
+        for node, why in sorted(whole.items()):
+            yield RoutineNotice(f"  {show(node)}: an apply locks all instances, because {why}")
     share = f"{planned + len(deleted)} of {len(objects) + len(deleted)} blocks"
     kind = "scoped plan" if last.cut else "unscoped plan"
     yield RoutineNotice(f"{root.binary.name} planned {share} ({last.lane if explain else kind})")

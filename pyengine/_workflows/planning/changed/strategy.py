@@ -23,6 +23,7 @@ import msgspec
 from pyengine._workflows.configuration.addresses import Node, addresses, node_of, parse_target
 from pyengine._workflows.configuration.cut import Cut, Scope, cut
 from pyengine._workflows.configuration.items import FallbackError
+from pyengine._workflows.configuration.units import unit_of
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.changed import downstream, report
 from pyengine._workflows.planning.changed.affected import find_affected
@@ -41,10 +42,13 @@ from pyengine._workflows.planning.changed.storing import (
     find_refreshed_to_store,
 )
 from pyengine._workflows.planning.changed.surprises import find_surprise
+from pyengine._workflows.planning.concurrency.key_reads import narrow_to_keys
 from pyengine._workflows.planning.concurrency.locking import Locking, Reservation, find_reservation
 from pyengine._workflows.planning.concurrency.reverts.search import Revert
 from pyengine._workflows.planning.guards import accounts
 from pyengine._workflows.planning.guards.verdict import Guard, Objection
+from pyengine._workflows.planning.keys.closure import KeyClosure
+from pyengine._workflows.planning.keys.table import Table
 from pyengine._workflows.planning.orphans import Orphans
 from pyengine._workflows.planning.request import FULL_BY_CHOICE, Request
 from pyengine._workflows.planning.root_module import RootModule
@@ -98,7 +102,10 @@ class ChangedScope:
         self._receipts = (
             None if self._full_plan_reason else Receipts(root, variables, refreshes=self.refreshes)
         )
+        # What the apply of the last round would lock, if that round had a cut.
+        self.reservation: Reservation | None = None
         if self._receipts:
+            self._keys = KeyClosure(root, Table(root, self.flags), self._receipts.fingerprints)
             self._choose(self._receipts)
 
     def _choose(self, receipts: Receipts) -> None:
@@ -132,8 +139,14 @@ class ChangedScope:
         """Find the changes first, if a refresh of the scope would be costly or meet a lock."""
         if self._probing.phase is Phase.UNDECIDED:
             has_large = any(map(self.outline.is_large, self.causes.keys() & receipts.digests))
-            if has_large or self._locked.has_waiting(self.causes):
+            if has_large or self._locked.has_waiting(self.causes) or self._reads_large_by_key():
                 self._probing.start()
+
+    def _reads_large_by_key(self) -> bool:
+        large = list(filter(self.outline.is_large, map(node_of, self.outline.instances)))
+        blocks = (node for node in self.causes if node.is_object)
+        by_key = self._keys.read_by_key(blocks) if large else set()
+        return any(unit_of(self.root.configuration, node) in by_key for node in large)
 
     def _cheap_dependents(self, start: Collection[Node]) -> list[Node]:
         """Return the dependents that cost less to plan now than a further round would."""
@@ -185,6 +198,11 @@ class ChangedScope:
         """Return the instances that the probes have chosen, if there were any."""
         return self._probing.choice
 
+    @property
+    def probed_no(self) -> int | None:
+        """Return the version before the probe, if the final plan leaves out instances."""
+        return self._seen_no if self._probing.partial_choice else None
+
     def drop_precautions(self) -> bool:
         """Plan only the dependents that a round shows to be affected, from now on."""
         self._takes_precautions = False
@@ -231,7 +249,7 @@ class ChangedScope:
             if is_wider or self.outline.outputs != before.outputs:
                 return True
 
-        reservation = self._find_reservation(receipts, last, chosen)
+        self.reservation = reservation = self._find_reservation(receipts, last, chosen)
         if self._locking.must_wait(last, reservation):
             self._prepare_to_wait()
             return True
@@ -255,7 +273,13 @@ class ChangedScope:
         self._add(changing, PlanCause(Reason.NEEDED))
         self._locked.remove_unchanged(self.causes, changing)
         choice = InstanceChoice(
-            self.root, receipts, self.outline, probe, self.causes, self._request.reviewed
+            self.root,
+            receipts,
+            self.outline,
+            self._keys,
+            probe,
+            self.causes,
+            self._request.reviewed,
         )
         self._probing.choose(choice)
 
@@ -380,9 +404,14 @@ class ChangedScope:
         if self._request.is_recursive and not last.needs_apply:
             return Reservation.whole(chosen)  # its result counts for all of the root module
         if last.options.is_probe or not self.refreshes:
-            return find_reservation(self.root, self.orphans, last)
-        drifted, whole = find_refreshed_to_store(receipts, last, self.drift_to_store(last))
-        return find_reservation(self.root, self.orphans, last, drifted, whole)
+            found = find_reservation(self.root, self.orphans, last)
+        else:
+            drifted, whole = find_refreshed_to_store(receipts, last, self.drift_to_store(last))
+            found = find_reservation(self.root, self.orphans, last, drifted, whole)
+        # Otherwise no lock depends on the keys, which take a run of Terraform.
+        if self._request.will_apply or self._request.explain or self.outline.applying:
+            return narrow_to_keys(self.root.configuration, self._keys, last, found)
+        return found
 
     def _narrow(self, last: Round, chosen: Cut, reservation: Reservation) -> bool:
         """Let the apply lock only what it needs. Return False if the plan is stale."""

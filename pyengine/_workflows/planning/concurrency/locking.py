@@ -2,8 +2,8 @@
 
 An apply locks the slice that its plan has seen. The plan needed every block of the cut
 configuration, but many of them turn out not to change. So the apply reserves for writing only the
-instances that it must store, and for reading only their dependencies. Dependencies have no keys,
-and are reserved as whole blocks, except inside the instance of a module (module_reads.py).
+instances that it must store, and for reading only their dependencies. Those are whole blocks,
+except inside the instance of a module (module_reads.py), and where keys are known (key_reads.py).
 
 A plan of keyed blocks cannot know beforehand which instances it needs, so it takes no lock. If it
 turns out to need one that another run holds, the strategy plans again with a lock, which waits or
@@ -42,8 +42,12 @@ class Reservation:
     # For some of those blocks, the only instances that it writes.
     instances: dict[Node, set[str]]
     reads: set[Node]
-    # For some of those blocks, their addresses in the only module instances that read them.
-    module_reads: dict[Node, set[str]] = field(default_factory=dict)
+    # For some of those blocks, their addresses in the only instances that are read.
+    read_instances: dict[Node, set[str]] = field(default_factory=dict)
+    # The edges with which the server checks those that are read by key.
+    edges: Sequence[object] = ()
+    # Why other keyed dependencies are locked whole.
+    reasons: dict[Node, str] = field(default_factory=dict)
 
     @classmethod
     def whole(cls, cut: Cut) -> Self:
@@ -56,14 +60,14 @@ class Reservation:
         return sorted([*addresses(self.writes - self.instances.keys()), *keyed])
 
     def read_addresses(self) -> list[str]:
-        """Return the dependencies in single module instances, and the other blocks.
+        """Return the dependencies in single instances, and the other blocks.
 
         The former may be written, too. The server locks a stored dependency whole if it is missing.
         """
-        keyed = [address for block in self.module_reads.values() for address in block]
+        keyed = [address for block in self.read_instances.values() for address in block]
         if len(keyed) > _MOST_INSTANCES:
             return addresses(self.reads)
-        return sorted([*addresses(self.reads - self.module_reads.keys()), *keyed])
+        return sorted([*addresses(self.reads - self.read_instances.keys()), *keyed])
 
 
 def find_reservation(
@@ -89,7 +93,7 @@ def find_reservation(
         instances.setdefault(node_of(address), set()).add(address)
     writes = root.statements.connected([*instances, *whole, *last.outdated])
     unkeyed = {*whole, *last.outdated, *moved, *lost}
-    unkeyed.update(node_of(address) for address in stored if not _has_plain_key(address))
+    unkeyed.update(node_of(address) for address in stored if not has_plain_key(address))
     unkeyed.update(node for node in instances if len(instances[node]) > _MOST_INSTANCES)
 
     blocks = [node for node in writes if node in configuration and not is_root_output(node)]
@@ -133,7 +137,8 @@ def find_keyed_data(root: RootModule, readers: set[Node]) -> set[Node]:
     }
 
 
-def _has_plain_key(address: str) -> bool:
+def has_plain_key(address: str) -> bool:
+    """Return whether an address is that of a resource instance, as the server spells it."""
     return "[" in address and not _ESCAPED_KEY.search(address) and node_of(address).kind != "data"
 
 
@@ -189,6 +194,9 @@ class Locking:
             reads = addresses(reservation.reads - reservation.writes)
         if not writes:
             return True  # there is nothing to apply, and a slice needs an address
+        edges = {"edges": reservation.edges} if reservation.edges else {}
         return bool(
-            self._root.state.call("narrow_slice", slice=last.run.name, writes=writes, reads=reads)
+            self._root.state.call(
+                "narrow_slice", slice=last.run.name, writes=writes, reads=reads, **edges
+            )
         )

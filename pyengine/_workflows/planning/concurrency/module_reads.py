@@ -35,7 +35,7 @@ def find_module_reads(
     """
     by_module = defaultdict(list)
     for node in reads:
-        if node.kind == "resource" and (module := _innermost_keyed_module(configuration, node)):
+        if node.kind == "resource" and (module := innermost_keyed_module(configuration, node)):
             by_module[module].append(node)
 
     found = {}
@@ -53,6 +53,7 @@ def find_module_reads(
     return found
 
 
-def _innermost_keyed_module(configuration: Configuration, node: Node) -> Node | None:
+def innermost_keyed_module(configuration: Configuration, node: Node) -> Node | None:
+    """Return the nearest module around a block that has `count` or `for_each`."""
     keyed = [name for name in enclosing(node.module) if configuration.repetition(parent(name))]
     return Node(keyed[-1]) if keyed else None

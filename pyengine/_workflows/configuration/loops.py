@@ -1,0 +1,234 @@
+"""Find out from the text which blocks an item reads only by key. Nothing is evaluated here.
+
+A *reader* is a unit (units.py), or any other item outside the keyed modules, such as a local value.
+A keyed module is one reader, together with its call and that call's arguments. A *reference by key*
+has the form `x.y[KEY]` or `lookup(x.y, KEY, ...)`, where `x.y` has `for_each`.
+"""
+
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from functools import cache
+from pathlib import Path
+from typing import Final
+
+from pyengine._workflows.configuration.addresses import Node, parent, show
+from pyengine._workflows.configuration.expressions import IMPURE_CALL, reference_at
+from pyengine._workflows.configuration.graph import Configuration
+from pyengine._workflows.configuration.items import Reference
+from pyengine._workflows.configuration.syntax import NativeElement, NativeFile
+from pyengine._workflows.configuration.units import unit_of
+
+_CALL_PARTS: Final = ("module", "argument", "passed")
+# The names that mean the same wherever a key stands in its block, unless the block binds them.
+_FREE_NAME: Final = re.compile(rb"(each|local|var|path|terraform)\s*\.")
+_BINDS_FREE_NAME: Final = re.compile(
+    rb'(\bfor\s+([\w-]+\s*,\s*)?|\bdynamic\s+"?|\biterator\s*=\s*)'
+    rb"(each|local|var|path|terraform)(?![\w-])"
+)
+
+
+@dataclass
+class Reader:
+    """What one reader refers to."""
+
+    # The readers that it reads only by key, each with the expressions of those keys.
+    by_key: dict[Node, set[str]] = field(default_factory=dict)
+    # Those of them that it passes to `lookup`.
+    looked_up: set[Node] = field(default_factory=set)
+    # The other keyed units that it refers to, each with the reason.
+    whole: dict[Node, str] = field(default_factory=dict)
+    # The expression of its `for_each`, if that can be evaluated without a provider.
+    for_each: str | None = None
+    # The items that this expression and the keys refer to.
+    inputs: set[Node] = field(default_factory=set)
+    # Why none of them can be evaluated, as the rest of a sentence about the reader.
+    obstacle: str | None = None
+
+
+class Loops:
+    """The readers of a configuration. Each is parsed on first use."""
+
+    def __init__(self, configuration: Configuration) -> None:
+        self._configuration = configuration
+        self.reader_of = cache(self._find_reader)
+        self.needs = cache(self._find_needs)
+        self.describe = cache(self._describe)
+        self._parse = cache(NativeFile)
+
+    def members(self, reader: Node) -> list[Node]:
+        """Return the items of a reader."""
+        if reader.key:
+            return [reader]
+        call = parent(reader.module)
+        keys = self._configuration.module(call.module).keys(*_CALL_PARTS)
+        parts = [Node(call.module, key) for key in keys]
+        inside = self._configuration.nodes(below=reader.module)
+        return [*(part for part in parts if part.call == call), *inside]
+
+    def closure(self, nodes: Iterable[Node]) -> set[Node]:
+        """Return the readers of some items, and all readers that they depend on."""
+        found = {reader for reader in map(self.reader_of, nodes) if reader in self._configuration}
+        todo = list(found)
+        while todo:
+            new = self.needs(todo.pop()) - found
+            found |= new
+            todo += new
+        return found
+
+    def repetition(self, reader: Node) -> str:
+        """Return "count" or "for_each" for a keyed resource or module, and otherwise ""."""
+        block = block_of(reader)
+        if block.kind not in ("resource", "module") or block not in self._configuration:
+            return ""
+        return self._configuration.repetition(block)
+
+    def keyed_needs(self, reader: Node) -> list[Node]:
+        """Return the keyed resources and modules that a reader refers to."""
+        return sorted(filter(self.repetition, self.needs(reader)))
+
+    def by_key(self, reader: Node) -> dict[Node, set[str]]:
+        """Return `Reader.by_key`, without parsing a reader that refers to no keyed unit."""
+        return self.describe(reader).by_key if self.keyed_needs(reader) else {}
+
+    def element(self, reader: Node) -> tuple[NativeFile, NativeElement]:
+        """Return the parsed file and the block of a unit that has no obstacle."""
+        block = block_of(reader)
+        file, start = self._file_of(block), self._configuration.items(block)[0].start
+        return file, next(element for element in file.elements() if element.start == start)
+
+    def _find_reader(self, node: Node) -> Node:
+        configuration = self._configuration
+        unit = unit_of(configuration, node)
+        if unit.kind in _CALL_PARTS and configuration.repetition(unit.call):
+            return Node(unit.called_module)
+        return unit
+
+    def _find_needs(self, reader: Node) -> set[Node]:
+        """Return the direct dependencies. A module needs itself if its call reads its outputs."""
+        found = set()
+        for member in self.members(reader):
+            is_in_call = not reader.key and member.module == block_of(reader).module
+            for dependency, _ in self._configuration.edges(member):
+                if is_in_call or self.reader_of(dependency) != reader:
+                    found.add(self.reader_of(dependency))
+        return found
+
+    def _describe(self, reader: Node) -> Reader:
+        block = block_of(reader)
+        found = Reader(obstacle=self._find_obstacle(reader))
+        if block.module:
+            found.inputs.add(parent(block.module))
+        if not found.obstacle:
+            self._add_for_each(reader, found)
+        self._add_waits(reader, found)
+        if not found.obstacle:
+            self._add_references(reader, found)
+
+        for unit in self.keyed_needs(reader):
+            if self.repetition(unit) == "count":
+                found.whole[unit] = f"it has count, and {show(reader)} refers to it"
+            elif unit not in found.by_key:
+                reason = f"{show(reader)} refers to it, and {found.obstacle or 'has no key'}"
+                found.whole.setdefault(unit, reason)
+            if unit in found.whole:
+                found.by_key.pop(unit, None)
+        return found
+
+    def _find_obstacle(self, reader: Node) -> str | None:
+        configuration, block = self._configuration, block_of(reader)
+        if reader.key and reader.kind not in ("resource", "local", "argument", "output"):
+            return "is neither a resource nor a module call with for_each"
+        if self.repetition(reader) == "count":
+            return "has count"
+        item, *overrides = configuration.items(block)
+        if overrides or configuration.module(block.module).files_of(block.key)[0].is_json:
+            return "is in a JSON file or has an override"
+        if _BINDS_FREE_NAME.search(self._file_of(block).text, item.start, item.end):
+            return "has an iterator with a reserved name, such as each"
+        if block.module and (cause := self._find_unknown([parent(block.module)])):
+            return f"is in a module that depends on {cause}"
+        return item.fact("uncuttable")
+
+    def _add_for_each(self, reader: Node, found: Reader) -> None:
+        if not self.repetition(reader):
+            return
+        _, element = self.element(reader)
+        argument = next(member for member in element.members() if member.name == "for_each")
+        inputs = self._resolve(reader, [*argument.references(), *argument.guesses()])
+        if cause := self._find_unknown(inputs, argument.text()):
+            found.obstacle = f"has a for_each that depends on {cause}"
+        else:
+            found.for_each = argument.expression
+            found.inputs.update(inputs)
+
+    def _add_waits(self, reader: Node, found: Reader) -> None:
+        for item in self._configuration.items(block_of(reader)):
+            for unit in map(self.reader_of, self._resolve(reader, item.waits_for)):
+                if self.repetition(unit):
+                    found.whole[unit] = f"{show(reader)} has it in depends_on"
+
+    def _add_references(self, reader: Node, found: Reader) -> None:
+        """Sort each reference to a keyed unit into `by_key` or `whole`."""
+        block = block_of(reader)
+        file, item = self._file_of(block), self._configuration.items(block)[0]
+        for start in file.starts_between(item.start, item.end, guesses=True):
+            named = self._resolve(reader, [reference_at(file.text, start)])
+            if not named or not self.repetition(unit := self.reader_of(named[0])):
+                continue
+            looked_up = file.lookup_key_at(start)
+            key = looked_up or file.index_key_at(start)
+            problem = self._add_key(reader, found, unit, key) if key else "without a key"
+            if problem:
+                place = self._locate(block, start)
+                found.whole.setdefault(unit, f"{show(reader)} refers to it {problem} ({place})")
+            elif looked_up:
+                found.looked_up.add(unit)
+
+    def _add_key(self, reader: Node, found: Reader, unit: Node, key: tuple[int, int]) -> str | None:
+        """Add the key in a range of the reader's file, or return why it cannot be evaluated."""
+        file = self._file_of(block_of(reader))
+        text, starts = file.text[slice(*key)], file.starts_between(*key)
+        inputs = self._resolve(reader, (reference_at(file.text, start) for start in starts))
+        if cause := self._find_unknown(inputs, text):
+            return f"with a key that depends on {cause}"
+        if not all(_FREE_NAME.match(file.text, start) for start in starts):
+            return "with a key from a for expression, a dynamic block or a module"
+        found.by_key.setdefault(unit, set()).add(text.decode(errors="replace"))
+        found.inputs.update(inputs)
+        return None
+
+    def _find_unknown(self, inputs: Iterable[Node], expression: bytes = b"") -> str | None:
+        """Name a dependency of an expression that needs a provider, or varies between plans."""
+        if call := IMPURE_CALL.search(expression):
+            return f"{call[1].decode()}()"
+        for node in sorted(self._configuration.closure(inputs)):
+            if node.is_object or node.kind == "ephemeral":
+                return show(node)
+            for item in self._configuration.items(node):
+                if item.impure_calls:
+                    return f"{item.impure_calls[0]}()"
+        return None
+
+    def _resolve(self, reader: Node, references: Iterable[Reference | None]) -> list[Node]:
+        module = block_of(reader).module
+        return [
+            node
+            for reference in filter(None, references)
+            for node, _ in self._configuration.resolve(module, reference)
+        ]
+
+    def _file_of(self, block: Node) -> NativeFile:
+        directory = self._configuration.module(block.module)
+        return self._parse(directory.sources[directory.files_of(block.key)[0].name])
+
+    def _locate(self, block: Node, offset: int) -> str:
+        directory = self._configuration.module(block.module)
+        name = directory.files_of(block.key)[0].name
+        line = directory.sources[name].count(b"\n", 0, offset) + 1
+        return f"{Path(self._configuration.module_path(block.module), name)}:{line}"
+
+
+def block_of(reader: Node) -> Node:
+    """Return the item with a reader's `for_each`. For a module, that is its call."""
+    return reader if reader.key else parent(reader.module)

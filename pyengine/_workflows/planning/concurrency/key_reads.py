@@ -1,0 +1,45 @@
+"""Reduce the read locks of an apply with `-changed` to the keys that its objects read."""
+
+from dataclasses import replace
+
+from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of, show
+from pyengine._workflows.configuration.graph import Configuration
+from pyengine._workflows.configuration.units import is_keyed, no_instance, unit_of
+from pyengine._workflows.planning.concurrency.locking import Reservation
+from pyengine._workflows.planning.concurrency.module_reads import innermost_keyed_module
+from pyengine._workflows.planning.keys.closure import KeyClosure
+from pyengine._workflows.planning.rounds import Round
+
+
+def narrow_to_keys(
+    configuration: Configuration, keys: KeyClosure, last: Round, reservation: Reservation
+) -> Reservation:
+    """Return a reservation with fewer read locks, and the reason for each that stays whole."""
+    assert last.cut is not None
+    whole = reservation.reads - reservation.read_instances.keys()
+    units = {node: unit_of(configuration, node) for node in whole if is_keyed(configuration, node)}
+    written = [
+        each for each in reservation.written_addresses() if not is_root_output(node_of(each))
+    ]
+    removed = [change.address for change in last.plan.managed if change.is_removal]
+    needs = keys.find(written, set(units.values()), last.cut.keep, removed)
+
+    narrowed: dict[Node, set[str]] = {}
+    reasons: dict[Node, str] = {}
+    for node, unit in units.items():
+        if reason := needs.reasons.get(unit):
+            reasons[unit] = reason
+        elif reason := needs.reasons.get(node):
+            reasons[node] = reason
+        elif (inner := innermost_keyed_module(configuration, node)) and inner != unit:
+            reasons[inner] = "it has count or for_each inside another such module"
+        elif unit in needs.instances:
+            inner_address = show(node).removeprefix(show(unit))
+            instances = needs.instances[unit] or {no_instance(unit)}
+            narrowed[node] = {instance + inner_address for instance in instances}
+    return replace(
+        reservation,
+        read_instances=reservation.read_instances | narrowed,
+        edges=needs.edges,
+        reasons=reasons,
+    )

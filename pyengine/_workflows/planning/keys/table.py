@@ -1,0 +1,168 @@
+"""Let Terraform evaluate expressions for each entry of a `for_each`, in a plan without providers.
+
+Each expression is a *column* of the table. It becomes a `terraform_data` resource in a copy of the
+configuration that has only variables and local values. Unlike an output, a resource can stand in
+any module, and its plan has the sensitive marks. The values stay in this process.
+"""
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from pyengine._workflows.configuration.addresses import Node, show
+from pyengine._workflows.configuration.cut import Scope, cut
+from pyengine._workflows.configuration.items import FallbackError
+from pyengine._workflows.configuration.loops import Loops, block_of
+from pyengine._workflows.planning import scratch_checks
+from pyengine._workflows.planning.keys.cells import Cell, has_unknown, read_cells
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.round_options import RoundOptions
+from pyengine._workflows.planning.rounds import PlanFailedError, scratch_workplace
+from pyengine._workflows.terraform.plan_file import UNREADABLE
+
+# Terraform escapes these in an address, and kl does not predict how.
+_NEEDS_ESCAPE: Final = re.compile(r'["\\]|[$%]\{')
+# If a key fails, as in the unused branch of a conditional, its reference reads no instance.
+_KEY: Final = "try(tostring(%s\n), null)"
+_RESOURCE: Final = """
+resource "terraform_data" "%s" {
+  triggers_replace = { for kl_key, kl_value in (%s
+  ) : kl_key => [for each in [{ key = kl_key, value = kl_value }] : %s][0] }
+}
+"""
+
+
+class _Column(NamedTuple):
+    module: str
+    for_each: str
+    expression: str
+
+
+# The table is trusted only if these known entries come back unchanged.
+_CONTROL: Final = _Column(
+    "",
+    """{
+      set     = toset(["a"])
+      tuple   = [1.5, true, tostring(null)]
+      nested  = { list = ["a", sensitive("b")], open = "c" }
+      key     = try(tostring(sensitive(1)), null)
+      unknown = try(tostring(timestamp()), null)
+    }""",
+    "each.value",
+)
+_CONTROL_CELLS: Final = {
+    "set": Cell(["a"], ["set", "string"], []),
+    "tuple": Cell([1.5, True, None], ["tuple", ["number", "bool", "string"]], []),
+    "nested": Cell(
+        {"list": ["a", "b"], "open": "c"},
+        ["object", {"list": ["tuple", ["string", "string"]], "open": "string"}],
+        [["list", "1"]],
+    ),
+    "key": Cell("1", "string", [[]]),
+}
+
+
+class Table:
+    """The evaluated columns of one root module."""
+
+    def __init__(self, root: RootModule, flags: Sequence[str]) -> None:
+        """`flags` are those of the plan, of which the variables count."""
+        self._root = root
+        self._flags = [flag for flag in flags if flag.startswith("-var")]
+        self.loops = Loops(root.configuration)
+        # The cells by key, or None after a failure.
+        self._columns: dict[_Column, dict[str, Cell] | None] = {}
+
+    def evaluate(self, readers: Iterable[Node]) -> None:
+        """Evaluate the keys of some readers in one run, unless an earlier run has them."""
+        columns: dict[_Column, Node] = {}
+        for reader in sorted(readers):
+            for keys in self.loops.by_key(reader).values():
+                columns |= {self._column(reader, _KEY % key): reader for key in keys}
+        new = {column: reader for column, reader in columns.items() if column not in self._columns}
+        if not new:
+            return
+
+        self._columns |= dict.fromkeys(new)
+        # The real plan reports any error of the configuration.
+        with suppress(FallbackError, PlanFailedError):
+            self._columns |= self._plan(new)
+        if self._root.binary.interrupts:
+            raise KeyboardInterrupt
+
+    def reads(self, reader: Node, unit: Node) -> dict[str, set[str]] | None:
+        """Return the instances of a unit that each instance of a reader reads, if that is known.
+
+        A key that is sensitive, unknown or needs escaping gives the address of the whole unit.
+        """
+        expressions = self.loops.by_key(reader).get(unit)
+        if not expressions:
+            return None
+        found: dict[str, set[str]] = {}
+        for expression in expressions:
+            cells = self._cells(reader, _KEY % expression)
+            if cells is None:
+                return None
+            for address, key in cells.items():
+                instances = found.setdefault(address, set())
+                if key.marks or has_unknown(key.value):
+                    instances.add(show(unit))
+                elif key.value is not None:
+                    instances.add(_address(unit, key.value))
+        return found
+
+    def _cells(self, reader: Node, expression: str) -> dict[str, Cell] | None:
+        """Return a column by the addresses of the reader's instances, except escaped ones."""
+        cells = self._columns.get(self._column(reader, expression))
+        if cells is None:
+            return None
+        if not self.loops.repetition(reader):
+            return {show(reader): cells["only"]}
+        return {_address(reader, key): cell for key, cell in cells.items() if _is_plain(key)}
+
+    def _column(self, reader: Node, expression: str) -> _Column:
+        for_each = self.loops.describe(reader).for_each or "{ only = null }"
+        return _Column(block_of(reader).module, for_each, expression)
+
+    def _plan(self, columns: Mapping[_Column, Node]) -> dict[_Column, dict[str, Cell]]:
+        """Run Terraform for some columns, each of which comes with one of its readers."""
+        root = self._root
+        inputs = (self.loops.describe(reader).inputs for reader in columns.values())
+        chosen = cut(root.configuration, root.statements, Scope(frozenset().union(*inputs)))
+        if any(node.is_object for node in chosen.keep):
+            raise FallbackError("the validation of a variable reads an object")
+
+        named = {f"kl_{number}": column for number, column in enumerate([_CONTROL, *columns])}
+        flags = [*self._flags, "-lock=false", "-json"]  # with -json, Terraform renders no values
+        options = RoundOptions(takes_lock=False, has_providers=False)
+        with scratch_workplace(root, chosen, set(), flags, options) as (workplace, scratch):
+            try:
+                scratch_checks.before_plan(root.configuration, chosen, scratch, flags)
+                for name, (module, for_each, expression) in named.items():
+                    scratch.append(module, _RESOURCE % (name, for_each, expression))
+                workplace.plan()
+                found = _read_checked(workplace.run.plan, named)
+            finally:
+                root.runs.end(workplace.run)
+        return found
+
+
+def _read_checked(plan: Path, named: Mapping[str, _Column]) -> dict[_Column, dict[str, Cell]]:
+    """Return the columns in a plan file, or none if kl misreads its format."""
+    try:
+        found = {named[name]: cells for name, cells in read_cells(plan).items()}
+        control = found.pop(_CONTROL)
+        unknown = control.pop("unknown")
+    except UNREADABLE:
+        return {}
+    return found if control == _CONTROL_CELLS and has_unknown(unknown.value) else {}
+
+
+def _address(unit: Node, key: str) -> str:
+    return f'{show(unit)}["{key}"]' if _is_plain(key) else show(unit)
+
+
+def _is_plain(key: str) -> bool:
+    return key.isprintable() and not _NEEDS_ESCAPE.search(key)

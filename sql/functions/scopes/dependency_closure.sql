@@ -1,0 +1,180 @@
+-- Terraform stores dependencies without keys, so the state cannot say which repository a grant
+-- reads. The client therefore sends the edges of its configuration, with the keys that Terraform
+-- has evaluated. For example, t.grant["a"] reads t.repo["x"], and every repository reads t.org:
+--
+--     [{"reader": "t.grant", "dependency": "t.repo",
+--       "keys": {"t.grant[\"a\"]": ["t.repo[\"x\"]"]}},
+--      {"reader": "t.repo", "dependency": "t.org"}]
+--
+-- The edges are checked against the state: if an object has a stored dependency to which no path
+-- leads from that object, the whole block is needed.
+
+create or replace function kl.dependency_closure(p_state text, p_objects text[], p_edges jsonb)
+returns table (address text, instances text[], needed_by text)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_state_id constant uuid := (kl_internal.find_state(p_state, 'state:read')).id;
+begin
+    return query select * from kl_internal.follow_edges(v_state_id, p_objects, p_edges);
+end;
+$$;
+
+comment on function kl.dependency_closure(text, text[], jsonb) is
+'List the blocks that some objects depend on, directly or indirectly, with the instances they read.
+
+p_objects: the addresses of instances or whole blocks, which are part of the result. p_edges:
+[{"reader", "dependency", "keys"}]. Each end is a resource, an outermost module with instance keys,
+or any other name for an intermediate value. "keys" maps each instance of the reader to the
+addresses that it reads. Without "keys", every instance reads the whole dependency, and so does an
+object of p_objects that "keys" lacks. A stored dependency that no path reaches is needed whole.
+instances: null if the whole block is needed; needed_by then names a reader that causes this.
+Raises: KL001, KL101, KL102, KL201, KL206.';
+
+create or replace function kl_internal.follow_edges(
+    p_state_id uuid,
+    p_objects  text[],
+    p_edges    jsonb
+)
+returns table (address text, instances text[], needed_by text)
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set jit = off
+as $$
+declare
+    -- Each step looks these up, which stays fast whatever the row estimates.
+    v_needs constant jsonb := kl_internal.needs_by_block(p_edges);
+    v_reads constant jsonb := kl_internal.reads_by_instance(p_edges);
+begin
+    return query
+    with recursive starts as materialized (
+        select
+            given.address, block.name as block,
+            coalesce(kl_internal.first_instance(given.address), block.name) as instance
+        from unnest(p_objects) as given (address)
+        cross join lateral kl_internal.reader_around(given.address, v_needs) as block (name)
+    ),
+    -- instance equals block for a whole block, and is null if no instance of it is read.
+    reached (origin, block, instance, reader) as (
+        select starts.block, starts.block, starts.instance, null::text from starts
+        union
+        select
+            reached.origin, dependency.name, target.address,
+            coalesce(reached.instance, reached.block)
+        from reached
+        cross join lateral jsonb_each(v_needs -> reached.block) as dependency (name, has_keys)
+        left join lateral jsonb_array_elements_text(coalesce(
+            v_reads -> reached.instance -> dependency.name,
+            case
+                -- The edge has no keys, or the whole reader is needed, or its entry was removed.
+                when not dependency.has_keys::boolean
+                    or reached.instance = reached.block or reached.reader is null
+                    then jsonb_build_array(dependency.name)
+                -- Otherwise the instance does not exist, and reads nothing.
+            end
+        )) as target (address) on true
+    ),
+    explained as materialized (
+        select reached.origin, kl_internal.paths_below(array_agg(distinct reached.block)) as paths
+        from reached
+        group by reached.origin
+    ),
+    stored as (
+        select origin.block as origin, object.dependencies, min(object.address) as reader
+        from (
+            select starts.block, array_agg(starts.address) as addresses
+            from starts
+            group by starts.block
+        ) as origin
+        cross join lateral kl_internal.instance_paths(p_state_id, origin.addresses) as own (paths)
+        cross join lateral kl_internal.open_objects(p_state_id, own.paths) as object
+        group by origin.block, object.dependencies
+    ),
+    needed (block, instance, reader) as (
+        select reached.block, reached.instance, reached.reader from reached
+        union all
+        select whole.address, whole.address, stored.reader
+        from stored
+        join explained on explained.origin = stored.origin
+        cross join lateral unnest(kl_internal.stored_dependencies(p_state_id, stored.dependencies))
+            as dependency (path)
+        cross join lateral kl_internal.path_address(dependency.path) as whole (address)
+        where not explained.paths @> dependency.path
+    )
+    select
+        needed.block,
+        case when bool_or(needed.instance = needed.block) is not true
+            then array_remove(array_agg(distinct needed.instance), null)
+        end,
+        min(needed.reader) filter (where needed.instance = needed.block)
+    from needed
+    group by needed.block
+    order by needed.block;
+end;
+$$;
+
+-- {READER: {DEPENDENCY: whether the edge has keys}}. A block without dependencies has {}.
+create or replace function kl_internal.needs_by_block(p_edges jsonb)
+returns jsonb
+language sql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+    with edges as (
+        select * from jsonb_to_recordset(p_edges) as edge (reader text, dependency text, keys jsonb)
+    ),
+    readers as (
+        select edges.reader, jsonb_object_agg(edges.dependency, edges.keys is not null) as needs
+        from edges
+        group by edges.reader
+    )
+    select (select jsonb_object_agg(edges.dependency, '{}'::jsonb) from edges)
+        || (select jsonb_object_agg(readers.reader, readers.needs) from readers);
+$$;
+
+-- {INSTANCE: {DEPENDENCY: the addresses that the instance reads in it}}.
+create or replace function kl_internal.reads_by_instance(p_edges jsonb)
+returns jsonb
+language sql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+    select jsonb_object_agg(instance.address, instance.reads)
+    from (
+        select entry.key as address, jsonb_object_agg(edge.dependency, entry.value) as reads
+        from jsonb_to_recordset(p_edges) as edge (dependency text, keys jsonb)
+        cross join lateral jsonb_each(edge.keys) as entry
+        group by entry.key
+    ) as instance;
+$$;
+
+-- The name that the edges have for an address: the outermost keyed module, or else its block.
+create or replace function kl_internal.reader_around(p_address text, p_needs jsonb)
+returns text
+language sql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+    select coalesce(min(prefix.address), split_part(p_address, '[', 1))
+    from string_to_array(split_part(p_address, '[', 1), '.') as parts (names)
+    cross join lateral generate_subscripts(parts.names, 1) as part (no)
+    cross join lateral array_to_string(parts.names[:part.no], '.') as prefix (address)
+    where p_needs ? prefix.address;
+$$;
+
+-- An address up to its first instance key, or null if it has none. Inlined.
+create or replace function kl_internal.first_instance(p_address text)
+returns text
+language sql immutable parallel safe
+as $$
+    select pg_catalog.substring(p_address, '^[^\[]+\[(?:\d+|"(?:[^"\\]|\\.)*")\]');
+$$;
+
+-- The configuration paths in an object's list of dependencies.
+create or replace function kl_internal.stored_dependencies(p_state_id uuid, p_digest uuid)
+returns text[]
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select list.config_paths
+    from kl_internal.dependency_sets as list
+    where list.state_id = p_state_id and list.digest = p_digest;
+$$;
