@@ -1,5 +1,7 @@
 """The counts of scoped plans and applies."""
 
+import json
+
 import pytest
 
 from tests.bench.results import CONSTANT
@@ -12,6 +14,18 @@ from tests.support.scoped_plans import install_providers, run
 pytestmark = pytest.mark.bench
 
 _ONE_UPDATE = "0 to add, 1 to change, 0 to destroy"
+_GRANTS = """
+resource "restapi_object" "repo" {
+  for_each = toset(jsondecode(file("repos.json")))
+  path     = "/repos"
+  data     = jsonencode({ id = each.key })
+}
+resource "restapi_object" "grant" {
+  for_each = jsondecode(file("grants.json"))
+  path     = "/grants"
+  data     = jsonencode({ id = restapi_object.repo[each.key].id, level = each.value })
+}
+"""
 _ONE_FILE_EACH = """
 resource "restapi_object" "repo" {
   for_each = fileset("${path.module}/repos", "*")
@@ -29,8 +43,6 @@ def test_one_edited_block(meter):
         settle(meter.server.superuser)
         with meter.counting("kl plan -changed, first run", size, growth=CONSTANT):
             run(terraform, "plan -changed")
-        # Until the statistics know the state's receipts, each lookup reads all of them.
-        meter.server.superuser.execute("analyze kl_internal.receipts")
         with meter.counting("kl plan -changed, no edit", size, growth=CONSTANT):
             run(terraform, "plan -changed")
 
@@ -52,6 +64,28 @@ def test_one_edited_key(meter):
             with meter.counting(f"kl apply -changed, edit {number}", size, growth=CONSTANT):
                 run(terraform, "apply -changed -auto-approve")
             assert meter.cloud.objects[f"/repos/r{number}"]["topic"] == "new"
+
+
+def test_one_edited_grant(meter):
+    """The size is the number of repositories. Each has a grant that reads it by key."""
+    for size in (40, 400):
+        terraform = meter.folder(meter.server.backend())
+        install_providers(terraform, "restapi")
+        terraform.write(PROVIDER % meter.cloud.url, "provider.tf")
+        terraform.write(_GRANTS)
+        levels = {f"r{number}": "pull" for number in range(size)}
+        terraform.write(json.dumps(list(levels)), "repos.json")
+        terraform.write(json.dumps(levels), "grants.json")
+        terraform("init")
+        terraform.apply()
+        run(terraform, "plan -changed -refresh")
+        settle(meter.server.superuser)
+
+        terraform.write(json.dumps(levels | {"r3": "push"}), "grants.json")
+        meter.cloud.take_reads()
+        with meter.counting("kl apply -changed", size, growth=CONSTANT):
+            assert _ONE_UPDATE in run(terraform, "apply -changed -auto-approve").out
+        assert meter.cloud.take_reads() == ["/grants/r3", "/repos/r3"]
 
 
 def test_one_edited_file_of_a_fileset(meter):

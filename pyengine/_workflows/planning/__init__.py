@@ -10,6 +10,7 @@ the state, but has no block.
 - A round runs Terraform with `relaying` and `foreground`. It examines the result with
   `plan_output`, `scratch_checks` and `outdated`.
 - The strategies use `dependents`, `orphans`, `verification`, `lock_access` and `hints`.
+- `keys` finds the instances that an instance reads.
 - `concurrency` shrinks their locks, and finds the changes that would undo another run.
   `skip_reverts` leaves those out of a plan.
 - After a plan, `moves` and `affected_states` relate it to other states. `state_reads` (with

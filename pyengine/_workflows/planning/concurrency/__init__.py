@@ -14,8 +14,8 @@ Nine mechanisms ask whether another run has changed something. A result in capit
 | 4 Slice serial   | Did an object that the apply | Versions that wrote the   | The plan is stale |
 |                  | locks change after the plan, | plan's slice, and the     |                   |
 |                  | or the text of its block?    | texts that runs recorded  |                   |
-| 5 New dependents | Does a new object use one    | Stored dependencies       | The plan is stale |
-|                  | that the plan destroys?      |                           |                   |
+| 5 New dependents | Has an object begun to use   | Stored dependencies, keys | The plan is stale |
+|                  | one that the plan destroys?  | and identifiers           |                   |
 | 6 Locked blocks  | Is a running apply writing   | Reservations              | kl waits, or omits|
 |                  | what this plan needs?        |                           | an unedited block |
 | 7 Withheld       | Did an output or its inputs  | Versions after the plan   | kl computes the   |

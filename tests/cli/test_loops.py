@@ -1,0 +1,71 @@
+"""Which references count as references by key."""
+
+import pytest
+
+from pyengine._workflows.configuration.addresses import Node
+from pyengine._workflows.configuration.checkout import Checkout
+from pyengine._workflows.configuration.loops import Loops
+from tests.support.scoped_plans import files_of
+
+REPO, GRANT = Node("", "terraform_data.repo"), Node("", "terraform_data.grant")
+TEXT = """R "grant" {
+  %s
+  %s
+}
+R "repo" { for_each = local.names }
+R "org" {}
+locals {
+  names = toset(["a"])
+  org   = T.org.id
+  now   = plantimestamp()
+}
+"""
+
+
+def describe(directory, body, loop="for_each = local.names"):
+    (directory / "main.tf").write_text(files_of(TEXT % (loop, body), 1)["main.tf"])
+    return Loops(Checkout(directory)).describe(GRANT)
+
+
+@pytest.mark.parametrize(
+    ("expression", "keys"),
+    [
+        ("T.repo[each.key].id", {"each.key"}),
+        ('"${T.repo["a"].id}:${T.repo[lower(each.key)].id}"', {'"a"', "lower(each.key)"}),
+        ('1 == T.repo[each.key].id ? !T.repo["b"].id : null', {"each.key", '"b"'}),
+        ('lookup(lookup(T.repo, each.key, {}), "id", 1)', {"each.key"}),
+        ("lookup(\n T.repo, # all\n each.value[0],\n null)", {"each.value[0]"}),
+        ("<<-END\n ${T.repo[each.key].id}\n END", {"each.key"}),
+        ("[for name in local.names : T.repo[each.key].id]", {"each.key"}),
+    ],
+)
+def test_references_by_key(tmp_path, expression, keys):
+    assert describe(tmp_path, f"input = {expression}").by_key == {REPO: keys}
+
+
+@pytest.mark.parametrize(
+    ("body", "reason"),
+    [
+        ("input = [T.repo[each.key].id, length(T.repo)]", "without a key (main.tf:3)"),
+        ("input = T.repo[*]", "without a key"),
+        ("input = [T.repo[*]][0]", "without a key"),
+        ('input = lookup({}, "a", T.repo)', "without a key"),
+        ('input = lookup(T.repo, ["a", 1]...)', "without a key"),
+        ("input = [for name in local.names : T.repo[name].id]", "from a for expression"),
+        ("input = [for each in [{ key = 1 }] : T.repo[each.key].id]", "a reserved name"),
+        ("input = T.repo[local.org].id", "depends on terraform_data.org"),
+        ("input = T.repo[local.now].id", "depends on plantimestamp()"),
+        ('depends_on = [T.repo["a"]]', "depends_on"),
+    ],
+)
+def test_other_references_need_the_whole_block(tmp_path, body, reason):
+    found = describe(tmp_path, body)
+    assert found.by_key == {}
+    assert reason in found.whole[REPO]
+
+
+@pytest.mark.parametrize(
+    ("loop", "reason"), [("count = 1", "has count"), ("for_each = T.repo", "has a for_each that")]
+)
+def test_a_reader_whose_entries_are_unknown(tmp_path, loop, reason):
+    assert reason in describe(tmp_path, 'input = T.repo["a"].id', loop).whole[REPO]
