@@ -26,6 +26,7 @@ import msgspec
 from msgspec import Struct
 
 from pyengine._workflows.configuration.addresses import Node, enclosing, parent, show
+from pyengine._workflows.configuration.always_planned import ALWAYS_PLANNED
 from pyengine._workflows.configuration.directory import stamp
 from pyengine._workflows.configuration.expressions import (
     FILE_CALL,
@@ -46,17 +47,6 @@ PURE: Final = (
     "data.aws_iam_policy_document.",
     "data.google_iam_policy.",
     "data.cloudinit_config.",
-)
-# Resource types whose plan reads a clock, a local file, the environment or a server.
-_ALWAYS_PLANNED: Final = (
-    *("tls_*_cert", "time_rotating", "acme_*", "aws_acm_certificate", "vault_pki_secret_backend_*"),
-    *("gitlab_*_access_token", "helm_release", "kube*_manifest", "kustomization_resource"),
-    *("archive_file", "docker_image", "docker_registry_image", "ko_build", "shell_script"),
-    *("google_storage_bucket_object", "databricks_*file", "databricks_notebook"),
-    *("cloudflare_workers_script", "cloudflare_worker_version", "databricks_global_init_script"),
-    *("google_apigee_api", "google_apigee_sharedflow", "okta_app_*", "okta_theme"),
-    *("argocd_*_token", "grafana_*_rotating_token", "cloudflare_origin_ca_certificate"),
-    *("cloudflare_*access_service_token", "docker_service"),
 )
 _PROVIDER_KINDS: Final = ("provider", "passed", "required", "meta")
 _encode: Final = msgspec.msgpack.Encoder().encode
@@ -84,7 +74,7 @@ class Fingerprints:
     ) -> None:
         self._configuration, self._statements = configuration, statements
         self._variables, self._surroundings = variables, surroundings
-        self._is_always_planned = _matcher((*_ALWAYS_PLANNED, *surroundings.always_plan))
+        self._is_always_planned = _matcher((*ALWAYS_PLANNED, *surroundings.always_plan))
         # Many blocks share the same intermediate items, dependencies and providers.
         self._own = cache(self._hash_own)
         self._chain = cache(self._hash_chain)
