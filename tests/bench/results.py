@@ -12,6 +12,7 @@ from tests.bench.record_file import Key, Values, nested
 
 CLOUD_REQUESTS: Final = "cloud requests"
 TERRAFORM_RUNS: Final = "Terraform runs"
+PLANNED_INSTANCES: Final = "planned instances"
 SERVER_CALLS: Final = "server calls"
 FUNCTION_CALLS: Final = "SQL function calls"
 ROWS: Final = "rows read"
@@ -38,6 +39,7 @@ class _Tolerance:
 _TOLERANCES: Final = {
     CLOUD_REQUESTS: _Tolerance(),
     TERRAFORM_RUNS: _Tolerance(),
+    PLANNED_INSTANCES: _Tolerance(),
     SERVER_CALLS: _Tolerance(),
     FUNCTION_CALLS: _Tolerance(0.05, at_least=5),
     ROWS: _Tolerance(0.25, at_least=1000),

@@ -1,11 +1,12 @@
 """The counts of scoped plans and applies."""
 
 import json
+import re
 
 import pytest
 
-from tests.bench.results import CONSTANT
-from tests.support import big_state, rest_root
+from tests.bench.results import CONSTANT, PLANNED_INSTANCES
+from tests.support import big_state, loops, rest_root
 from tests.support.measuring import settle
 from tests.support.monorepo import Monorepo
 from tests.support.rest_cloud import PROVIDER
@@ -14,6 +15,14 @@ from tests.support.scoped_plans import install_providers, run
 pytestmark = pytest.mark.bench
 
 _ONE_UPDATE = "0 to add, 1 to change, 0 to destroy"
+_COUNT_INSTANCES = """
+from pyengine._workflows.planning import rounds
+def read_plan(*arguments, real=rounds.read_plan, **options):
+    plan = real(*arguments, **options)
+    print(f"planned {len(plan.instances)} instances", flush=True)
+    return plan
+rounds.read_plan = read_plan
+"""
 _GRANTS = """
 resource "restapi_object" "repo" {
   for_each = toset(jsondecode(file("repos.json")))
@@ -86,6 +95,25 @@ def test_one_edited_grant(meter):
         with meter.counting("kl apply -changed", size, growth=CONSTANT):
             assert _ONE_UPDATE in run(terraform, "apply -changed -auto-approve").out
         assert meter.cloud.take_reads() == ["/grants/r3", "/repos/r3"]
+
+
+@pytest.mark.parametrize("shape", ["one module", "ten blocks"])
+def test_one_edited_entry(meter, results, shape):
+    """The size is the number of objects. The limits are lowered, so that both sizes are huge."""
+    for size in (200, 2000):
+        backend = meter.server.backend()
+        terraform = meter.folder(backend)
+        loops.create_monolith(terraform, backend, shape, size // 10)
+        settle(meter.server.superuser)
+        with meter.counting("kl plan -changed, first run", size, growth=CONSTANT):
+            loops.cache_entries(terraform)
+
+        loops.resize(terraform, "s3")
+        with meter.counting("kl apply -changed", size, growth=CONSTANT):
+            printed = run(terraform, loops.APPLY, fault=loops.LOW_LIMITS + _COUNT_INSTANCES).out
+        assert _ONE_UPDATE in printed
+        planned = sum(map(int, re.findall(r"planned (\d+) instances", printed)))
+        results.add("kl apply -changed", PLANNED_INSTANCES, size, planned, 1)
 
 
 def test_one_edited_file_of_a_fileset(meter):

@@ -10,7 +10,8 @@ call. A node is an item's address.
   names the nodes. `provider_graph` resolves providers, and `statements` follows `moved` blocks. The
   modules come from `installed` after `init`, or from `checkout` without it.
 - Cutting: `cut` chooses the items to keep, and `scratch` writes them into a `shadow` of the file
-  system. `side_effects` knows the blocks whose plan does more than read.
+  system. `side_effects` knows the blocks whose plan does more than read, and `anchor` keeps
+  -target from dropping values.
 - Values: `evaluation` computes simple expressions, with `variables` and `conversion`. A cut never
   depends on them.
 - Changes: `fingerprints` hashes the inputs of each block. `file_reads` says which files an item

@@ -85,6 +85,7 @@ class Fingerprints:
         self._used: set[Node] = set()
         # For each hashed file, its `stamp` at that time and the items that read it.
         self._files: dict[Path, tuple[object, set[Node]]] = {}
+        self._read_by_function: set[Path] = set()
         # The hashed results of each item's calls of `fileset`.
         self._listings: dict[Node, list[Listing]] = {}
         settings = [
@@ -114,6 +115,20 @@ class Fingerprints:
         if self._statements.ends and block.kind == "resource":
             intermediates += self._statements.about(self._statements.connected([block]))
         return _combine(self._common + own.digest, [own, *map(self._chain, intermediates)])
+
+    def of_body(self, members: set[Node], block: Node, body: Item) -> Fingerprint:
+        """Return the fingerprint of a loop's items, with `body` as the text of `block`."""
+        parts, outside = [], set()
+        for node in sorted(members):
+            own, intermediates = self._hash_own(node, [body]) if node == block else self._own(node)
+            parts.append(own)
+            outside.update(intermediates)
+        return _combine(self._common, [*parts, *map(self._chain, outside - members)])
+
+    def files_behind(self, block: Node) -> dict[Path, bool]:
+        """Return the files among a block's inputs, each with whether a function reads it."""
+        files = (each for each in self.editable_inputs(block) if isinstance(each, Path))
+        return {path: path in self._read_by_function for path in files}
 
     def own_text(self, block: Node) -> bytes:
         """Hash a block's own text and its provider's settings, without its other inputs."""
@@ -192,7 +207,7 @@ class Fingerprints:
             todo += new
         return found
 
-    def _hash_own(self, node: Node) -> tuple[Fingerprint, list[Node]]:
+    def _hash_own(self, node: Node, items: Sequence[Item] = ()) -> tuple[Fingerprint, list[Node]]:
         """Return the fingerprint of an item alone, and the intermediate items that it refers to.
 
         `inputs` collects the values to hash. Each `_add_*` method appends to that list, and returns
@@ -200,7 +215,8 @@ class Fingerprints:
         """
         configuration = self._configuration
         module, kind = node.module, node.kind
-        edges = configuration.edges(node)
+        items = items or configuration.items(node)
+        edges = configuration.edges(node, items=items)
         # The key of a `moved`, `import` or `removed` block is its position, which does not matter.
         inputs: list[object] = [module, kind if kind in STATEMENTS else node.key, edges]
         volatile = self._volatile_kind(node, kind)
@@ -216,7 +232,7 @@ class Fingerprints:
             else:
                 intermediates.append(dependency)
 
-        volatile = self._add_items(node, inputs, volatile)
+        volatile = self._add_items(node, items, inputs, volatile)
         if module:
             inputs.append(configuration.installed[module])
         elif kind == "var":
@@ -230,9 +246,11 @@ class Fingerprints:
             inputs.append(Node(node.called_module, f"var.{node.parameter}") in configuration)
         return Fingerprint(_hash(inputs), tuple(reads), volatile), intermediates
 
-    def _add_items(self, node: Node, inputs: list[object], volatile: str | None) -> str | None:
+    def _add_items(
+        self, node: Node, items: Sequence[Item], inputs: list[object], volatile: str | None
+    ) -> str | None:
         """Add an item with its overrides and files. The strings of a volatile one name no files."""
-        for item in self._configuration.items(node):
+        for item in items:
             inputs += (item.digest, self._pins(node.module, item.providers))
             if item.facts or item.files:
                 volatile = self._add_calls(node, item, inputs) or volatile
@@ -339,6 +357,8 @@ class Fingerprints:
         if any(call.search(content) for call in calls):
             return f"the template of {show(node)} reads files or the clock"
         inputs.append(blake2b(content).digest())
+        if file.function != "fileexists":
+            self._read_by_function.add(path)
         return None
 
 

@@ -7,7 +7,7 @@ to its dependencies, and are computed on request. `cut` follows them to choose t
 
 import hashlib
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from functools import cached_property
 from pathlib import Path
 from typing import Final
@@ -176,11 +176,14 @@ class Configuration:
         self.add_needs(found, start, guesses=False)
         return found - resources
 
-    def edges(self, node: Node, *, order: bool = False, guesses: bool = True) -> list[Edge]:
+    def edges(
+        self, node: Node, *, order: bool = False, guesses: bool = True, items: Sequence[Item] = ()
+    ) -> list[Edge]:
         """Return a node's direct dependencies.
 
         With `order`, they include every node that Terraform finishes first, even if it supplies no
         value. With `guesses`, they include text that only looks like a reference (`Item.guesses`).
+        `items` replaces the text of the node.
         """
         module, found = node.module, []
         if module:
@@ -191,7 +194,7 @@ class Configuration:
                 found += [(argument, ALL)] if argument in self else []
         if order and node in self._imports:
             found += [(statement, ORDER) for statement in self._imports[node]]
-        for item in self.items(node):
+        for item in items or self.items(node):
             for reference in item.needs + item.guesses if guesses else item.needs:
                 found += self.resolve(module, reference, order=order)
             for reference in item.waits_for:

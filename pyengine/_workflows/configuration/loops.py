@@ -12,10 +12,13 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
+import msgspec
+
 from pyengine._workflows.configuration.addresses import Node, parent, show
-from pyengine._workflows.configuration.expressions import IMPURE_CALL, reference_at
+from pyengine._workflows.configuration.blocks import items_of
+from pyengine._workflows.configuration.expressions import ANY, IMPURE_CALL, reference_at
 from pyengine._workflows.configuration.graph import Configuration
-from pyengine._workflows.configuration.items import Reference
+from pyengine._workflows.configuration.items import Item, Reference
 from pyengine._workflows.configuration.syntax import NativeElement, NativeFile
 from pyengine._workflows.configuration.units import unit_of
 
@@ -91,11 +94,24 @@ class Loops:
         """Return `Reader.by_key`, without parsing a reader that refers to no keyed unit."""
         return self.describe(reader).by_key if self.keyed_needs(reader) else {}
 
-    def element(self, reader: Node) -> tuple[NativeFile, NativeElement]:
-        """Return the parsed file and the block of a unit that has no obstacle."""
-        block = block_of(reader)
+    def body(self, unit: Node) -> Item:
+        """Return the item of a unit that has no obstacle, without its `for_each` expression."""
+        block, argument = block_of(unit), self._for_each_of(unit)
+        text, item = self._file_of(block).text, self._configuration.items(block)[0]
+        source = (
+            text[item.start : argument.start] + b"for_each = {}" + text[argument.end : item.end]
+        )
+        body = next(items_of("", NativeFile(source + b"\n").elements()[0]))
+        # A path such as "users/${each.key}" is traced in the real text, with the real `for_each`.
+        is_computed = any(ANY in pattern for _, pattern in body.files)
+        files = item.files if is_computed else body.files
+        return msgspec.structs.replace(body, start=item.start, end=item.end, files=files)
+
+    def _for_each_of(self, unit: Node) -> NativeElement:
+        block = block_of(unit)
         file, start = self._file_of(block), self._configuration.items(block)[0].start
-        return file, next(element for element in file.elements() if element.start == start)
+        element = next(element for element in file.elements() if element.start == start)
+        return next(member for member in element.members() if member.name == "for_each")
 
     def _find_reader(self, node: Node) -> Node:
         configuration = self._configuration
@@ -153,8 +169,7 @@ class Loops:
     def _add_for_each(self, reader: Node, found: Reader) -> None:
         if not self.repetition(reader):
             return
-        _, element = self.element(reader)
-        argument = next(member for member in element.members() if member.name == "for_each")
+        argument = self._for_each_of(reader)
         inputs = self._resolve(reader, [*argument.references(), *argument.guesses()])
         if cause := self._find_unknown(inputs, argument.text()):
             found.obstacle = f"has a for_each that depends on {cause}"

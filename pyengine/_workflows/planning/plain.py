@@ -25,6 +25,8 @@ _GENERATE: Final = "-generate-config-out"
 class PlainScope:
     """The `planner.Strategy` that accepts Terraform's own plan."""
 
+    entries = None  # no round is a probe
+
     def __init__(self, root: RootModule, request: Request) -> None:
         """Keep the flags as they are, even those that narrow the plan."""
         self._root = root

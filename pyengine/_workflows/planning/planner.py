@@ -10,11 +10,13 @@ A mistake in kl's analysis ends in an error or in the fallback, never in a diffe
 import os
 import re
 from collections.abc import Sequence
+from functools import partial
 from typing import Final, Protocol
 
 from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.configuration.cut import Cut, find_encryption
 from pyengine._workflows.configuration.items import FallbackError
+from pyengine._workflows.planning.changed.entries.probe import Entries
 from pyengine._workflows.planning.concurrency.reverts.search import Revert
 from pyengine._workflows.planning.guards.verdict import Objection
 from pyengine._workflows.planning.request import FULL_BY_CHOICE
@@ -43,6 +45,11 @@ class Strategy(Protocol):
 
     flags: list[str]  # for Terraform
     pinned: set[Node]  # dependencies that must not change
+
+    @property
+    def entries(self) -> Entries | None:
+        """Return the receipts with which a probe can omit instances."""
+        ...
 
     def cut(self) -> Cut:
         """Return the cut for the next round. Raises FallbackError."""
@@ -133,9 +140,11 @@ class Planner:
                 chosen = strategy.options(cut)
                 cut, options = skipped.leave_out(cut, chosen) if skipped else (cut, chosen)
                 self._announce_cut(cut, strategy.pinned)
-                return plan_cut(
-                    self.root, cut, strategy.pinned, flags(native=True), progress, options
+                plan = partial(
+                    plan_cut, self.root, cut, strategy.pinned, flags(native=True), progress
                 )
+                entries = strategy.entries if options.is_probe else None
+                return entries.probe(cut, options, plan) if entries else plan(options)
             except FallbackError as reason:
                 if not strategy.drop_precautions():
                     self.fallback = str(reason)

@@ -17,6 +17,8 @@ class RoundOptions:
     is_probe: bool = False
     # The addresses for -target that kl has chosen. Without any, Terraform plans all instances.
     targets: Sequence[str] = ()
+    # Despite the targets, Terraform evaluates all local values, outputs and validations.
+    evaluates_all: bool = False
     # The instances that the slice lacks, so that the plan does not destroy them.
     hidden: Sequence[str] = ()
     # The blocks that -skip-reverts keeps at their stored values.

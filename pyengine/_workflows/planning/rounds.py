@@ -23,6 +23,7 @@ from pathlib import Path
 from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node
+from pyengine._workflows.configuration.anchor import ANCHOR, add_anchor
 from pyengine._workflows.configuration.cut import Cut
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.items import FallbackError
@@ -154,7 +155,11 @@ def plan_cut(
     flags = [*flags, *(f"-target={address}" for address in options.targets)]
     if options.is_probe:
         flags.append("-refresh=false")
+    if options.evaluates_all:
+        flags.append(f"-target={ANCHOR}")
     with scratch_workplace(root, cut, pinned, flags, options) as (workplace, scratch):
+        if options.evaluates_all:
+            add_anchor(root.configuration, cut, scratch)
         scratch_checks.before_plan(root.configuration, cut, scratch, flags)
         scratch.shadow.seal()  # so that kl's own files are never moved to the real directory
         _plan_until_files_agree(workplace, scratch, progress)

@@ -143,7 +143,7 @@ def find_other_provider(
 def _check_values(scratch: Scratch, node: Node, values: Any) -> None:  # noqa: ANN401 - any value
     """Raise FallbackError if a string names the scratch directory, or a path that differs there."""
     key, scratch_name = node.key, scratch.data.parent.name
-    for name, text in _strings("", values):
+    for name, text in strings_in("", values):
         if scratch_name in text:
             raise FallbackError(f"{show(node)} computes an absolute path")
         if key.startswith(_OPEN_NOTHING) or not PATH_NAME.search(name):
@@ -159,7 +159,7 @@ def _check_values(scratch: Scratch, node: Node, values: Any) -> None:  # noqa: A
             )
 
 
-def _strings(name: str, value: object) -> Iterator[tuple[str, str]]:
+def strings_in(name: str, value: object) -> Iterator[tuple[str, str]]:
     """Yield each string in a value with the name of its attribute."""
     todo = [(name, value)]
     while todo:

@@ -28,8 +28,10 @@ class Feature(StrEnum):
     INSTANCES = "instances"
     # kl.once_configured, since 0.14.
     ONCE_CONFIGURED = "once_configured"
-    # Dependencies on single instances, and receipts for single entries, since 0.14.
+    # Dependencies on single instances, since 0.14.
     KEYS = "keys"
+    # Receipts for single entries of a loop, since 0.14.
+    ENTRIES = "entries"
 
 
 class StateClient:
@@ -44,6 +46,8 @@ class StateClient:
         # The slice in the backend address, or "" for the whole state.
         self.slice_name = url.slice
         self._features: set[str] | None = None
+        # From the latest outline: the number of instances of each block that has several.
+        self.block_sizes: dict[str, int] = {}
 
     @property
     def reporter(self) -> Reporter:
@@ -86,6 +90,7 @@ class StateClient:
     def read_outline(self) -> dict[str, Any]:
         """Return kl.state_outline. The first result also says what the server supports."""
         outline = dict(self.call("state_outline", slice=self.slice_name))
+        self.block_sizes = outline["instances"]
         if self._features is None:
             self._features = set(outline.get("features", ()))
             if "applying_instances" in outline:  # 0.12 and 0.13 list no features

@@ -25,7 +25,7 @@ begin
     where coalesce(v_place.slice, '') = '';
     return json_build_object(
         'version_no', coalesce(v_state.version_no, 0),
-        'features', array['instances', 'once_configured', 'keys'],
+        'features', array['instances', 'once_configured', 'keys', 'entries'],
         'may_write', kl_internal.may('state:write', v_place.environment_id, v_place.name, p_slice),
         'has_receipts', exists (
             select from kl_internal.receipts as r

@@ -177,7 +177,8 @@ comment on function kl.record_receipts(text, bigint, json, boolean) is
 no changes.
 
 p_receipts: [{"address", "digest", "reads", "has_drift"}]. An entry of reads is "ADDRESS ATTRIBUTE",
-"ADDRESS *", or "ADDRESS " for the block''s own objects. p_refreshed: the plan refreshed the blocks.
+"ADDRESS *", or "ADDRESS " for the block''s own objects. An address with an instance key means only
+that instance of a resource, or of an outermost module. p_refreshed: the plan refreshed the blocks.
 has_drift: that refresh found other values than the stored ones, so the receipt counts only for
 plans that refresh. Returns false, and stores nothing, if the state has a newer version. A receipt
 lasts 7 days, and an address keeps its newest 16.
@@ -190,11 +191,17 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
     v_state_id uuid := (kl_internal.find_state(p_state, 'state:write')).id;
+    v_paths    constant kl_internal.paths := kl_internal.paths_below(p_addresses);
 begin
     perform from kl_internal.receipt_keys as k where k.state_id = v_state_id for update;
     delete from kl_internal.receipts as r
     where r.state_id = v_state_id
-        and (r.address in (select unnest(p_addresses)) or starts_with(r.address, 'root:'));
+        and (
+            r.address in (select unnest(p_addresses)) or starts_with(r.address, 'root:')
+            -- An entry of such a block, or of a module around it.
+            or strpos(r.address, '[') > 0
+                and kl_internal.range_below(kl_internal.config_path(r.address)) && v_paths
+        );
     perform kl_internal.record_event(
         v_state_id, 'receipts_contradicted', json_build_object('addresses', p_addresses)
     );
@@ -204,7 +211,7 @@ $$;
 comment on function kl.drop_receipts(text, text[]) is
 'Delete the receipts of blocks that an unscoped plan has contradicted, and record an event.
 
-The receipts of whole root modules (kl.match_root_receipts) are deleted too.
+The receipts of their instances and of whole root modules (kl.match_root_receipts) are deleted too.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 -- For each number, the digests of its entries (see kl.record_receipts) in the current state.
@@ -223,10 +230,14 @@ as $$
         bit_xor(d.digest) filter (where e.attribute <> '')
     from (
         select
-            kl_internal.address_path(split_part(e.entry, ' ', 1)) as path,
-            split_part(e.entry, ' ', 2) as attribute, array_agg(distinct e.no) as numbers
+            -- An instance key may contain spaces.
+            kl_internal.config_path(left(e.entry, -1 - length(split_part(e.entry, ' ', -1))))
+                as path,
+            kl_internal.first_instance(e.entry) as instance,
+            split_part(e.entry, ' ', -1) as attribute, array_agg(distinct e.no) as numbers
         from unnest(p_numbers, p_entries) as e (no, entry)
         group by e.entry
+        offset 0  -- parse each entry once
     ) as e
     cross join lateral (
         select bit_xor(('x' || encode(kl_internal.keyed_hash(
@@ -239,22 +250,44 @@ as $$
                 )::text || coalesce(o.body ->> 'sensitive_attributes', '')
             end
         ), 'hex'))::bit(64)::bigint) as digest
-        from (
-            select b.digest
-            from kl_internal.blocks as b
-            where b.state_id = p_state_id and b.config_path = e.path
-            offset 0  -- by index for each path, whatever the row estimates
-        ) as b
-        cross join lateral (
-            select o.path, o.digest, o.body, o.closed_no
-            from kl_internal.objects as o
-            where o.state_id = p_state_id and o.block = b.digest
-            offset 0
-        ) as o
-        where o.closed_no is null
+        from kl_internal.objects_of_block(p_state_id, e.path, e.instance) as o
     ) as d
     cross join lateral unnest(e.numbers) as n (no)
     group by n.no;
+$$;
+
+-- The current objects at a configuration path: all of them, or those in one instance. Inlined.
+create or replace function kl_internal.objects_of_block(
+    p_state_id    uuid,
+    p_config_path text,
+    p_instance    text
+)
+returns table (path text, digest uuid, body json)
+language sql stable
+as $$
+    select object.path, object.digest, object.body
+    from (
+        select block.digest
+        from kl_internal.blocks as block
+        where p_instance is null and block.state_id = p_state_id
+            and block.config_path = p_config_path
+        offset 0  -- by index for each path, whatever the row estimates
+    ) as block
+    cross join lateral (
+        select stored.path, stored.digest, stored.body, stored.closed_no
+        from kl_internal.objects as stored
+        where stored.state_id = p_state_id and stored.block = block.digest
+        offset 0
+    ) as object
+    where object.closed_no is null
+    union all
+    select object.path, object.digest, object.body
+    from kl_internal.address_path(p_instance) as instance (path)
+    cross join lateral kl_internal.open_objects(
+        p_state_id, kl_internal.paths(kl_internal.range_below(instance.path))
+    ) as object
+    where p_instance is not null
+        and kl_internal.range_below(p_config_path) @> kl_internal.config_path(object.address);
 $$;
 
 -- Inlined. A prefix key is enough, because half a SHA-256 hash allows no length extension.

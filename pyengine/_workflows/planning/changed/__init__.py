@@ -8,5 +8,5 @@ running apply.
 In large blocks, the rounds pass through the phases of `probing`. `instances` chooses what to
 refresh from a probe and from earlier `readings`, and `surprises` checks the result. At the end,
 `storing` finds the drift that the apply saves, `recording` caches the results, and `report` has the
-messages.
+messages. In huge loops, `entries` lets the probe skip the unedited instances.
 """

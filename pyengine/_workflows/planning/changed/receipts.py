@@ -14,7 +14,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cache, partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from pyengine._workflows.configuration.addresses import Node, addresses, is_root_output, show
 from pyengine._workflows.configuration.cut import find_created_first, find_encryption
@@ -38,6 +38,9 @@ from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.terraform.binary import TerraformBinary
 from pyengine._workflows.terraform.prior_state import PriorState
 from pyengine.provider.lockfile import read_lock_file
+
+# A block, or the address of one entry of a loop.
+_Owner = TypeVar("_Owner", Node, str)
 
 # This is part of every digest. Raise it when the meaning of a receipt changes, to void old ones.
 _RULES_VERSION: Final = 5
@@ -100,11 +103,11 @@ class Receipts:
 
     def missing(self) -> dict[Node, PlanCause]:
         """Return the blocks without a receipt for the current state, each with the reason."""
-        return self._unmatched(self.digests)
+        return self._unmatched(self.digests, refresh=self._refreshes)
 
     def missing_for_data(self, state: PriorState) -> dict[Node, PlanCause]:
         """Return the blocks without a receipt for the values that data sources have now."""
-        return self._unmatched(self._with_data(state))
+        return self._unmatched(self._with_data(state), refresh=self._refreshes)
 
     def find_unedited(self, volatile: Iterable[Node]) -> set[Node]:
         """Return the volatile blocks that a plan has found harmless with the same text.
@@ -119,14 +122,14 @@ class Receipts:
         configured = changing.intersection([*self.digests, *self.volatile]) if drift else ()
         return find_read_drift(self.fingerprints, configured, drift)
 
-    def find_marked(self, marks: Mapping[Node, bytes]) -> set[Node]:
-        """Return the blocks for which `mark` has stored these digests."""
-        return marks.keys() - self._unmatched(marks).keys()
+    def find_marked(self, marks: Mapping[_Owner, bytes]) -> set[_Owner]:
+        """Return the blocks or entries that have a valid mark or receipt with these digests."""
+        return marks.keys() - self._unmatched(marks, refresh=False).keys()
 
     def mark(self, marks: Iterable[tuple[Node, bytes]], version_no: int) -> None:
         """Store a digest for some blocks, as receipts that hold for any state and allow no skip."""
         receipts = (_describe_mark(node, digest) for node, digest in marks)
-        self._store(receipts, version_no, refreshed=False)
+        self.store(receipts, version_no, refreshed=False)
 
     def record(
         self, blocks: Iterable[Node], state: PriorState, version_no: int, *, refreshed: bool = False
@@ -136,11 +139,12 @@ class Receipts:
         `refreshed` says that the plan has read all their objects.
         """
         receipts = self._describe(blocks, state, find_drift(state) if refreshed else {})
-        self._store(receipts, version_no, refreshed=refreshed)
+        self.store(receipts, version_no, refreshed=refreshed)
 
-    def _store(
+    def store(
         self, receipts: Iterable[dict[str, Any]], version_no: int, *, refreshed: bool
     ) -> None:
+        """Store receipts in the form of kl.record_receipts, if the state is at `version_no`."""
         send = partial(
             self._root.state.call, "record_receipts", version_no=version_no, refreshed=refreshed
         )
@@ -193,14 +197,14 @@ class Receipts:
             digests[node] = with_values(fingerprint.digest, values)
         return digests
 
-    def _unmatched(self, digests: Mapping[Node, bytes]) -> dict[Node, PlanCause]:
+    def _unmatched(
+        self, digests: Mapping[_Owner, bytes], *, refresh: bool
+    ) -> dict[_Owner, PlanCause]:
         """Return the blocks for whose digests the server has no valid receipt."""
         nodes, found = list(digests), {}
         for start in range(0, len(nodes), _BATCH):
             batch = [digests[node].hex() for node in nodes[start : start + _BATCH]]
-            rows = self._root.state.call(
-                "unmatched_receipts", digests=batch, refresh=self._refreshes
-            )
+            rows = self._root.state.call("unmatched_receipts", digests=batch, refresh=refresh)
             for row in rows:
                 node = nodes[start + row["no"] - 1]  # "no" is the position in the batch, from 1
                 found[node] = _CAUSES[row["reason"]]

@@ -12,6 +12,7 @@ from pyengine._workflows.configuration.addresses import Node, addresses, node_of
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.changed.affected import find_affected
 from pyengine._workflows.planning.changed.drift import find_drift
+from pyengine._workflows.planning.changed.entries.probe import Entries
 from pyengine._workflows.planning.changed.instances import InstanceChoice
 from pyengine._workflows.planning.changed.outline import Outline
 from pyengine._workflows.planning.changed.readings import Readings
@@ -57,6 +58,15 @@ class Recorder:
                 self._record_readings(last, outline, seen_no, pending, edited, choice)
         if reason:
             self.root.reporter.notice(f"no results were cached, because {reason}")
+
+    def record_entries(self, entries: Entries, last: Round, outline: Outline) -> None:
+        """Record the unchanged entries of a round during which the state has not changed."""
+        if not (outline.may_write and outline.version_no):
+            return
+        with bookkeeping(self.root.reporter, "cache the results of this plan"):
+            receipts = entries.describe_receipts(last)
+            if receipts and not self._find_doubt(last):
+                self.receipts.store(receipts, outline.version_no, refreshed=False)
 
     def _find_doubt(self, last: Round) -> str | None:
         """Return why the plan may not be that of the inputs that kl has hashed."""

@@ -14,6 +14,7 @@ from typing import Protocol
 from pyengine._workflows.configuration.addresses import Node, addresses, is_root_output, show
 from pyengine._workflows.notices import RoutineNotice
 from pyengine._workflows.planning.changed.causes import Causes
+from pyengine._workflows.planning.changed.entries.probe import Entries
 from pyengine._workflows.planning.changed.instances import InstanceChoice
 from pyengine._workflows.planning.changed.outline import Outline
 from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
@@ -49,6 +50,7 @@ class ChangedResult(Protocol):
     refreshes: bool
     # Why each block is in the scope.
     causes: Causes
+    entries: Entries | None
     # What the apply would lock.
     reservation: Reservation | None
 
@@ -77,6 +79,7 @@ def notices(changed: ChangedResult, last: Round, request: Request) -> Iterator[s
     planned = sum(node.is_object for node in last.cut.keep) if last.cut else len(objects)
     if explain and last.cut:
         yield from map(RoutineNotice, _explain(changed, last.cut.keep))
+        yield from map(RoutineNotice, changed.entries.explain() if changed.entries else ())
         yield from map(RoutineNotice, changed.choice.explain() if changed.choice else ())
         whole = changed.reservation.reasons if changed.reservation else {}
         for node, why in sorted(whole.items()):

@@ -29,6 +29,7 @@ from pyengine._workflows.planning.changed import downstream, report
 from pyengine._workflows.planning.changed.affected import find_affected
 from pyengine._workflows.planning.changed.causes import PRECAUTION, Causes
 from pyengine._workflows.planning.changed.drift import find_refreshed
+from pyengine._workflows.planning.changed.entries.probe import Entries
 from pyengine._workflows.planning.changed.instances import InstanceChoice
 from pyengine._workflows.planning.changed.locked import LockedBlocks
 from pyengine._workflows.planning.changed.outline import Outline
@@ -71,7 +72,7 @@ class ChangedScope:
 
     def __init__(self, root: RootModule, variables: Variables, request: Request) -> None:
         """Choose the first scope."""
-        self.root, self._variables, self._request = root, variables, request
+        self.root, self._request = root, request
         self.flags, self.refreshes = request.plan_flags, request.refreshes
         self.pinned: set[Node] = set()  # stays empty, since any block may change
         # The scope, with the reason why each block is in it.
@@ -104,8 +105,14 @@ class ChangedScope:
         )
         # What the apply of the last round would lock, if that round had a cut.
         self.reservation: Reservation | None = None
+        self.entries: Entries | None = None
         if self._receipts:
-            self._keys = KeyClosure(root, Table(root, self.flags), self._receipts.fingerprints)
+            table = Table(root, self.flags)
+            self._keys = KeyClosure(root, table, self._receipts.fingerprints)
+            self._recorder = Recorder(root, variables, self._receipts, self.refreshes)
+            if not is_special:
+                named = [*terraform_flags.values(self.flags, "-replace"), *request.reviewed]
+                self.entries = Entries(root, self._receipts, table, named)
             self._choose(self._receipts)
 
     def _choose(self, receipts: Receipts) -> None:
@@ -232,6 +239,8 @@ class ChangedScope:
             self._probing.stop()
         if self._probing.partial_choice is None:
             self._seen_no = before.version_no
+        if last.options.is_probe:
+            self._record_entries(last)
 
         if last.cut and self._plans_again(receipts, last, last.cut, before):
             return True
@@ -392,8 +401,13 @@ class ChangedScope:
         """Store receipts for the planned blocks that neither change nor read a changing value."""
         if self._receipts:
             choice = self._probing.partial_choice if last.cut else None
-            recorder = Recorder(self.root, self._variables, self._receipts, self.refreshes)
-            recorder.record(last, self.outline, self._seen_no, self._edited(), choice)
+            self._recorder.record(last, self.outline, self._seen_no, self._edited(), choice)
+            if not (last.cut and self.choice):  # otherwise the probe has done this
+                self._record_entries(last)
+
+    def _record_entries(self, last: Round) -> None:
+        if self.entries and self._seen_no == self.outline.version_no:
+            self._recorder.record_entries(self.entries, last, self.outline)
 
     def has_state_changed(self) -> bool:
         """Return whether the state was written since the last round."""

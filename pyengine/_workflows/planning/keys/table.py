@@ -75,9 +75,9 @@ class Table:
         # The cells by key, or None after a failure.
         self._columns: dict[_Column, dict[str, Cell] | None] = {}
 
-    def evaluate(self, readers: Iterable[Node]) -> None:
-        """Evaluate the keys of some readers in one run, unless an earlier run has them."""
-        columns: dict[_Column, Node] = {}
+    def evaluate(self, readers: Iterable[Node], with_entries: Iterable[Node] = ()) -> None:
+        """Evaluate the keys of some readers and the entries of some units, in at most one run."""
+        columns = {self._column(unit, "each.value"): unit for unit in with_entries}
         for reader in sorted(readers):
             for keys in self.loops.by_key(reader).values():
                 columns |= {self._column(reader, _KEY % key): reader for key in keys}
@@ -91,6 +91,11 @@ class Table:
             self._columns |= self._plan(new)
         if self._root.binary.interrupts:
             raise KeyboardInterrupt
+
+    def entries(self, unit: Node) -> dict[str, Cell] | None:
+        """Return `each.value` by key, or None if a key is unknown or needs escaping."""
+        cells = self._columns.get(self._column(unit, "each.value"))
+        return cells if cells is not None and all(map(_is_plain, cells)) else None
 
     def reads(self, reader: Node, unit: Node) -> dict[str, set[str]] | None:
         """Return the instances of a unit that each instance of a reader reads, if that is known.
@@ -110,7 +115,7 @@ class Table:
                 if key.marks or has_unknown(key.value):
                     instances.add(show(unit))
                 elif key.value is not None:
-                    instances.add(_address(unit, key.value))
+                    instances.add(instance_address(unit, key.value))
         return found
 
     def _cells(self, reader: Node, expression: str) -> dict[str, Cell] | None:
@@ -120,7 +125,9 @@ class Table:
             return None
         if not self.loops.repetition(reader):
             return {show(reader): cells["only"]}
-        return {_address(reader, key): cell for key, cell in cells.items() if _is_plain(key)}
+        return {
+            instance_address(reader, key): cell for key, cell in cells.items() if _is_plain(key)
+        }
 
     def _column(self, reader: Node, expression: str) -> _Column:
         for_each = self.loops.describe(reader).for_each or "{ only = null }"
@@ -160,7 +167,8 @@ def _read_checked(plan: Path, named: Mapping[str, _Column]) -> dict[_Column, dic
     return found if control == _CONTROL_CELLS and has_unknown(unknown.value) else {}
 
 
-def _address(unit: Node, key: str) -> str:
+def instance_address(unit: Node, key: str) -> str:
+    """Return the address of an instance, or that of its unit if the key needs escaping."""
     return f'{show(unit)}["{key}"]' if _is_plain(key) else show(unit)
 
 

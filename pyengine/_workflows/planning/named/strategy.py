@@ -60,6 +60,8 @@ _MOST_STALE_PLANS: Final = 3
 class NamedScope:
     """The `planner.Strategy` of `-f` and `-target`."""
 
+    entries = None  # no round is a probe
+
     def __init__(
         self,
         root: RootModule,

@@ -1,7 +1,8 @@
 """Plan some blocks of the base in one run of Terraform, without a refresh or a lock."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 
 from pyengine._workflows.configuration.addresses import Node, enclosing, parent, show
 from pyengine._workflows.configuration.cut import Scope, cut
@@ -9,7 +10,10 @@ from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.configuration.side_effects import runs_code, writes_files
 from pyengine._workflows.configuration.variables import Variables
+from pyengine._workflows.planning.changed.entries.probe import Entries, is_huge
+from pyengine._workflows.planning.changed.receipts import Receipts, find_full_plan_reason
 from pyengine._workflows.planning.concurrency.reverts.base.copy import BaseCopy, copy_base
+from pyengine._workflows.planning.keys.table import Table
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.round_options import RoundOptions
 from pyengine._workflows.planning.rounds import PlanFailedError, plan_cut
@@ -52,7 +56,7 @@ def plan_base(
                 root.reporter.notice(
                     f"planning the base {commit[:12]}, to tell whose changes these are"
                 )
-                changes = _plan(base, wanted)
+                changes = _plan(base, wanted, root.state.block_sizes)
                 for node in wanted:
                     blocks[node].changes = changes
     except (FallbackError, KilolockError, OSError, PlanFailedError) as exc:
@@ -101,16 +105,29 @@ def _find_obstacle(base: BaseCopy, items: Collection[Node]) -> str | None:
     return None
 
 
-def _plan(base: BaseCopy, nodes: Collection[Node]) -> dict[str, PlannedChange]:
+def _plan(
+    base: BaseCopy, nodes: Collection[Node], sizes: Mapping[str, int]
+) -> dict[str, PlannedChange]:
     root = base.root
     chosen = cut(root.configuration, root.statements, Scope(_present_blocks(base, nodes)))
     if obstacle := _find_obstacle(base, chosen.keep):
         raise FallbackError(obstacle)
     options = RoundOptions(takes_lock=False, is_probe=True, allows_destroy=True)
-    last = plan_cut(root, chosen, set(), [*base.flags, "-lock=false"], None, options)
+    plan = partial(plan_cut, root, chosen, set(), [*base.flags, "-lock=false"], None)
+    entries = _find_entries(base) if is_huge(chosen.keep, sizes) else None
+    last = entries.probe(chosen, options, plan) if entries else plan(options)
     return {
         address: change
         for change in last.plan.changes
         for address in (change.address, change.stored_address)
         if not change.deposed
     }
+
+
+def _find_entries(base: BaseCopy) -> Entries | None:
+    """Return the receipts of the base's entries, if its inputs can be hashed."""
+    root = base.root
+    variables = Variables(root.directory, base.flags)
+    if base.missing_modules or find_full_plan_reason(root.configuration, variables, root.binary):
+        return None
+    return Entries(root, Receipts(root, variables), Table(root, base.flags))
