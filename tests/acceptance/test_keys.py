@@ -136,7 +136,12 @@ def test_an_absent_key_is_a_dependency(folder, backend):
 @pytest.mark.costly
 @pytest.mark.parametrize(
     ("edit", "code"),
-    [("echo empty >members/carol", 1), ("echo blue | tee members/carol members/bob", 0)],
+    [
+        ("echo empty >members/carol", 1),
+        ("echo blue | tee members/carol members/bob", 0),
+        ("echo empty >members/carol; rm members/dave", 1),
+        ("echo red >members/bob; rm members/dave", 0),
+    ],
 )
 def test_a_removed_key_is_stale_only_with_a_new_reader(folder, backend, edit, code):
     """The members store only a hash of the ID, so the evidence must come from the run's keys."""

@@ -105,6 +105,14 @@ def test_a_dependent_that_gains_an_identifier_is_new(backend, repo, source, is_s
     assert backend.server.call("new_dependents", **place) == ([GRANT] if is_stale else [])
 
 
+def test_an_earlier_use_of_the_same_word_hides_no_new_reader(backend):
+    write(backend, 2, user=NAMES["b"], repo=NAMES["a"])
+    place = plan(backend, "plan", ['t.repo["b"]'])
+    backend.server.call("record_destroyed", **place, blocks=["t.repo"])
+    write(backend, 3, user=NAMES["b"], repo=NAMES["b"])
+    assert backend.server.call("new_dependents", **place) == [GRANT]
+
+
 def test_a_reader_between_the_probe_and_the_final_plan_is_new(backend):
     write(backend, 2, repo=IDS["b"])
     place = plan(backend, "plan", ['t.repo["b"]'])

@@ -59,8 +59,8 @@ Locks: state row. Raises: KL001, KL101, KL102, KL205, KL206.';
 -- the version that did so. Every write since the plan counts, because a later one may hide its run.
 --
 -- 1. A write never counts if its run is known to have read only other instances of the block.
--- 2. Otherwise it counts if the object did not depend on the block before.
--- 3. An earlier dependent of the block counts if it has begun to read a destroyed instance.
+-- 2. Otherwise it counts if the object is a new dependent of the block, with unknown keys.
+-- 3. Any other write counts if the object has begun to read a destroyed instance.
 create or replace function kl_internal.dependents_since_plan(p_state_id uuid, p_slice text)
 returns table (address text, version_no bigint)
 language plpgsql stable
@@ -107,6 +107,7 @@ begin
     destroyed as materialized (
         select
             kl_internal.config_path(object.address) as block,
+            split_part(object.address, '[', 1) as unit,
             kl_internal.first_instance(object.address) as instance,
             kl_internal.id_arn_and_name(object.body) as identifiers
         from kl_internal.open_objects(
@@ -122,7 +123,7 @@ begin
         as run on true
     cross join lateral (
         select
-            kl_internal.searchable_attributes(writes.earlier_body) as before,
+            coalesce(kl_internal.searchable_attributes(writes.earlier_body), '') as before,
             kl_internal.searchable_attributes(writes.body) as after,
             run.key_reads -> coalesce(kl_internal.first_instance(writes.address), writes.address)
                 as reads
@@ -132,15 +133,20 @@ begin
         when kl_internal.reads_other_instances(
             p_state_id, run.module_reads, writes.block, v_objects
         ) then false
-        when writes.earlier_body is null then true
+        when writes.earlier_body is null and not exists (
+            -- A key that could not be evaluated is listed as the whole unit.
+            select
+            from destroyed
+            where destroyed.block = writes.block
+                and not (dependent.reads -> destroyed.unit) ? destroyed.unit
+        ) then true
         when version.source = 'refresh' then false
         else exists (
             select
             from destroyed
             where destroyed.block = writes.block and kl_internal.has_begun_to_read(
                 destroyed.identifiers, dependent.before, dependent.after,
-                p_has_key => (dependent.reads -> split_part(destroyed.instance, '[', 1))
-                    ? destroyed.instance
+                p_has_key => (dependent.reads -> destroyed.unit) ? destroyed.instance
             )
         )
     end;
@@ -162,30 +168,35 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
     v_identifier text;
+    v_earlier    integer;
     v_was_reader boolean := false;
 begin
     foreach v_identifier in array p_identifiers loop
-        if kl_internal.has_identifier(p_before, v_identifier) then
-            v_was_reader := true;
-        elsif kl_internal.has_identifier(p_after, v_identifier) then
+        v_earlier := kl_internal.count_identifier(p_before, v_identifier);
+        -- The user "deploy" has that word even before it joins the group "deploy".
+        if kl_internal.count_identifier(p_after, v_identifier) > v_earlier then
             return true;
         end if;
+        v_was_reader := v_was_reader or v_earlier > 0;
     end loop;
     return p_has_key is true and not v_was_reader;
 end;
 $$;
 
--- Whether a text has an identifier as a whole word. "dev-ops" is another name than "dev", but a
+-- How often a text has an identifier as a whole word. "dev-ops" is another name than "dev", but a
 -- generated ID, which ends in hexadecimal digits, also counts beside a hyphen. Inlined.
-create or replace function kl_internal.has_identifier(p_text text, p_identifier text)
-returns boolean
+create or replace function kl_internal.count_identifier(p_text text, p_identifier text)
+returns integer
 language sql stable
 as $$
-    select pg_catalog.strpos(p_text, p_identifier) > 0 and p_text ~ pg_catalog.format(
-        '(?<!%1$s)%2$s(?!%1$s)',
-        case when p_identifier ~ '[0-9a-f]{6}$' then '[[:alnum:]]' else '[[:alnum:]_-]' end,
-        pg_catalog.regexp_replace(p_identifier, '[]().*+?^$|{}\\[]', '\\\&', 'g')
-    );
+    select case
+        when pg_catalog.strpos(p_text, p_identifier) = 0 then 0  -- without compiling a pattern
+        else pg_catalog.regexp_count(p_text, pg_catalog.format(
+            '(?<!%1$s)%2$s(?!%1$s)',
+            case when p_identifier ~ '[0-9a-f]{6}$' then '[[:alnum:]]' else '[[:alnum:]_-]' end,
+            pg_catalog.regexp_replace(p_identifier, '[]().*+?^$|{}\\[]', '\\\&', 'g')
+        ))
+    end;
 $$;
 
 create or replace function kl_internal.id_arn_and_name(p_body json)

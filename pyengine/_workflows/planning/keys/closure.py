@@ -65,7 +65,9 @@ class KeyClosure:
         needs = Needs(reasons=self._find_whole(readers))
         narrowable = self.read_by_key(readers).intersection(wanted)
         needs.reasons = self._find_former_needs(removed) | needs.reasons
-        if narrowable <= needs.reasons.keys():
+        # Beside a removal, the keys of the other objects still tell whose plans become stale.
+        others = map(node_of, set(objects).difference(removed))
+        if narrowable <= needs.reasons.keys() and narrowable.isdisjoint(self.read_by_key(others)):
             return needs
 
         self._table.evaluate(
