@@ -176,7 +176,7 @@ def test_a_new_object_gets_the_current_data_of_an_older_module_instance(estate):
 
 @pytest.mark.costly
 def test_a_dependency_is_read_whole_unless_both_blocks_only_get_new_keys(estate):
-    estate.create(REPOS + ACCESS)
+    estate.create(REPOS + ACCESS.replace("restapi_object.repo[", "merge(restapi_object.repo)["))
     estate.edit(added="new")
     estate.kl(APPLY)
     assert len(estate.reads) <= 3  # a sample, which shows that the account is right

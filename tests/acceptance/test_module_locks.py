@@ -39,6 +39,7 @@ output "build" {{ value = T.build.id }}
 """
 SITES += "".join(f"-- releases/{key} --\nold\n-- labels/{key} --\nold\n" for key in KEYS)
 WITH_PEER = SITES.replace("= null", '= module.site["a"].build')
+WITH_ALL = SITES.replace("= null", '= module.site[[for key in ["a"] : key][0]].build')
 
 
 def two_edits(team, first, second):
@@ -166,7 +167,11 @@ def test_the_server_narrows_a_stored_dependency_only_inside_its_instance(
 
 
 @pytest.mark.costly
-@pytest.mark.parametrize(("text", "code"), [(SITES, 0), (WITH_PEER, 1)], ids=["own", "peer"])
+@pytest.mark.parametrize(
+    ("text", "code"),
+    [(SITES, 0), (WITH_PEER, 0), (WITH_ALL, 1)],
+    ids=["own", "peer", "unknown peer"],
+)
 def test_a_new_key_is_no_dependent_of_a_removed_one(folder, backend, text, code):
     team = Team(folder, backend, text)
     alice, bob = team.clone("alice"), team.clone("bob")
@@ -192,7 +197,7 @@ def test_a_rollback_applies_while_a_colleague_holds_another_key(folder, backend)
 
 @pytest.mark.costly
 def test_the_rollback_of_a_dependent_waits_for_a_colleagues_lock(folder, backend):
-    team = Team(folder, backend, 'R "fw" { input = [module.site["a"].build, "closed"] }' + SITES)
+    team = Team(folder, backend, 'R "fw" { input = [module.site["b"].build, "closed"] }' + SITES)
     team.main.commit("main.tf", "closed", "open")
     team.main.kl(APPLY)
     alice, bob = team.clone("alice"), team.clone("bob")

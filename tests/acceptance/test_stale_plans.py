@@ -69,7 +69,7 @@ def test_another_key_and_another_block_do_not_count(team, alice):
 def test_a_changed_dependency_is_named_with_its_pull_request(team):
     bob = team.clone("bob")
     bob.terraform.variables["PULL_NUM"] = "7"
-    team.main.commit("main.tf", '"old-hook"', 'T.bucket["a"].id')
+    team.main.commit("main.tf", '"old-hook"', "values(T.bucket)[0].id")
     team.main.kl(SAVE)
     bob.commit("main.tf", '"a"', '"a", "b"')
     bob.kl(SKIP)
