@@ -1,6 +1,6 @@
 alter table kl_internal.slices
-    -- The configuration paths of the dependencies that the slice of a plan locks only by key.
-    add column keyed_blocks text[] not null default '{}',
+    -- The other keys of the blocks that the plan over this slice reads only by key.
+    add column unread_keys kl_internal.paths,
     -- What its written instances read directly: {INSTANCE: {DEPENDENCY: [ADDRESS]}}.
     add column key_reads jsonb,
     -- The objects that the plan replaces or destroys. Null: all that it writes in those blocks.
@@ -9,7 +9,8 @@ alter table kl_internal.slices
     add column dependents_no bigint;
 
 alter table kl_internal.apply_runs
-    -- A copy of slices.key_reads, which outlasts the slice.
+    -- Copies of the slice's columns, which outlast the slice.
+    add column unread_keys kl_internal.paths,
     add column key_reads jsonb;
 
 -- For a state that the statistics lack, PostgreSQL can prefer this index to the primary key, and

@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from tests.support.branches import APPLY, Team
+from tests.support.branches import APPLY, PAUSE, Team
 from tests.support.scoped_plans import effects, full_plan, kl, run, write_version
 from tests.support.terraform import OLD_BINARIES, Folders
 
@@ -149,6 +149,54 @@ def test_a_removed_key_is_stale_only_with_a_new_reader(folder, backend, edit, co
     ann = save(team, "ann", "rm teams/empty")
     save(team, "bob", edit).kl(APPLY_SAVED)
     assert ("has new dependents" in ann.kl(APPLY_SAVED, code)) == bool(code)
+
+
+@pytest.mark.costly
+def test_a_new_reader_through_a_local_value(folder, backend):
+    lead = 'locals { lead = T.team["red"].id }\nR "lead" { input = sha1(local.lead) }'
+    team = Team(folder, backend, lead + MEMBERS % TEAM_ID)
+    ann = save(team, "ann", "rm teams/empty")
+    save(team, "bob", "sed -i s/red/empty/ main.tf").kl(APPLY_SAVED)
+    assert "has new dependents: terraform_data.lead" in ann.kl(APPLY_SAVED, 1)
+
+
+SERVICES = f"""
+module "service" {{
+  source   = "./service"
+  for_each = yamldecode(file("images.yml"))
+  image    = each.value
+}}
+R "grant" {{
+  for_each = yamldecode(file("grants.yml"))
+  input    = [module.service[each.key].id, each.value]
+}}
+-- service/main.tf --
+variable "image" {{}}
+R "repo" {{}}
+R "task" {{
+  triggers_replace = var.image
+  {PAUSE}
+}}
+output "id" {{ value = T.repo.id }}
+-- images.yml --
+{{a: old, b: 1, c: 1}}
+-- grants.yml --
+a: pull
+b: read
+"""
+
+
+@pytest.mark.costly
+def test_the_rest_of_a_module_stops_no_reader_of_its_output(folder, backend):
+    team = Team(folder, backend, SERVICES)
+    ann = save(team, "ann", "sed -i s/old/new/ images.yml")
+    bob = save(team, "bob", "sed -i s/pull/push/ grants.yml")
+    carol = save(team, "carol", "echo c: pull >>grants.yml")
+    dave = save(team, "dave", "sed -i s/read/write/ grants.yml")
+    bob.kl(APPLY_SAVED)
+    carol.kl(APPLY_SAVED)
+    with ann.applying(APPLY_SAVED):
+        dave.kl(APPLY_SAVED)
 
 
 def choose_edit(chance, directory, token):

@@ -75,7 +75,7 @@ def plan(backend, name, writes, reads=(), **edges):
 
 @pytest.mark.parametrize(
     ("read", "edges", "is_whole"),
-    [(REPO, EDGES, False), (REPO, None, True), (REPO, [], True), ('t.repo["c"]', EDGES, True)],
+    [(REPO, EDGES, False), (REPO, None, True), (REPO, [], True), (REPO, EDGES[1:], True)],
 )
 def test_a_lock_trusts_only_the_keys_that_edges_explain(backend, read, edges, is_whole):
     call = backend.server.call

@@ -24,6 +24,7 @@ declare
         p_state, p_create => true, p_slice => p_slice
     );
     v_caller  kl_internal.caller := kl_internal.caller();
+    v_slice   kl_internal.slices%rowtype;
     v_changed text[];
 begin
     perform kl_internal.require_release();
@@ -34,10 +35,13 @@ begin
             errcode = 'KL001', detail = '{}',
             message = 'a run needs a new UUID, and the lane native-slice or full-trunk-fallback';
     end if;
+    select slice.* into v_slice
+    from kl_internal.slices as slice
+    where slice.state_id = v_state.id and slice.name = p_slice and not slice.permanent;
     insert into kl_internal.apply_runs (
         state_id, id, from_no, actor, principal, source_serial, info, resources_planned, lane,
         slice, who, git_commit, blocks, has_objects, source, is_unnamed_job, block_texts,
-        is_saved_plan, person, has_default_actor, module_reads, key_reads
+        is_saved_plan, person, has_default_actor, module_reads, unread_keys, key_reads
     )
     values (
         v_state.id, p_apply_id, v_state.version_no, p_actor, v_caller.principal,
@@ -47,16 +51,10 @@ begin
         kl_internal.person_of(v_caller.identity), kl_internal.has_default_actor(),
         array(
             select dependency.address
-            from kl_internal.slices as slice
-            cross join lateral unnest(slice.reads) as dependency (address)
-            where slice.state_id = v_state.id and slice.name = p_slice and not slice.permanent
-                and strpos(dependency.address, '[') > 0
+            from unnest(v_slice.reads) as dependency (address)
+            where strpos(dependency.address, '[') > 0
         ),
-        (
-            select slice.key_reads
-            from kl_internal.slices as slice
-            where slice.state_id = v_state.id and slice.name = p_slice
-        )
+        v_slice.unread_keys, v_slice.key_reads
     )
     on conflict (state_id, id) do nothing;  -- the first response was lost
     if p_is_saved_plan and p_who is null then  -- otherwise kl.lock_state does this

@@ -41,15 +41,8 @@ begin
     where s.state_id = v_state.id and s.name = p_slice;
     if p_edges is not null then
         update kl_internal.slices as slice
-        set keyed_blocks = kl_internal.blocks_read_by_key(v_state.id, p_writes, p_reads, p_edges),
-            key_reads = (
-                select jsonb_object_agg(instance.key, instance.value)
-                from jsonb_each(kl_internal.reads_by_instance(p_edges)) as instance
-                where instance.key in (
-                    select coalesce(kl_internal.first_instance(written.address), written.address)
-                    from unnest(p_writes) as written (address)
-                )
-            )
+        set unread_keys = kl_internal.find_unread_keys(v_state.id, p_writes, p_edges),
+            key_reads = kl_internal.direct_reads(p_writes, p_edges)
         where slice.state_id = v_state.id and slice.name = p_slice;
     end if;
     return v_fresh
@@ -64,43 +57,73 @@ dependencies.
 
 p_writes may have instances of its blocks. p_reads may have a block in one module instance: the
 objects in that instance then need no lock on the rest of the block. With p_edges, as for
-kl.dependency_closure, the same holds for any block of which p_reads has all instances in that
-closure. The slice''s other objects stay
-visible to Terraform. Returns false if the objects that it reserves, or did before, have changed
-since it was created, or if the request is repeated: the plan must then be discarded.
+kl.dependency_closure, the lock takes a stored dependency only with its instances in that closure.
+The slice''s other objects stay visible to Terraform. Returns false if the objects that it reserves,
+or did before, have changed since it was created, or if the request is repeated: the plan must then
+be discarded.
 Locks: state row. Raises: KL001, KL101, KL102, KL205, KL206.';
 
--- The configuration paths of the blocks for which p_reads has every instance that the edges lead
--- to. A lock still takes any other stored dependency whole (kl_internal.lock_paths).
-create or replace function kl_internal.blocks_read_by_key(
+-- The instances that p_writes does not need, in the blocks and modules that it needs only in part.
+create or replace function kl_internal.find_unread_keys(
     p_state_id uuid,
     p_writes   text[],
-    p_reads    text[],
     p_edges    jsonb
 )
-returns text[]
+returns kl_internal.paths
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
-    with claimed as (
-        select kl_internal.config_path(given.address) as path, array_agg(given.address) as addresses
-        from unnest(p_reads) as given (address)
-        where strpos(given.address, '[') > 0
-        group by 1
-    )
-    select array(
-        select claimed.path
-        from claimed
-        join kl_internal.follow_edges(p_state_id, p_writes, p_edges) as needed
-            on kl_internal.range_below(kl_internal.address_path(needed.address)) @> claimed.path
-        -- For a block in a module, this is its address inside each instance of that module.
-        cross join lateral substr(
-            kl_internal.path_address(claimed.path), length(needed.address) + 1
-        ) as inside (address)
-        group by claimed.path
-        having bool_and(needed.instances is not null and claimed.addresses @> array(
-            select instance.address || inside.address
-            from unnest(needed.instances) as instance (address)
-        ))
+    with needed as (select * from kl_internal.follow_edges(p_state_id, p_writes, p_edges))
+    select kl_internal.paths_below(array(select needed.address from needed))
+        - kl_internal.instance_paths(p_state_id, array(
+            select unnest(coalesce(needed.instances, array[needed.address])) from needed
+        ));
+$$;
+
+-- {INSTANCE: {DEPENDENCY: addresses}}: what each written instance reads itself, or through
+-- intermediate values. new_dependents.sql uses this.
+create or replace function kl_internal.direct_reads(p_writes text[], p_edges jsonb)
+returns jsonb
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set jit = off
+as $$
+declare
+    v_needs constant jsonb := kl_internal.needs_by_block(p_edges);
+    v_reads constant jsonb := kl_internal.reads_by_instance(p_edges);
+begin
+    return (
+        with recursive readers (origin, instance) as (
+            select written.instance, written.instance
+            from unnest(p_writes) as given (address)
+            cross join coalesce(kl_internal.first_instance(given.address), given.address)
+                as written (instance)
+            union
+            select readers.origin, dependency.name
+            from readers
+            cross join jsonb_object_keys(v_needs -> split_part(readers.instance, '[', 1))
+                as dependency (name)
+            where starts_with(dependency.name, 'the value of ')
+        ),
+        by_dependency as (
+            select
+                readers.origin, dependency.name,
+                array_remove(array_agg(distinct target.address), null) as addresses
+            from readers
+            cross join jsonb_object_keys(v_needs -> split_part(readers.instance, '[', 1))
+                as dependency (name)
+            left join lateral jsonb_array_elements_text(coalesce(
+                v_reads -> readers.instance -> dependency.name, jsonb_build_array(dependency.name)
+            )) as target (address) on true
+            where not starts_with(dependency.name, 'the value of ')
+            group by readers.origin, dependency.name
+        )
+        select jsonb_object_agg(instance.origin, instance.reads)
+        from (
+            select listed.origin, jsonb_object_agg(listed.name, listed.addresses) as reads
+            from by_dependency as listed
+            group by listed.origin
+        ) as instance
     );
+end;
 $$;

@@ -106,7 +106,7 @@ begin
     ),
     destroyed as materialized (
         select
-            kl_internal.config_path(object.address) as block,
+            object.path, kl_internal.config_path(object.address) as block,
             split_part(object.address, '[', 1) as unit,
             kl_internal.first_instance(object.address) as instance,
             kl_internal.id_arn_and_name(object.body) as identifiers
@@ -130,6 +130,11 @@ begin
         offset 0  -- once for each write, and not for each destroyed object
     ) as dependent
     where case
+        when run.unread_keys @> (
+            select range_agg(kl_internal.range_below(destroyed.path))
+            from destroyed
+            where destroyed.block = writes.block
+        ) then false
         when kl_internal.reads_other_instances(
             p_state_id, run.module_reads, writes.block, v_objects
         ) then false
@@ -146,7 +151,12 @@ begin
             from destroyed
             where destroyed.block = writes.block and kl_internal.has_begun_to_read(
                 destroyed.identifiers, dependent.before, dependent.after,
-                p_has_key => (dependent.reads -> destroyed.unit) ? destroyed.instance
+                p_has_key => (dependent.reads -> destroyed.unit) ? destroyed.instance and (
+                    -- The reader of a module's output only waits for the module's other objects.
+                    destroyed.block = kl_internal.address_path(destroyed.unit)
+                    or writes.earlier_body is null
+                    or kl_internal.paths_below(run.module_reads) @> destroyed.path
+                )
             )
         )
     end;

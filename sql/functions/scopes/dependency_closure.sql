@@ -26,7 +26,7 @@ comment on function kl.dependency_closure(text, text[], jsonb) is
 
 p_objects: the addresses of instances or whole blocks, which are part of the result. p_edges:
 [{"reader", "dependency", "keys"}]. Each end is a resource, an outermost module with instance keys,
-or any other name for an intermediate value. "keys" maps each instance of the reader to the
+or "the value of ..." for any other item. "keys" maps each instance of the reader to the
 addresses that it reads. Without "keys", every instance reads the whole dependency, and so does an
 object of p_objects that "keys" lacks. A stored dependency that no path reaches is needed whole.
 instances: null if the whole block is needed; needed_by then names a reader that causes this.

@@ -71,17 +71,16 @@ as $$
 declare
     v_paths  kl_internal.slice_paths := kl_internal.find_slice(p_state_id, p_slice);
     v_slice  kl_internal.slices%rowtype;
-    v_needed text[];  -- configuration paths
+    v_needed kl_internal.paths;
 begin
     if p_slice <> '' and not (kl_internal.require_slice(p_state_id, p_slice)).permanent then
         v_slice := kl_internal.require_slice(p_state_id, p_slice);
-        v_needed := array(
-            select unnest(kl_internal.whole_dependencies(p_state_id, v_paths.writes, v_slice.reads))
-            except
-            select unnest(v_slice.keyed_blocks)  -- kl.narrow_slice has checked these
+        v_needed := kl_internal.config_instances(
+            p_state_id, kl_internal.whole_dependencies(p_state_id, v_paths.writes, v_slice.reads)
         );
-        v_paths.reads := v_paths.reads + kl_internal.config_instances(p_state_id, v_needed)
-            - v_paths.writes;
+        -- kl.narrow_slice has found the unread keys by following the plan's edges.
+        v_needed := v_needed - coalesce(v_slice.unread_keys, '{}');
+        v_paths.reads := v_paths.reads + v_needed - v_paths.writes;
         -- Outputs are shared. They are written only if their inputs are unchanged.
         v_paths.writes := v_paths.writes - kl_internal.paths_below('{output}');
     end if;

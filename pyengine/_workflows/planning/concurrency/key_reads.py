@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of, show
 from pyengine._workflows.configuration.graph import Configuration
-from pyengine._workflows.configuration.units import is_keyed, no_instance, unit_of
+from pyengine._workflows.configuration.units import is_keyed, unit_of
 from pyengine._workflows.planning.concurrency.locking import Reservation
 from pyengine._workflows.planning.concurrency.module_reads import innermost_keyed_module
 from pyengine._workflows.planning.keys.closure import KeyClosure
@@ -22,7 +22,11 @@ def narrow_to_keys(
         each for each in reservation.written_addresses() if not is_root_output(node_of(each))
     ]
     removed = [change.address for change in last.plan.managed if change.is_removal]
-    needs = keys.find(written, set(units.values()), last.cut.keep, removed)
+    # The server also locks stored dependencies that supply no value, such as the rest of a module.
+    blocks = (node for node in reservation.writes if node.is_object)
+    needs = keys.find(
+        written, keys.read_by_key(blocks).union(units.values()), last.cut.keep, removed
+    )
 
     narrowed: dict[Node, set[str]] = {}
     reasons: dict[Node, str] = {}
@@ -35,8 +39,7 @@ def narrow_to_keys(
             reasons[inner] = "it has count or for_each inside another such module"
         elif unit in needs.instances:
             inner_address = show(node).removeprefix(show(unit))
-            instances = needs.instances[unit] or {no_instance(unit)}
-            narrowed[node] = {instance + inner_address for instance in instances}
+            narrowed[node] = {instance + inner_address for instance in needs.instances[unit]}
     return replace(
         reservation,
         read_instances=reservation.read_instances | narrowed,
