@@ -5,6 +5,8 @@ alter table kl_internal.slices
     add column key_reads jsonb,
     -- The objects that the plan replaces or destroys. Null: all that it writes in those blocks.
     add column destroyed_objects text[],
+    -- The instances and blocks that already read a replaced key in the configuration of the plan.
+    add column known_readers text[],
     -- The version at which the plan has seen their dependents. Null: base_no.
     add column dependents_no bigint;
 

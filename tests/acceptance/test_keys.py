@@ -160,6 +160,15 @@ def test_a_new_reader_through_a_local_value(folder, backend):
     assert "has new dependents: terraform_data.lead" in ann.kl(APPLY_SAVED, 1)
 
 
+@pytest.mark.costly
+def test_an_edit_of_an_earlier_reader_leaves_a_replacement_valid(folder, backend):
+    page = 'R "page" { input = [T.team["empty"].input, "draft"] }'
+    team = Team(folder, backend, page + MEMBERS % TEAM_ID)
+    ann = save(team, "ann", "echo 2 >teams/empty")
+    save(team, "bob", "sed -i s/draft/final/ main.tf").kl(APPLY_SAVED)
+    assert "1 destroyed" in ann.kl(APPLY_SAVED)
+
+
 SERVICES = f"""
 module "service" {{
   source   = "./service"

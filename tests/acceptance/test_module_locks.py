@@ -39,7 +39,6 @@ output "build" {{ value = T.build.id }}
 """
 SITES += "".join(f"-- releases/{key} --\nold\n-- labels/{key} --\nold\n" for key in KEYS)
 WITH_PEER = SITES.replace("= null", '= module.site["a"].build')
-WITH_ALL = SITES.replace("= null", '= module.site[[for key in ["a"] : key][0]].build')
 
 
 def two_edits(team, first, second):
@@ -169,8 +168,8 @@ def test_the_server_narrows_a_stored_dependency_only_inside_its_instance(
 @pytest.mark.costly
 @pytest.mark.parametrize(
     ("text", "code"),
-    [(SITES, 0), (WITH_PEER, 0), (WITH_ALL, 1)],
-    ids=["own", "peer", "unknown peer"],
+    [(SITES, 0), (WITH_PEER, 1)],
+    ids=["own", "peer"],
 )
 def test_a_new_key_is_no_dependent_of_a_removed_one(folder, backend, text, code):
     team = Team(folder, backend, text)
@@ -179,7 +178,7 @@ def test_a_new_key_is_no_dependent_of_a_removed_one(folder, backend, text, code)
     assert is_native(alice.kl("plan -changed -out=plan.log"))
     bob.shell("echo new | tee releases/d labels/d; commit key")
     bob.kl(APPLY)
-    assert ("has added the dependent" in alice.kl("apply plan.log", code)) == bool(code)
+    assert ("since the plan, bob" in alice.kl("apply plan.log", code)) == bool(code)
 
 
 @pytest.mark.costly
@@ -196,8 +195,10 @@ def test_a_rollback_applies_while_a_colleague_holds_another_key(folder, backend)
 
 
 @pytest.mark.costly
-def test_the_rollback_of_a_dependent_waits_for_a_colleagues_lock(folder, backend):
-    team = Team(folder, backend, 'R "fw" { input = [module.site["b"].build, "closed"] }' + SITES)
+@pytest.mark.parametrize(("key", "code"), [("a", 0), ("b", 1)])
+def test_the_rollback_of_a_dependent_waits_only_for_its_own_key(folder, backend, key, code):
+    reader = f'R "fw" {{ input = [module.site["{key}"].build, "closed"] }}'
+    team = Team(folder, backend, reader + SITES)
     team.main.commit("main.tf", "closed", "open")
     team.main.kl(APPLY)
     alice, bob = team.clone("alice"), team.clone("bob")
@@ -205,4 +206,6 @@ def test_the_rollback_of_a_dependent_waits_for_a_colleagues_lock(folder, backend
     bob.edit("other.tf", "", 'R "other" {}')
     bob.commit("main.tf", "open", "closed")
     with alice.applying():
-        assert "Error acquiring the state lock" in bob.kl(f"{APPLY} -skip-reverts", 1)
+        printed = bob.kl(f"{APPLY} -skip-reverts", code)
+    assert ("Error acquiring the state lock" in printed) == bool(code)
+    assert team.has("closed") != bool(code)

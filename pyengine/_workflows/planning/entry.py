@@ -190,7 +190,7 @@ def _record_destroyed(root: RootModule, strategy: Strategy, last: Round) -> None
     objects = {each for change in destroying for each in (change.address, change.stored_address)}
     record(
         objects=sorted(each if has_plain_key(each) else show(node_of(each)) for each in objects),
-        version_no=strategy.probed_no if isinstance(strategy, ChangedScope) else None,
+        **strategy.describe_dependents(last) if isinstance(strategy, ChangedScope) else {},
     )
 
 

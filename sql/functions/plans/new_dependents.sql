@@ -24,7 +24,8 @@ create or replace function kl.record_destroyed(
     p_slice      text,
     p_blocks     text[],
     p_objects    text[] default null,
-    p_version_no bigint default null
+    p_version_no bigint default null,
+    p_readers    text[] default null
 )
 returns void
 language plpgsql volatile security definer
@@ -41,18 +42,20 @@ begin
             message = 'destroyed blocks can be recorded only once, and only for a plan''s slice';
     end if;
     update kl_internal.slices as s
-    set destroys = p_blocks, destroyed_objects = p_objects, dependents_no = p_version_no
+    set destroys = p_blocks, destroyed_objects = p_objects, dependents_no = p_version_no,
+        known_readers = p_readers
     where s.state_id = v_state.id and s.name = p_slice and s.destroys is null;
 end;
 $$;
 
-comment on function kl.record_destroyed(text, text, text[], text[], bigint) is
+comment on function kl.record_destroyed(text, text, text[], text[], bigint, text[]) is
 'Record which blocks the plan over a slice replaces or destroys.
 
 If one of them has a new dependent when the apply locks the slice, the slice''s serial rises, and
 Terraform refuses the plan as stale. p_objects: the destroyed instances of those blocks; by default,
 all that the slice may write. p_version_no: the version at which the plan has seen their dependents,
-if that was before the slice was created.
+if that was before the slice was created. p_readers: the instances or blocks that already read a
+replaced instance by its key, so that an edit does not make them new dependents.
 Locks: state row. Raises: KL001, KL101, KL102, KL205, KL206.';
 
 -- The objects that have begun to depend on something that the plan over a slice destroys, each with
@@ -70,11 +73,13 @@ declare
     v_blocks  text[];  -- configuration paths
     v_objects text[];
     v_seen_no bigint;
+    v_readers text[];
 begin
     select
         array(select kl_internal.address_path(block) from unnest(slice.destroys) as block),
-        coalesce(slice.destroyed_objects, slice.writes), least(slice.dependents_no, slice.base_no)
-    into v_blocks, v_objects, v_seen_no
+        coalesce(slice.destroyed_objects, slice.writes), least(slice.dependents_no, slice.base_no),
+        slice.known_readers
+    into v_blocks, v_objects, v_seen_no, v_readers
     from kl_internal.slices as slice
     where slice.state_id = p_state_id and slice.name = p_slice and slice.destroys is not null;
     if not found then
@@ -85,6 +90,7 @@ begin
     with writes as materialized (
         select
             written.address, written.opened_no, dependency.path as block, written.body,
+            (select kl_internal.paths_below(v_readers)) @> written.path as is_known_reader,
             (
                 select earlier.body
                 from kl_internal.objects as earlier
@@ -152,10 +158,11 @@ begin
             where destroyed.block = writes.block and kl_internal.has_begun_to_read(
                 destroyed.identifiers, dependent.before, dependent.after,
                 p_has_key => (dependent.reads -> destroyed.unit) ? destroyed.instance and (
-                    -- The reader of a module's output only waits for the module's other objects.
-                    destroyed.block = kl_internal.address_path(destroyed.unit)
-                    or writes.earlier_body is null
-                    or kl_internal.paths_below(run.module_reads) @> destroyed.path
+                    writes.earlier_body is null or not writes.is_known_reader and (
+                        -- The reader of a module's output only waits for its other objects.
+                        destroyed.block = kl_internal.address_path(destroyed.unit)
+                        or kl_internal.paths_below(run.module_reads) @> destroyed.path
+                    )
                 )
             )
         )

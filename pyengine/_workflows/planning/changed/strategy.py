@@ -205,10 +205,13 @@ class ChangedScope:
         """Return the instances that the probes have chosen, if there were any."""
         return self._probing.choice
 
-    @property
-    def probed_no(self) -> int | None:
-        """Return the version before the probe, if the final plan leaves out instances."""
-        return self._seen_no if self._probing.partial_choice else None
+    def describe_dependents(self, last: Round) -> dict[str, object]:
+        """Return what the plan knows of dependents, as arguments of kl.record_destroyed."""
+        replaced = [each.address for each in last.plan.managed if len(each.actions) > 1]
+        return {
+            "version_no": self._seen_no if self._probing.partial_choice else None,
+            "readers": sorted(self._keys.find_readers(replaced)),
+        }
 
     def drop_precautions(self) -> bool:
         """Plan only the dependents that a round shows to be affected, from now on."""

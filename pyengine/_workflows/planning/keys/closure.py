@@ -5,11 +5,12 @@ This module only lists the edges. sql/functions/scopes/dependency_closure.sql fo
 
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
+from itertools import product
 from typing import Any, Final
 
 import msgspec
 
-from pyengine._workflows.configuration.addresses import Node, node_of, show
+from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of, show
 from pyengine._workflows.configuration.fingerprints import Fingerprints
 from pyengine._workflows.configuration.units import unit_instance
 from pyengine._workflows.planning.keys.table import Table
@@ -92,6 +93,27 @@ class KeyClosure:
             elif self._loops.repetition(self._loops.reader_of(unit)):
                 needs.reasons.setdefault(unit, self._explain(unit, row["needed_by"], by_name))
         return needs
+
+    def find_readers(self, objects: Collection[str]) -> set[str]:
+        """Return the instances that read some objects by key, and the blocks behind such values."""
+        loops, dependents = self._loops, self._root.dependents
+        blocks, instances = set(map(node_of, objects)), set(map(unit_instance, objects))
+        units = set(filter(loops.repetition, map(loops.reader_of, blocks)))
+        reached = set(map(loops.reader_of, dependents.reach(blocks))) if units else set()
+        readers = [reader for reader in reached if not is_root_output(reader)]
+        readers = [reader for reader in readers if not units.isdisjoint(loops.by_key(reader))]
+        self._table.evaluate(readers)
+
+        found = set()
+        for reader, unit in product(readers, units):
+            reads = self._table.reads(reader, unit) or {}
+            matching = {address for address in reads if reads[address] & instances}
+            if reader.is_object:
+                found |= matching
+            elif matching:
+                users = (node for node in dependents.reach([reader]) if node.is_object)
+                found.update(show(loops.reader_of(node)) for node in users)
+        return found
 
     def _find_whole(self, readers: Iterable[Node]) -> dict[Node, str]:
         """Return the keyed units that any reader refers to in another way, with that reference."""
