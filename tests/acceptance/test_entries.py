@@ -107,6 +107,22 @@ def test_a_file_that_an_entry_names_is_its_input(terraform):
 
 
 @pytest.mark.costly
+def test_contents_that_shift_between_the_files_of_entries(terraform):
+    text = """R "user" {
+      for_each = toset([{{"a"=>"g"}}, "b", "c", "d", "e", "f"])
+      input    = file("users/${each.key}/policy")
+    }
+"""
+    policies = dict.fromkeys("abefg", "allow") | {"c": "{{deny=>allow}}", "d": "{{allow=>deny}}"}
+    text += "".join(f"-- users/{name}/policy --\n{rule}\n" for name, rule in policies.items())
+    write_version(terraform, text, 1)
+    terraform.apply()
+    cache_entries(terraform)
+    write_version(terraform, text, 2)
+    assert "an input outside its for_each was edited" in compare(terraform)
+
+
+@pytest.mark.costly
 def test_new_values_of_a_data_source_are_probed(terraform, service):
     upstream = service.backend()
 

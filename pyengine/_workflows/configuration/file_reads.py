@@ -98,6 +98,10 @@ class FileReads:
         else:
             yield from listings
 
+    def computed_names(self, node: Node, item: Item) -> list[str]:
+        """Return the paths that an item's file functions get, as Terraform would spell them."""
+        return [path for _, path in self._computed_paths.of_calls(node, item)]
+
     def of_strings(self, node: Node, strings: Iterable[str]) -> Iterator[File | Unknown]:
         """Yield the existing files that constant strings name, such as those in `Item.paths`."""
         for string in strings:

@@ -118,12 +118,15 @@ class Fingerprints:
 
     def of_body(self, members: set[Node], block: Node, body: Item) -> Fingerprint:
         """Return the fingerprint of a loop's items, with `body` as the text of `block`."""
-        parts, outside = [], set()
+        parts, outside, paths = [], set(), []
         for node in sorted(members):
             own, intermediates = self._hash_own(node, [body]) if node == block else self._own(node)
             parts.append(own)
             outside.update(intermediates)
-        return _combine(self._common, [*parts, *map(self._chain, outside - members)])
+            # Without the `for_each`, nothing else says which files "${each.key}.json" has meant.
+            for item in [body] if node == block else self._configuration.items(node):
+                paths += self._reads.computed_names(node, item)
+        return _combine(_hash(self._common, paths), [*parts, *map(self._chain, outside - members)])
 
     def files_behind(self, block: Node) -> dict[Path, bool]:
         """Return the files among a block's inputs, each with whether a function reads it."""

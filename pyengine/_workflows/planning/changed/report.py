@@ -79,7 +79,7 @@ def notices(changed: ChangedResult, last: Round, request: Request) -> Iterator[s
     planned = sum(node.is_object for node in last.cut.keep) if last.cut else len(objects)
     if explain and last.cut:
         yield from map(RoutineNotice, _explain(changed, last.cut.keep))
-        yield from map(RoutineNotice, changed.entries.explain() if changed.entries else ())
+        yield from map(RoutineNotice, changed.entries.explain(last.cut) if changed.entries else ())
         yield from map(RoutineNotice, changed.choice.explain() if changed.choice else ())
         whole = changed.reservation.reasons if changed.reservation else {}
         for node, why in sorted(whole.items()):

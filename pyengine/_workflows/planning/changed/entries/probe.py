@@ -96,10 +96,11 @@ class Entries:
                     receipts.append(receipt | {"digest": with_data[address].hex()})
         return receipts
 
-    def explain(self) -> list[str]:
-        """Say how many entries the last probe has skipped, or why none."""
+    def explain(self, cut: Cut) -> list[str]:
+        """Say how many entries the last probe has skipped, or why none. `cut` is the final one."""
         if not (self._doubt or self._omitted):
-            return []
+            without_probe = "  no entries were skipped, because this plan had no probe"
+            return [without_probe] if is_huge(cut.keep, self._root.state.block_sizes) else []
         lines = {unit: f"no entry, because {why}" for unit, why in self._reasons.items()}
         for unit, omitted in self._omitted.items():
             lines[unit] = f"{len(omitted)} of its entries, which have cached results"
