@@ -22,8 +22,15 @@ scope=(-changed -skip-reverts -allow-removed)
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 
+# A cancelled job signals only this shell. Terraform needs the signal, and time to release its lock.
+run_kl() {
+    kl "$@" &
+    trap 'kill -TERM $!; wait; exit 1' INT TERM
+    wait $!
+}
+
 plan() {
-    kl plan "${scope[@]}" -refresh=false -input=false -lock-timeout=10m "$@"
+    run_kl plan "${scope[@]}" -refresh=false -input=false -lock-timeout=10m "$@"
 }
 
 fail_with_log() {
@@ -71,7 +78,8 @@ elif [ $status != 2 ]; then
     fail_with_log
 fi
 
-plan "$@" -out="$scratch/plan" >"$scratch/log" 2>&1 || fail_with_log
+# The first plan has shown any error of the configuration. This one's text may have the values of -var.
+plan "$@" -out="$scratch/plan" >/dev/null 2>"$scratch/log" || fail_with_log
 changes=$(list_resource_changes)
 if [ -n "$changes" ]; then
     cat >&2 <<END
@@ -82,4 +90,4 @@ To review and apply the changes, run: kl apply ${scope[*]}$(print_arguments "$@"
 END
     exit 2
 fi
-kl apply -lock-timeout=10m "$@" "$scratch/plan"
+run_kl apply -lock-timeout=10m "$@" "$scratch/plan"

@@ -28,7 +28,12 @@ begin
         where later.state_id = v_state_id and later.finished_at > earlier.finished_at
             and later.finished_at < earlier.finished_at + interval '30 days'
             and later.status = 'committed' and later.git_commit is not null
-            and later.source ->> 'branch' = earlier.source ->> 'branch' and whose.is_own
+            and whose.is_own
+            and (
+                later.source ->> 'branch' = earlier.source ->> 'branch'
+                -- The job for a comment on GitHub knows its pull request, but not the branch.
+                or later.source #>> '{work,pull_request}' = earlier.source #>> '{work,pull_request}'
+            )
             and later.source -> 'is_complete' = 'true'
             and (
                 (later.source -> 'files') @> (earlier.source -> 'files')

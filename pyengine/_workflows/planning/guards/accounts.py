@@ -39,10 +39,11 @@ def find_wrong_account(root: RootModule, last: Round, request: Request) -> str |
         return None
     lost = set(filter(_has_account, last.plan.state.lost_providers(_forgotten(last.plan))))
     samples = {}
-    if last.cut:
-        # With targets, the blocks of the plan also have instances that it has not read.
-        read_whole = set() if last.options.targets else last.cut.keep
-        samples = _choose_samples(root, last.plan, read_whole, lost)
+    if last.is_minimal or last.options.targets:
+        # The blocks of such a plan also have instances that it has not read.
+        samples = _choose_samples(root, last.plan, set(), lost)
+    elif last.cut:
+        samples = _choose_samples(root, last.plan, last.cut.keep, lost)
 
     sample = list(chain.from_iterable(samples.values()))
     if sample:
