@@ -14,8 +14,8 @@ the state, but has no block.
 - `concurrency` shrinks their locks, and finds the changes that would undo another run.
   `skip_reverts` leaves those out of a plan.
 - After a plan, `moves` and `affected_states` relate it to other states. `state_reads` (with
-  `planned_reads`) and `inventory` update the server's records. `reverted_drift` warns of undone
-  manual changes, and `summary` renders Markdown.
+  `planned_reads`), `inventory` and `destroyed` update the server's records. `reverted_drift` warns
+  of undone manual changes, and `summary` renders Markdown.
 - The package `guards` then judges the plan.
 - `provider_blocks` uses a plan to evaluate provider blocks for refreshes, and `drifted_blocks` one
   to see what an apply would do about drift. Both can run in a `mirrored_module`.

@@ -8,16 +8,13 @@
 
 import re
 from dataclasses import dataclass
-from functools import partial
 
-from pyengine._workflows.configuration.addresses import addresses, node_of, show
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.conflicts.links import Link, warnings
 from pyengine._workflows.planning import state_reads
 from pyengine._workflows.planning.affected_states import reader_notices
 from pyengine._workflows.planning.changed.strategy import ChangedScope
 from pyengine._workflows.planning.concurrency.changes import loses_sensitive
-from pyengine._workflows.planning.concurrency.locking import has_plain_key
 from pyengine._workflows.planning.concurrency.reverts.base.origins import Origins
 from pyengine._workflows.planning.concurrency.reverts.clean_plans import record_clean_plan
 from pyengine._workflows.planning.concurrency.reverts.messages import (
@@ -44,6 +41,7 @@ from pyengine._workflows.planning.concurrency.reverts.ways_out import (
     needs_way_out,
     repeat_variables,
 )
+from pyengine._workflows.planning.destroyed import record_destroyed
 from pyengine._workflows.planning.guards import policies
 from pyengine._workflows.planning.guards.judging import Case
 from pyengine._workflows.planning.guards.links import find_links, read_moves
@@ -60,7 +58,6 @@ from pyengine._workflows.planning.rounds import PlanFailedError, Round, Workplac
 from pyengine._workflows.planning.skip_reverts import report as skip_report
 from pyengine._workflows.planning.skip_reverts.objections import find_remaining, find_stop
 from pyengine._workflows.planning.skip_reverts.selection import SkippedReverts
-from pyengine._workflows.planning.state_client import Feature
 from pyengine._workflows.planning.unfinished_runs import (
     name_blocking_lock,
     read_unfinished,
@@ -170,28 +167,9 @@ def plan_request(planner: Planner, request: Request) -> Planned:
         )
 
     if request.will_apply and last.cut and last.plan.destroyed:
-        _record_destroyed(root, strategy, last)
+        record_destroyed(root, strategy, last)
     _report_plan(root, request, planned)
     return planned
-
-
-def _record_destroyed(root: RootModule, strategy: Strategy, last: Round) -> None:
-    """Have the server make the plan stale if something that it destroys gets a new dependent."""
-    record = partial(
-        root.state.call,
-        "record_destroyed",
-        slice=last.run.name,
-        blocks=addresses(last.plan.destroyed),
-    )
-    if not root.state.supports(Feature.KEYS):
-        record()
-        return
-    destroying = [change for change in last.plan.managed if change.destroys]
-    objects = {each for change in destroying for each in (change.address, change.stored_address)}
-    record(
-        objects=sorted(each if has_plain_key(each) else show(node_of(each)) for each in objects),
-        **strategy.describe_dependents(last) if isinstance(strategy, ChangedScope) else {},
-    )
 
 
 def _report_failure(

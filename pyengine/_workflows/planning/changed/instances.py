@@ -31,6 +31,17 @@ from pyengine._workflows.terraform.plan import PlannedChange
 _MOST_TARGETS: Final = 1000  # for one unit
 
 
+def needs_large_block(
+    root: RootModule, outline: Outline, keys: KeyClosure, blocks: set[Node]
+) -> bool:
+    """Return whether one of some blocks is large, or reads a large one by key."""
+    if any(map(outline.is_large, blocks)):
+        return True
+    large = list(filter(outline.is_large, map(node_of, outline.instances)))
+    by_key = keys.read_by_key(node for node in blocks if node.is_object) if large else set()
+    return any(unit_of(root.configuration, node) in by_key for node in large)
+
+
 class InstanceChoice:
     """The instances to refresh after one probe."""
 

@@ -23,14 +23,13 @@ import msgspec
 from pyengine._workflows.configuration.addresses import Node, addresses, node_of, parse_target
 from pyengine._workflows.configuration.cut import Cut, Scope, cut
 from pyengine._workflows.configuration.items import FallbackError
-from pyengine._workflows.configuration.units import unit_of
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.changed import downstream, report
 from pyengine._workflows.planning.changed.affected import find_affected
 from pyengine._workflows.planning.changed.causes import PRECAUTION, Causes
 from pyengine._workflows.planning.changed.drift import find_refreshed
 from pyengine._workflows.planning.changed.entries.probe import Entries
-from pyengine._workflows.planning.changed.instances import InstanceChoice
+from pyengine._workflows.planning.changed.instances import InstanceChoice, needs_large_block
 from pyengine._workflows.planning.changed.locked import LockedBlocks
 from pyengine._workflows.planning.changed.outline import Outline
 from pyengine._workflows.planning.changed.probing import Phase, Probing
@@ -108,7 +107,7 @@ class ChangedScope:
         self.entries: Entries | None = None
         if self._receipts:
             table = Table(root, self.flags)
-            self._keys = KeyClosure(root, table, self._receipts.fingerprints)
+            self.keys = KeyClosure(root, table, self._receipts.fingerprints)
             self._recorder = Recorder(root, variables, self._receipts, self.refreshes)
             if not is_special:
                 named = [*terraform_flags.values(self.flags, "-replace"), *request.reviewed]
@@ -145,15 +144,10 @@ class ChangedScope:
     def _probe_if_worthwhile(self, receipts: Receipts) -> None:
         """Find the changes first, if a refresh of the scope would be costly or meet a lock."""
         if self._probing.phase is Phase.UNDECIDED:
-            has_large = any(map(self.outline.is_large, self.causes.keys() & receipts.digests))
-            if has_large or self._locked.has_waiting(self.causes) or self._reads_large_by_key():
+            blocks = self.causes.keys() & receipts.digests
+            has_large = needs_large_block(self.root, self.outline, self.keys, blocks)
+            if has_large or self._locked.has_waiting(self.causes):
                 self._probing.start()
-
-    def _reads_large_by_key(self) -> bool:
-        large = list(filter(self.outline.is_large, map(node_of, self.outline.instances)))
-        blocks = (node for node in self.causes if node.is_object)
-        by_key = self._keys.read_by_key(blocks) if large else set()
-        return any(unit_of(self.root.configuration, node) in by_key for node in large)
 
     def _cheap_dependents(self, start: Collection[Node]) -> list[Node]:
         """Return the dependents that cost less to plan now than a further round would."""
@@ -205,13 +199,10 @@ class ChangedScope:
         """Return the instances that the probes have chosen, if there were any."""
         return self._probing.choice
 
-    def describe_dependents(self, last: Round) -> dict[str, object]:
-        """Return what the plan knows of dependents, as arguments of kl.record_destroyed."""
-        replaced = [each.address for each in last.plan.managed if len(each.actions) > 1]
-        return {
-            "version_no": self._seen_no if self._probing.partial_choice else None,
-            "readers": sorted(self._keys.find_readers(replaced)),
-        }
+    @property
+    def probed_no(self) -> int | None:
+        """Return the version before the probe, if the final plan leaves out instances."""
+        return self._seen_no if self._probing.partial_choice else None
 
     def drop_precautions(self) -> bool:
         """Plan only the dependents that a round shows to be affected, from now on."""
@@ -288,7 +279,7 @@ class ChangedScope:
             self.root,
             receipts,
             self.outline,
-            self._keys,
+            self.keys,
             probe,
             self.causes,
             self._request.reviewed,
@@ -427,7 +418,7 @@ class ChangedScope:
             found = find_reservation(self.root, self.orphans, last, drifted, whole)
         # Otherwise no lock depends on the keys, which take a run of Terraform.
         if self._request.will_apply or self._request.explain or self.outline.applying:
-            return narrow_to_keys(self.root.configuration, self._keys, last, found)
+            return narrow_to_keys(self.root.configuration, self.keys, last, found)
         return found
 
     def _narrow(self, last: Round, chosen: Cut, reservation: Reservation) -> bool:

@@ -1,0 +1,32 @@
+"""Tell the server what a plan destroys, so that a new dependent makes that plan stale.
+
+The rule is in sql/functions/plans/new_dependents.sql.
+"""
+
+from pyengine._workflows.configuration.addresses import addresses, node_of, show
+from pyengine._workflows.planning.changed.strategy import ChangedScope
+from pyengine._workflows.planning.concurrency.locking import has_plain_key
+from pyengine._workflows.planning.planner import Strategy
+from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.rounds import Round
+from pyengine._workflows.planning.state_client import Feature
+
+
+def record_destroyed(root: RootModule, strategy: Strategy, last: Round) -> None:
+    """Record the blocks and instances that the final plan of a cut replaces or destroys."""
+    details = _describe_instances(strategy, last) if root.state.supports(Feature.KEYS) else {}
+    blocks = addresses(last.plan.destroyed)
+    root.state.call("record_destroyed", slice=last.run.name, blocks=blocks, **details)
+
+
+def _describe_instances(strategy: Strategy, last: Round) -> dict[str, object]:
+    destroying = [change for change in last.plan.managed if change.destroys]
+    objects = {each for change in destroying for each in (change.address, change.stored_address)}
+    details: dict[str, object] = {
+        "objects": sorted(each if has_plain_key(each) else show(node_of(each)) for each in objects)
+    }
+    if isinstance(strategy, ChangedScope):
+        replaced = [change.address for change in destroying if not change.is_removal]
+        details["readers"] = sorted(strategy.keys.find_readers(replaced))
+        details["version_no"] = strategy.probed_no
+    return details
