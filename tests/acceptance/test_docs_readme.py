@@ -60,7 +60,9 @@ def test_readme(reader, server, bucket):
         reader.run("cd")
 
     def enter_old_repository():
-        assert "aws_db_instance.orders" in reader.run('kl query "$(cat risky-databases.sql)"')
+        risky = reader.run('kl query "$(cat risky-databases.sql)"')
+        assert "sample/database  orders" in risky
+        assert "warning" not in risky
         _install_provider(reader)
         _fill_bucket(reader, bucket)
 
