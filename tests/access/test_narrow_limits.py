@@ -34,6 +34,28 @@ def test_a_hidden_reader_stops_the_destruction_of_a_root(guarded, tmp_path):
     assert "is incomplete: not visible to this caller" in done.out + done.err
 
 
+@pytest.mark.slow
+@pytest.mark.costly
+@pytest.mark.skipif("terraform" not in programs(), reason="terraform is not on PATH")
+def test_a_hidden_reader_may_be_a_root_of_the_same_run(guarded, tmp_path):
+    team = uuid.uuid4().hex
+    terraform = Terraform(tmp_path.resolve(), programs()["terraform"])
+    repository = Monorepo(terraform, guarded.server.url, team)
+    repository.root("net", 'R "a" {}')
+    repository.root("web", 'READ(net)\nR "a" {}')
+    for name, prefix in (("net", f"{team}/net"), ("web", f"{team}/")):
+        token = guarded.token("state:read", "state:write", state_prefix=prefix)
+        login = f'username = "x"\npassword = "{token}"\n'
+        repository.edit(f"{name}/backend.tf", "unlock_address", f"{login}unlock_address")
+    repository.edit("web/main.tf", "config = {", f"config = {{\n{login}")
+    repository.apply()
+
+    planned = repository.kl("plan -recursive -destroy")
+    assert "may not view, unless this run destroys that state first" in planned.out + planned.err
+    done = repository.kl("apply -recursive -destroy -auto-approve")
+    assert done.results == {"web": "applied", "net": "applied"}
+
+
 @pytest.mark.variant
 def test_kl_delete_warns_of_a_hidden_reader(guarded, kl, monkeypatch):
     own = guarded.server.backend("deleting/net")
@@ -60,7 +82,11 @@ def test_the_limit_of_a_group_covers_its_members(guarded):
     def seen_by_member(groups, limit=None):
         with conn.transaction(force_rollback=True):
             add_role("A member", groups, limit)
-            conn.execute('set local session authorization "A member"')
+            return seen_by("A member")
+
+    def seen_by(role):
+        with conn.transaction(force_rollback=True):
+            conn.execute(f'set local session authorization "{role}"')
             query = "select right(state_name, 1) from kl.states where state_name ^@ %s order by 1"
             return "".join(letter for (letter,) in conn.execute(query, (name,)))
 
@@ -76,6 +102,12 @@ def test_the_limit_of_a_group_covers_its_members(guarded):
         assert seen_by_member("group_a", "c") == "c"
         assert seen_by_member("inside_a") == "a"
         assert seen_by_member("c_inside_a") == "c"
+
+        conn.execute("select kl.limit_analyst('kl_analyst', '{groups/b}')")
+        assert seen_by_member("unlimited") == "b"
+        assert seen_by_member("group_a") == "a"
+        assert seen_by_member("group_a, unlimited") == "ab"
+        assert seen_by("kl_query") == "abc"
 
 
 @pytest.mark.variant

@@ -24,13 +24,14 @@ comment on function kl.limit_analyst(text, text[]) is
 'Restrict an analyst''s role to some environments.
 
 The limit also covers the role''s members that have none of their own. A member of several limited
-roles gets their union.
+roles gets their union. kl_query inherits no limit.
 An empty list removes the limit. The limit belongs to the name of the role: set it again after a
 rename. EXPLAIN ANALYZE still reveals the names, addresses, IDs and ARNs of other environments.
 Raises: KL001, KL101, KL102, KL206.';
 
 -- The environments to which a role is limited, or null for all. The search follows each chain of
 -- memberships only to its first limit, so a wider group never widens a narrower one inside it.
+-- kl_query inherits none: it runs the policies, which could pass if they saw fewer states.
 create or replace function kl_internal.environments_of_analyst(p_login name)
 returns uuid[]
 language plpgsql stable
@@ -49,7 +50,8 @@ begin
             select membership.roleid
             from reached
             join pg_auth_members as membership on membership.member = reached.role_id
-            where not exists (select from limits where limits.role_id = reached.role_id)
+            where p_login <> 'kl_query'
+                and not exists (select from limits where limits.role_id = reached.role_id)
         )
         select array_agg(distinct limits.environment_id)
         from reached

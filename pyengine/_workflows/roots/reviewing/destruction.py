@@ -36,7 +36,7 @@ def skip_if_empty(root: DiscoveredRoot, repository: Repository) -> RootOutcome |
 
 
 def name_remaining_readers(
-    root: DiscoveredRoot, repository: Repository, order: Order
+    root: DiscoveredRoot, repository: Repository, order: Order, *, is_plan: bool = False
 ) -> str | None:
     """Return why a root must not be destroyed. A reader with an empty state does not count."""
     readers = find_readers(root, repository)
@@ -54,7 +54,11 @@ def name_remaining_readers(
     if states:
         reasons.append(f"it is read by the state {shorten(states)}, which has no root module here")
     if readers.has_hidden:
-        reasons.append("it is read by a state that this token may not view")
+        reason = "it is read by a state that this token may not view"
+        # Each root may have its own token, so the hidden reader can be a root of this run.
+        if is_plan and order.follows[root]:
+            reason += ", unless this run destroys that state first"
+        reasons.append(reason)
     if readers.error:
         reasons.append(f"its readers cannot be listed: {readers.error}")
     return f"{'; '.join(reasons)}. To destroy it anyway, apply with {OVERRIDE}" if reasons else None

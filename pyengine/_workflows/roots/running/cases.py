@@ -169,7 +169,7 @@ class EndedRoot(Case):
         # In an apply, only an early preview ends with planned changes.
         self.request = replace(request, command="plan", will_apply=False)
         self.links = outcome.effects.links if outcome.effects else []
-        self.name_readers = partial(name_remaining_readers, root, repository, order)
+        self.name_readers = partial(name_remaining_readers, root, repository, order, is_plan=True)
         self.name_lookups = partial(name_lookups, self.links, repository)
 
 
