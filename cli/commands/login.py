@@ -16,7 +16,7 @@ from cli.calls import invocation_of
 from cli.options import TEXT, Command
 from cli.output import print_notice
 from pyengine._workflows import client
-from pyengine._workflows.client import identity
+from pyengine._workflows.client import identity, sign_in_expiry
 from pyengine._workflows.text import cell
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings, load, trust
@@ -49,6 +49,7 @@ def login(ctx: click.Context, url: str, rule: str | None) -> None:
         proof = identity.authorize(invocation_of(ctx).reporter, server, rule)
         issued = _exchange(ctx, settings, rule=rule, **proof)
         trust.save_token(server, issued["token"])
+        sign_in_expiry.remember(server, issued["token"], issued["expires_at"])
         click.echo(f"signed in until {cell(issued['expires_at'])}")
     trust.approve(server)
     click.echo(f"kl sends your token to {cell(server)} from now on")
@@ -92,14 +93,17 @@ def token(ctx: click.Context, url: str, rule: str | None, id_token_file: Path | 
 
 
 def _require_valid(ctx: click.Context, server: str, saved: str) -> None:
-    """Raise `unauthenticated` if the server rejects the token of a sign-in."""
+    """Raise `unauthenticated` if the token of a sign-in is known to be expired or revoked."""
     settings = replace(_settings_without_token(server), token=saved, retry_max=0)
     try:
         invocation_of(ctx).connections.call_server(settings, "touch_token")
     except KilolockError as exc:
         if exc.code == "unauthenticated":
             raise
-        print_notice(f"cannot check whether your sign-in has expired: {exc.message}")
+        if sign_in_expiry.has_passed(server, saved):
+            advice = f"sign in again with: kl login {server} -rule NAME"
+            raise KilolockError("unauthenticated", f"your sign-in has expired; {advice}") from exc
+        print_notice(f"cannot check whether your sign-in is still valid: {exc.message}")
 
 
 def _settings_without_token(server: str) -> Settings:

@@ -113,4 +113,6 @@ def _status(item: Mapping[str, Any]) -> str:
         status += f", for {identity['person']}"
         if "username" in identity:
             status += f" (unproven: {identity['username']})"
+        if identity.get("is_job"):
+            status += ", in a CI job"
     return status

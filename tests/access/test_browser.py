@@ -151,6 +151,7 @@ def test_kl_login_and_apply(guarded, site, page, tmp_path):
             process.kill()
     (file,) = (tmp_path / "kilolock/tokens").iterdir()
     assert file.stat().st_mode & 0o777 == 0o600
+    assert len(list((tmp_path / "kilolock/expiry").iterdir())) == 1
 
     terraform = Folders(tmp_path, next(iter(programs().values())))()
     terraform.use(f"{site.url}/v1/states/web/new")

@@ -1,11 +1,13 @@
 """One sign-in gives the permissions of all of a person's teams, and identifies that person."""
 
 import getpass
+import socket
 import subprocess
 import uuid
 
 import pytest
 
+from pyengine._workflows.client import sign_in_expiry
 from pyengine.settings import trust
 from tests.support.documents import resource, state
 from tests.support.monorepo import Monorepo
@@ -122,6 +124,7 @@ def test_revoking_a_person_ends_their_sign_ins_but_no_job(company, kld):
     assert {company.call(token, "list_states").status_code for token in own} == {401}
     assert {company.call(token, "list_states").status_code for token in others} == {200}
     assert "no such token or sign-in" in kld("token", "revoke", eve)
+    assert f"for {eve}, in a CI job" in kld("token", "list")
 
 
 @pytest.mark.variant
@@ -136,6 +139,24 @@ def test_kl_token_prints_no_expired_token(guarded, company, kl):
     done = kl("token", url)
     assert done.code == "unauthenticated"
     assert "sign in again" in done.err
+
+
+@pytest.mark.variant
+@pytest.mark.parametrize(("year", "is_expired"), [(2020, True), (2999, False)])
+def test_kl_token_knows_the_expiry_during_an_outage(kl, year, is_expired):
+    with socket.socket() as not_listening:
+        not_listening.bind(("127.0.0.1", 0))
+        url = f"http://127.0.0.1:{not_listening.getsockname()[1]}"
+        trust.save_token(url, "kl_first")
+        sign_in_expiry.remember(url, "kl_first", f"{year}-01-02T22:22:07.73252+00:00")
+        done = kl("token", url)
+        assert ("your sign-in has expired" in done.err) is is_expired
+        assert ("kl_first" in done.lines) is not is_expired
+
+        trust.save_token(url, "kl_second")  # as an older kl signs in
+        done = kl("token", url)
+        assert done.lines == ["kl_second"]
+        assert "cannot check whether your sign-in is still valid" in done.err
 
 
 @pytest.mark.parametrize("headers", [DEFAULT_ACTOR, {}], ids=["person", "older client"])
@@ -166,6 +187,38 @@ def test_persons_decide_only_if_both_runs_have_one(guarded, company, shop, heade
     for path in ("/ui/runs", f"/ui/runs?id={run['apply_id']}"):
         page = guarded.request(ann, "GET", path, headers={"Cookie": f"kilolock_token={ann}"})
         assert f"{ANN} <abbr" in page.text
+
+
+@pytest.mark.variant
+@pytest.mark.parametrize(
+    ("claims", "in_messages", "on_pages"),
+    [
+        ({}, ANN, f"{ANN} <abbr"),
+        ({"email_verified": False, "oid": "7c9e"}, "ann@one (ID 7c9e)", "ann@one, ID 7c9e <abbr"),
+    ],
+    ids=["address", "opaque ID"],
+)
+def test_a_colleague_learns_whose_run_it_was(company, shop, claims, in_messages, on_pages):
+    guarded, ann = company.guarded, company.sign_in(ANN, **claims)
+    objects = [{"address": "terraform_data.b"}]
+    plan = {"state": shop.name, "slice": "bobs-plan"}
+    guarded.server.call("create_slice", **plan, writes=["terraform_data.b"], permanent=False)
+
+    run = {"state": shop.name, "apply_id": str(uuid.uuid4())}
+    company.call(
+        ann, "begin_scoped_apply", **run, lane="full-trunk-fallback", slice="", actor="ann@one",
+        objects=objects, git_commit="1" * 40,
+    ).raise_for_status()  # fmt: skip
+    guarded.request(ann, "POST", shop.path, json=state(2, resource("a"), resource("b")))
+    company.call(ann, "finish_scoped_apply", **run, status="failed").raise_for_status()
+
+    (last_run,) = guarded.server.call("last_runs", state=shop.name, objects=objects, actor="bob")
+    assert last_run["actor"] == in_messages
+    (cause,) = guarded.server.call("stale_causes", **plan)
+    assert (cause["apply_id"], cause["actor"]) == (run["apply_id"], in_messages)
+    for path in ("/ui/runs", f"/ui/runs?id={run['apply_id']}", f"/ui/state?name={shop.name}"):
+        page = guarded.request(ann, "GET", path, headers={"Cookie": f"kilolock_token={ann}"})
+        assert on_pages in page.text, path
 
 
 @pytest.mark.variant

@@ -50,3 +50,16 @@ language sql immutable parallel safe
 as $$
     select case when p_run.has_default_actor then p_run.person end;
 $$;
+
+-- How a message names the author of a run. A proven name that is no address is an opaque ID, as
+-- with Entra ID, which alone would not tell a colleague whom to ask. Inlined.
+create or replace function kl_internal.author_of_run(p_run kl_internal.apply_runs)
+returns text
+language sql immutable parallel safe
+as $$
+    select case
+        when kl_internal.acting_person_of(p_run) is null then p_run.actor
+        when p_run.person like '%@%' then p_run.person
+        else p_run.actor || ' (ID ' || p_run.person || ')'
+    end;
+$$;

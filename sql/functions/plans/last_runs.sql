@@ -80,7 +80,7 @@ begin
         group by change.run_id, change.is_certain
     )
     select
-        run.id, coalesce(kl_internal.acting_person_of(run), run.actor), whose.is_own,
+        run.id, kl_internal.author_of_run(run), whose.is_own,
         by_run.is_certain, run.started_at, run.git_commit, (run.info -> 'git_branch')::json,
         -- A short secret of another slice could be guessed from the hash of its file.
         case

@@ -39,7 +39,8 @@ begin
         from kl_internal.texts_since_plan(v_state.id, p_slice) as block
     )
     select
-        causes.cause, causes.address collate "default", coalesce(run.actor, version.actor),
+        causes.cause, causes.address collate "default",
+        coalesce(kl_internal.author_of_run(run), version.actor),
         version.version_no, version.source, run.id,
         kl_internal.pull_request_number(run.source, run.info)
     from causes
