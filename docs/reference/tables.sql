@@ -63,6 +63,9 @@ create table kl_internal.apply_runs (
     person             text,
     -- The client is no CI job and was given no actor, so the person outranks the actor.
     has_default_actor  boolean not null default false,
+    -- Copies of the slice's columns, which outlast the slice.
+    unread_keys        kl_internal.paths,
+    key_reads          jsonb,
     constraint apply_runs_pkey primary key (state_id, id),
     constraint apply_runs_lane_check check (lane = any (array['native-slice',
         'full-trunk-fallback'])),
@@ -735,7 +738,6 @@ create table kl_internal.receipts (
     has_drift     boolean not null default false,
     constraint receipts_pkey primary key (state_id, inputs)
 );
-create index receipts_expires_at_idx on kl_internal.receipts (state_id, expires_at);
 
 -- One refresh of a state or slice, finished or not.
 -- renewed_at: the client's last heartbeat. folder: the directory in which the providers ran.
@@ -957,33 +959,43 @@ create index sensitive_marks_type_idx on kl_internal.sensitive_marks (state_id,
 -- serial_no. skipped: outputs that this write left out, because they were computed from something
 -- that had changed.
 create table kl_internal.slices (
-    state_id         uuid not null,
-    name             text not null,
-    permanent        boolean not null,
-    writes           text[] not null,
-    reads            text[] not null,
-    seen             text[] not null,
-    made             text[] not null default '{}'::text[],
-    lineage          text not null default gen_random_uuid(),
-    serial           numeric(20,0) not null default 1,
-    serial_no        bigint not null,
-    skipped          text[] not null default '{}'::text[],
-    actor            text not null,
-    created_at       timestamptz not null default now(),
+    state_id           uuid not null,
+    name               text not null,
+    permanent          boolean not null,
+    writes             text[] not null,
+    reads              text[] not null,
+    seen               text[] not null,
+    made               text[] not null default '{}'::text[],
+    lineage            text not null default gen_random_uuid(),
+    serial             numeric(20,0) not null default 1,
+    serial_no          bigint not null,
+    skipped            text[] not null default '{}'::text[],
+    actor              text not null,
+    created_at         timestamptz not null default now(),
     -- The credential that may still call kl.narrow_slice for the slice of a plan.
-    narrower         text,
+    narrower           text,
     -- base_no: the version at which the slice of a plan was created. Null: use serial_no.
     -- superseded: the outputs that its last write left as another client had written them since.
-    base_no          bigint,
-    superseded       text[] not null default '{}'::text[],
+    base_no            bigint,
+    superseded         text[] not null default '{}'::text[],
     -- destroys: the blocks that the plan over this slice replaces or destroys. Null: none.
-    destroys         text[],
+    destroys           text[],
     -- The outputs that a permanent slice has written although another slice owns their names, and
     -- their bodies in the same order. Only this slice reads them.
-    clashing         text[] not null default '{}'::text[],
-    clashing_bodies  json[] not null default '{}'::json[],
+    clashing           text[] not null default '{}'::text[],
+    clashing_bodies    json[] not null default '{}'::json[],
     -- The instances that the slice of a plan lacks, although it has their blocks.
-    hidden           text[] not null default '{}'::text[],
+    hidden             text[] not null default '{}'::text[],
+    -- The other keys of the blocks that the plan over this slice reads only by key.
+    unread_keys        kl_internal.paths,
+    -- What its written instances read directly: {INSTANCE: {DEPENDENCY: [ADDRESS]}}.
+    key_reads          jsonb,
+    -- The objects that the plan replaces or destroys. Null: all that it writes in those blocks.
+    destroyed_objects  text[],
+    -- The instances and blocks that already read a replaced key in the configuration of the plan.
+    known_readers      text[],
+    -- The version at which the plan has seen their dependents. Null: base_no.
+    dependents_no      bigint,
     constraint slices_pkey primary key (state_id, name),
     constraint slices_state_id_fkey foreign key (state_id) references kl_internal.states(id) on
         delete cascade
