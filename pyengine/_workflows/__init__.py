@@ -33,7 +33,7 @@ Besides the terms of docs/reference/glossary.md, the code has these:
 - A *cut* is a temporary copy of a configuration, reduced to a scope and its dependencies.
 - The *lane* is how a scoped plan runs: *native*, on a cut and a temporary slice of the state, or as
   a *fallback* in the real directory.
-- A dependency is *held* if a scoped plan leaves out its pending update.
+- A dependency is *pinned* if a scoped plan leaves out its pending update.
 - The *relay* sits between Terraform and a provider, and serves only the schemas that a plan needs.
 - A *finding* is drift. A guard has an *objection*, and an import has *remarks*.
 """
