@@ -158,3 +158,24 @@ def test_a_rollback_names_the_slice_to_which_an_object_had_returned(teams, run):
     run("", "rollback -to v3")
     assert teams.owner(VPN) == "net"
     assert "from the slice net to the slice rest" in run("", "rollback -to v4")
+
+
+@pytest.mark.variant
+@pytest.mark.parametrize("line", ["slice delete net", f"slice create -name db {DB}"])
+def test_rest_keeps_its_addresses_during_an_apply(teams, run, line):
+    rest, lock = teams.backend.slice("rest"), lock_info("running", Who="bob@laptop")
+    rest.lock(lock).raise_for_status()
+    document = teams.read("rest")
+
+    assert "bob@laptop" in run("", line, 1)
+
+    for name in ("first", "second"):  # a long apply saves several times
+        document["serial"] += 1
+        document["resources"].append(new_resource(name))
+        rest.post(document, lock["ID"]).raise_for_status()
+    assert teams.owner(VPN) == "net"
+
+    rest.unlock(lock).raise_for_status()
+    rest.lock(lock_info("planning", "OperationTypePlan")).raise_for_status()
+    run("", line)
+    assert teams.read("rest")["serial"] > document["serial"]

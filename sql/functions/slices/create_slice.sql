@@ -67,7 +67,7 @@ addresses that only outputs depend on. A permanent slice has its own configurati
 p_writes. Once a permanent slice exists, the slice "rest" contains everything else. The permission
 state:read is enough to create a temporary slice, but not to write to it. p_hidden: the instances
 that a temporary slice lacks, although it has their blocks.
-Locks: state row. Raises: KL001, KL002, KL101, KL102, KL201, KL206, KL308.';
+Locks: state row. Raises: KL001, KL002, KL101, KL102, KL201, KL206, KL303, KL308.';
 
 -- p_others: the addresses that the slice only reads. Raises: KL001.
 create or replace function kl_internal.require_slice_addresses(p_writes text[], p_others text[])
@@ -134,17 +134,31 @@ as $$
         and not kl_internal.is_slice_locked(p_slice);
 $$;
 
--- The addresses of "rest" are about to change, which makes its saved plans stale.
+-- The addresses of "rest" are about to change, which makes its saved plans stale. A running apply
+-- has read the old addresses: its next save would fail, and a later one would drop the objects that
+-- "rest" has gained. Raises: KL303.
 create or replace function kl_internal.change_rest(p_state kl_internal.states)
 returns void
-language sql volatile
+language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
-    select kl_internal.store_serials(p_state.id, '{rest}');
+declare
+    v_writers constant kl_internal.conflict[] := array(
+        select conflict
+        from kl_internal.find_conflicts(p_state.id, '', '{}', kl_internal.all_paths()) as conflict
+        where conflict.slice = 'rest' and not conflict.waits
+        limit 1
+    );
+begin
+    if cardinality(v_writers) > 0 then
+        perform kl_internal.raise_conflict(v_writers);
+    end if;
+    perform kl_internal.store_serials(p_state.id, '{rest}');
 
     insert into kl_internal.slices as s (
         state_id, name, permanent, writes, reads, seen, serial_no, actor
     )
     values (p_state.id, 'rest', true, '{}', '{}', '{}', p_state.version_no, kl_internal.actor())
     on conflict (state_id, name) do update set serial = s.serial + 1;
+end;
 $$;
