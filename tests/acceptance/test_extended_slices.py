@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.support.documents import state
 from tests.support.scoped_plans import inputs, kl
 
 BLOCKS = """
@@ -26,3 +27,20 @@ def test_only_the_affected_plans_become_stale(terraform, backend):
     assert "stale" in refused.out + refused.err
     kl(terraform)("apply", "web")
     assert inputs(backend) == {"db": "old", "web": "new"}
+
+
+@pytest.mark.slow
+def test_a_scoped_apply_of_rest_spares_a_block_that_has_left(backend, folder):
+    block = 'resource "terraform_data" "%s" { input = "%s" }\n'
+    backend.post(state())
+    backend.slice("net", "module.net")
+    rest = folder(backend.slice("rest"))
+    rest.apply(block % ("vpn", "old") + block % ("web", "old"))
+    kl(rest)("slice", "add", "-name=net", "terraform_data.vpn")
+    rest.write(block % ("vpn", "new") + block % ("web", "new"))
+
+    refused = kl(rest).attempt("apply", "-f", "main.tf", "-auto-approve")
+    assert "terraform_data.vpn, which belongs to the slice net" in refused.err
+    assert all(row["permanent"] for row in backend.server.call("list_slices", state=backend.name))
+    kl(rest)("apply", "-target=terraform_data.web", "-auto-approve")
+    assert inputs(backend) == {"vpn": "old", "web": "new"}

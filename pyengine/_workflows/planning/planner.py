@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Final, Protocol
 
-from pyengine._workflows.configuration.addresses import Node
+from pyengine._workflows.configuration.addresses import Node, covers, node_of, show
 from pyengine._workflows.configuration.cut import Cut, find_encryption
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.planning.changed.entries.probe import Entries
@@ -121,6 +121,8 @@ class Planner:
             last = self._round(strategy, skipped)
             # The strategy must not widen its scope for a change that is about to be left out.
             if not ((skipped and skipped.revise(last)) or strategy.revise(last)):
+                if self.fallback is None and self.root.state.slice_name == "rest":
+                    _refuse_foreign_changes(self.root, last)
                 return last
             with bookkeeping(self.root.reporter, "delete the slice of the previous round"):
                 self.root.runs.end(last.run)
@@ -199,8 +201,29 @@ def _find_fallback_reason(root: RootModule) -> str | None:
 def _find_foreign_output(root: RootModule) -> str | None:
     """Return an output that the slice of a plan would overwrite although `rest` does not own it."""
     declared = {f"output.{node.name}" for node in root.configuration.root("output")}
-    foreign: set[str] = set()
-    for row in root.state.call("list_slices"):
-        if row["permanent"] and row["slice"] != "rest":
-            foreign.update(row["writes"] + row["made"])
-    return min(declared & foreign, default=None)
+    return min(declared & _read_owners(root).keys(), default=None)
+
+
+def _refuse_foreign_changes(root: RootModule, last: Round) -> None:
+    """Keep a cut of `rest` from changing the objects of other slices, which its slice can reach."""
+    if not last.plan.managed:
+        return
+    owners = {node_of(address): owner for address, owner in _read_owners(root).items()}
+    for block in sorted({node_of(change.stored_address) for change in last.plan.managed}):
+        for owned, owner in owners.items():
+            if covers(owned, block):
+                raise KilolockError(
+                    "invalid_request",
+                    f"this plan of the slice rest changes {show(block)}, which belongs to the slice"
+                    f" {owner}; move the block to that slice's root module, or rename it",
+                )
+
+
+def _read_owners(root: RootModule) -> dict[str, str]:
+    """Return the permanent slice of each address that `rest` does not own."""
+    return {
+        address: row["slice"]
+        for row in root.state.call("list_slices")
+        if row["permanent"] and row["slice"] != "rest"
+        for address in row["writes"] + row["made"]
+    }
