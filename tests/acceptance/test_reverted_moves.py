@@ -91,3 +91,11 @@ def test_a_saved_plan_remembers_whether_it_has_the_new_key(terraform, at_old_key
     assert at_old_key("plan", "-out=saved", f"-var=keys={keys}").exit_code == 0
     done = kl(terraform).attempt("apply", "saved")
     assert (done.exit_code, STOP in done.err) == (exit_code, bool(exit_code))
+
+
+@pytest.mark.costly
+def test_a_failed_check_of_the_new_address_prints_the_error(bob):
+    bob.commit("volume.tf", "", 'resource "terraform_data" "volume" { count = -1 }')
+    printed = bob.kl("apply -f disk.tf -auto-approve", 1)
+    assert "Invalid count argument" in printed
+    assert STOP in printed

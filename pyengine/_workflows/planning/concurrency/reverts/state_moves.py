@@ -113,9 +113,11 @@ def _find_kept(root: RootModule, flags: Sequence[str], addresses: set[str]) -> s
     """Return the stored instances that the configuration has. Only Terraform knows their keys."""
     root.reporter.notice("planning again, to check the new addresses of a state mv")
     targets = [f"-target={address}" for address in sorted(addresses)]
-    # Terraform refuses targets that leave out a pending `moved` block.
-    plan = _probe(root, flags, targets) or _probe(root, flags, [])
-    if plan is None:
+    try:
+        plan = _probe(root, flags, targets)
+    except PlanFailedError as exc:
+        for line in filter(None, exc.output.decode(errors="replace").splitlines()):
+            root.reporter.notice(line)
         root.reporter.notice(as_warning("that plan failed, so the new addresses count as missing"))
         return set()
 
@@ -130,14 +132,19 @@ def _find_kept(root: RootModule, flags: Sequence[str], addresses: set[str]) -> s
     return kept & addresses
 
 
-def _probe(root: RootModule, flags: Sequence[str], targets: Sequence[str]) -> Plan | None:
-    """Plan without a refresh or a lock. Return None if Terraform fails."""
+def _probe(root: RootModule, flags: Sequence[str], targets: Sequence[str]) -> Plan:
+    """Plan without a refresh or a lock. Raises PlanFailedError."""
     variables = [flag for flag in flags if flag.startswith("-var")]
     try:
-        probe = plan_directory(root, [*variables, *targets, "-refresh=false", "-lock=false"])
+        probe = plan_directory(
+            root, [*variables, *targets, "-refresh=false", "-lock=false", "-no-color"]
+        )
     except PlanFailedError:
         if root.binary.interrupts:
             raise KilolockError("terraform_failed", "the plan was interrupted") from None
-        return None
+        if not targets:
+            raise
+        # Terraform refuses targets that leave out a pending `moved` block.
+        return _probe(root, flags, [])
     root.runs.end(probe.run)
     return probe.plan
