@@ -136,16 +136,24 @@ def push(
     if written["outcome"] == "written" and version_no > 1:
         arguments = {"state": state, "slice": slice_name, "version_no": version_no}
         dropped = rows_or_warn(ctx, "check for removed objects", "dropped_objects", **arguments)
+    handovers = None
+    if dropped is not None and not slice_name:
+        arguments = {"state": state, "version_no": version_no}
+        handovers = rows_or_warn(ctx, "check the objects' slices", "changed_owners", **arguments)
     undo = shlex.join(["kl", "rollback", "-state", state, "-undo", f"v{version_no}"])
 
     if format_of(ctx) == "json":
         removal = {"removed": dropped, "undo": undo} if dropped else {}
-        print_json({"state": state} | written | removal)
+        owners = {"changed_owners": handovers, "undo": undo} if handovers else {}
+        print_json({"state": state} | written | removal | owners)
         return
     version = f"version v{version_no}, serial {written['serial']}"
     click.echo(f"{cell(state)}: {written['outcome']}, {version}")
     if dropped:
         _warn_of_dropped(dropped)
+    if handovers:
+        _warn_of_handovers(handovers)
+    if dropped or handovers:
         how = " with a token for the whole state" if slice_name else ""
         print_notice(f"to undo the push{how}, run: {undo}")
 
@@ -159,3 +167,11 @@ def _warn_of_dropped(dropped: list[dict[str, Any]]) -> None:
         elif item["is_replaced"]:
             line += " (another object has its address)"
         print_notice(line)
+
+
+def _warn_of_handovers(handovers: list[dict[str, Any]]) -> None:
+    print_notice("warning: these pass to another slice, whose configuration must declare them:")
+    for item in handovers:
+        print_notice(f"  {item['address']} (from {item['former_slice']} to {item['slice']})")
+    if any(item["slice"] == "rest" for item in handovers):
+        print_notice("to take a block back from rest, use: kl slice add")

@@ -280,9 +280,12 @@ def rollback(
         raise click.UsageError("give either -undo REF or -to REF", ctx)
     state, slice_name = slice_of(ctx)
     if slice_name and not addresses:
+        effect = "roll back the whole state"
+        if undo is not None:
+            effect = "undo the whole change. It may be another slice's, so use -dry-run first"
         raise click.UsageError(
             f"this directory has only the slice {slice_name}; name the addresses to roll back, or"
-            f" add -state {state} to roll back the whole state",
+            f" add -state {state} to {effect}",
             ctx,
         )
     arguments = {"addresses": addresses or None, "apply": not dry_run}

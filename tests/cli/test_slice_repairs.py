@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.support.documents import lock_info, output
+from tests.support.documents import lock_info, output, state
 from tests.support.sliced_state import SLICES, SlicedState, new_resource
 
 VPN, DB, NEW = (f"terraform_data.{name}" for name in ("vpn", "db", "new"))
@@ -179,3 +179,62 @@ def test_rest_keeps_its_addresses_during_an_apply(teams, run, line):
     rest.lock(lock_info("planning", "OperationTypePlan")).raise_for_status()
     run("", line)
     assert teams.read("rest")["serial"] > document["serial"]
+
+
+@pytest.mark.variant
+@pytest.mark.parametrize("accident", [f"rm {VPN}", f"mv {VPN} {NEW}"])
+def test_a_push_of_the_whole_state_names_a_new_owner(teams, run, accident):
+    run("", "state pull -o backup")
+    run("net", f"state {accident}")
+    printed = run("", "state push -force backup")
+    assert f"{VPN} (from net to rest)" in printed
+    assert DB not in printed
+    run("", f"slice add -name net {VPN}")
+    assert teams.owner(VPN) == "net"
+
+
+@pytest.mark.variant
+def test_a_pushed_rename_names_the_new_owner(teams, run, tmp_path):
+    document = teams.backend.get().json()
+    (vpn,) = (block for block in document["resources"] if block["name"] == "vpn")
+    vpn["name"] = "new"
+    (tmp_path / "renamed").write_text(json.dumps(document))
+    pushed = json.loads(run("", "state push -force -json renamed"))
+    assert pushed["changed_owners"] == [{"address": NEW, "former_slice": "net", "slice": "rest"}]
+
+
+@pytest.mark.variant
+def test_undoing_changes_that_recorded_no_slice(kl, backend, monkeypatch):
+    backend.post(state(1, new_resource("vpn"), new_resource("db")))
+    monkeypatch.setenv("KL_STATE_URL", backend.address)
+    kl("state", "mv", VPN, NEW)
+    kl("state", "rm", DB)
+    net = backend.slice("net", NEW)
+
+    assert kl("rollback", "-undo", "v2").exit_code == 0
+    assert [block["name"] for block in net.get().json()["resources"]] == ["vpn"]
+    assert b"kl slice add" in kl("rollback", "-undo", "v3").out
+
+
+@pytest.mark.variant
+def test_a_move_back_says_that_it_hands_nothing_over(teams, run):
+    run("net", f"state mv {VPN} {NEW}")
+    assert f"stay in the slice net: {VPN}" in run("", f"state mv {NEW} {VPN}")
+    assert teams.owner(VPN) == "net"
+
+
+@pytest.mark.variant
+def test_a_handover_names_every_object(teams, run):
+    teams.apply("net", *(new_resource(f"r{number}", "module.net") for number in range(12)))
+    moved = json.loads(run("", "state mv module.net module.core -json"))
+    (warning,) = moved["preview"]["warnings"]
+    assert warning.count("module.core.") == 13
+
+
+@pytest.mark.variant
+def test_the_advice_for_an_undo_warns_of_other_slices(teams, run):
+    run("", f"state rm {VPN} {DB}")
+    teams.apply("net", new_resource("vpn"))
+    assert "-state prod to undo the whole change" in run("net", "rollback -undo v4", 2)
+    refusal = run("net", f"rollback -undo v4 {VPN} {DB}", 1)
+    assert f"to the slice rest, not to net: {DB}. To undo the rest" in refusal

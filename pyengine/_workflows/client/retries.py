@@ -38,7 +38,7 @@ READS: Final = frozenset(
     count_unmanaged list_unmanaged list_unmanaged_rules state_prefix unmanaged_gaps
     once_configured
     clean_commits is_locked last_runs mere_reverts outputs_losing_changes unread_objects
-    inventory_at moved_away dropped_objects slice_members
+    inventory_at moved_away dropped_objects slice_members changed_owners
     """.split()  # noqa: SIM905 - one name per line would hide the rest of the module
 )
 # Steps of a plan, apply, edit or refresh. A second call changes nothing, or the server refuses it.

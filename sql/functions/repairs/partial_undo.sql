@@ -8,7 +8,8 @@ create or replace function kl_internal.advise_partial_undo(
     p_saves   int8multirange,
     p_steps   kl_internal.undo_step[],
     p_blocked jsonb,
-    p_apply   boolean
+    p_apply   boolean,
+    p_slice   text
 )
 returns text
 language plpgsql volatile
@@ -19,6 +20,7 @@ declare
     v_detail  jsonb;
     v_tried   kl_internal.undo_step[] := p_steps;
     v_steps   kl_internal.undo_step[];
+    v_foreign text;
 begin
     loop
         v_steps := kl_internal.steps_apart_from(
@@ -36,9 +38,14 @@ begin
             v_tried := v_steps;
         end;
     end loop;
+    -- The command names the state, so it cannot itself warn of the objects outside p_slice.
+    select string_agg('; ' || warning.message, '') into v_foreign
+    from unnest(kl_internal.warn_of_owners(
+        p_state.id, p_slice, kl_internal.describe_steps(p_state.id, v_steps)
+    )) as warning (message);
     return (
         select format(
-            '. To undo the rest, run: kl rollback -state %s -undo v%s %s%s',
+            '%s. To undo the rest, run: kl rollback -state %s -undo v%s %s%s', v_foreign,
             kl_internal.shell_word(kl_internal.short_name(p_state)), upper(p_saves) - 1,
             string_agg(
                 distinct kl_internal.shell_word(coalesce(step.old_address, step.new_address)), ' '

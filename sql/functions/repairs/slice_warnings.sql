@@ -11,7 +11,7 @@ set search_path = pg_catalog, pg_temp
 as $$
     select array(
         select format(
-            '%s, whose configuration must declare them: %s',
+            '%s, whose configuration must declare them: %s%s',
             case
                 when arrival.last_slice is null then format(
                     'these join the slice %s of %s', owner.slice, kl_internal.short_name(p_state)
@@ -20,7 +20,10 @@ as $$
                     'these pass from the slice %s to the slice %s', arrival.last_slice, owner.slice
                 )
             end,
-            kl_internal.name_some(array_agg(arrival.address))
+            string_agg(distinct arrival.address, ', '),
+            case when arrival.last_slice is null and owner.slice = 'rest'
+                then '; to give them to another slice, use: kl slice add'
+            end
         )
         from unnest(p_arrivals) as arrival
         join kl_internal.slice_owners(p_state.id) as owner
@@ -28,6 +31,29 @@ as $$
         where owner.slice is distinct from arrival.last_slice
         group by arrival.last_slice, owner.slice
         order by arrival.last_slice, owner.slice
+    );
+$$;
+
+-- A move that addresses no slice usually hands its objects over. Name those that keep their slice
+-- instead, because they return to a former address. p_grown: the result of claim_for_arrivals.
+create or replace function kl_internal.warn_of_kept_owners(
+    p_arrivals kl_internal.arrival[],
+    p_grown    kl_internal.paths
+)
+returns text[]
+language sql stable strict
+set search_path = pg_catalog, pg_temp
+as $$
+    select array(
+        select format(
+            'these return to a former address, and so stay in the slice %s: %s',
+            arrival.last_slice, string_agg(distinct arrival.address, ', ')
+        )
+        from unnest(p_arrivals) as arrival
+        where arrival.wanted_slice = arrival.last_slice
+            and p_grown @> kl_internal.config_path(arrival.address)
+        group by arrival.last_slice
+        order by arrival.last_slice
     );
 $$;
 

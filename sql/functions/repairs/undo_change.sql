@@ -49,7 +49,7 @@ begin
         raise exception using
             errcode = sqlstate, detail = v_detail,
             message = sqlerrm || kl_internal.advise_partial_undo(
-                v_state, v_saves, v_steps, v_detail -> 'addresses', p_apply
+                v_state, v_saves, v_steps, v_detail -> 'addresses', p_apply, p_slice
             );
     end;
 

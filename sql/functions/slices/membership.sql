@@ -110,7 +110,8 @@ end;
 $$;
 
 -- The arrivals of an undo or a rollback, which returns objects to the addresses of the contents
--- p_ids. Each wants the slice that last had it at that address.
+-- p_ids. Each wants the slice that last had it at that address. If that is not recorded, as before
+-- 0.14 or before the first slice, it wants to keep its last slice.
 create or replace function kl_internal.restored_arrivals(p_state_id uuid, p_ids bigint[])
 returns kl_internal.arrival[]
 language sql stable
@@ -137,7 +138,7 @@ as $$
         group by old.id, old.address
     )
     select array_agg((
-        history.address, history.slices[1], history.slices_here[1],
+        history.address, history.slices[1], coalesce(history.slices_here[1], history.slices[1]),
         kl_internal.config_path(history.address)
     )::kl_internal.arrival)
     from histories as history;

@@ -37,6 +37,9 @@ begin
         end if;
         v_of_slices := kl_internal.warn_of_new_owners(p_state, p_arrivals)
             || kl_internal.warn_of_owners(p_state.id, p_slice, p_preview);
+        if p_source = 'move' and p_slice = '' then
+            v_of_slices := v_of_slices || kl_internal.warn_of_kept_owners(p_arrivals, v_grown);
+        end if;
         perform kl_internal.keep_shared(p_state.id);
         perform kl_internal.require_one_provider(p_state.id, p_closed);
         v_missing := kl_internal.missing_needs(p_state.id, p_closed);
