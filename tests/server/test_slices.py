@@ -110,7 +110,9 @@ def test_slices_lock_only_their_part(whole: Backend) -> None:
     assert network.lock(lock_info("c")).json()["ID"] == "a"
     assert network.unlock(None).status_code == 200
     assert rest.lock(B).status_code == 200  # still held
-    part = whole.slice("part", "terraform_data.root")
+    scope = {"slice": "part", "writes": ["terraform_data.root"], "permanent": False}
+    whole.server.call("create_slice", state=whole.name, **scope)
+    part = whole.slice("part")
     assert 'holds slice "rest" (write)' in part.lock(lock_info("c")).json()["ID"]
 
 
