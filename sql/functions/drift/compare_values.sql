@@ -229,18 +229,3 @@ language sql immutable parallel safe
 as $$
     select coalesce(p_value, 'null') in ('null', '""', '[]', '{}');
 $$;
-
--- The keys of two values, where they are objects.
-create or replace function kl_internal.member_names(p_one jsonb, p_other jsonb)
-returns setof text
-language plpgsql immutable parallel safe  -- as SQL, it would be planned for each calling statement
-set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan
-as $$
-begin
-    return query
-    select jsonb_object_keys(case when jsonb_typeof(p_one) = 'object' then p_one end)
-    union
-    select jsonb_object_keys(case when jsonb_typeof(p_other) = 'object' then p_other end);
-end;
-$$;

@@ -61,10 +61,3 @@ as $$
     select null, p_version.actor, null, null, '{}', null
     where p_version.imported;
 $$;
-
-create or replace function kl_internal.uuid_or_null(p_text text)
-returns uuid
-language sql immutable strict
-as $$
-    select case when p_text ~ '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' then p_text::uuid end;
-$$;

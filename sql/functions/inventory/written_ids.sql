@@ -1,16 +1,5 @@
 -- Look up a version, and the objects that it opened and closed.
 
--- Forces an index lookup, whatever the row estimates. Inlined.
-create or replace function kl_internal.version_of(p_state_id uuid, p_version_no bigint)
-returns setof kl_internal.state_versions
-language sql stable rows 1
-as $$
-    select version.*
-    from kl_internal.state_versions as version
-    where version.state_id = p_state_id and version.version_no = p_version_no
-    offset 0;
-$$;
-
 -- The resource objects that a version opened.
 create or replace function kl_internal.opened_ids(p_version kl_internal.state_versions)
 returns bigint[]

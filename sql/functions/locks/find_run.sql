@@ -69,19 +69,6 @@ begin
 end;
 $$;
 
--- The state's fully qualified name, ws_.../env_.../NAME.
-create or replace function kl_internal.full_name(p_state_id uuid)
-returns text
-language sql stable
-set search_path = pg_catalog, pg_temp
-as $$
-    select workspace.public_id || '/' || environment.public_id || '/' || state.name
-    from kl_internal.states as state
-    join kl_internal.environments as environment on environment.id = state.environment_id
-    join kl_internal.workspaces as workspace on workspace.id = environment.workspace_id
-    where state.id = p_state_id;
-$$;
-
 -- A run as the protocol shows it.
 create or replace function kl_internal.describe_run(p_apply_id uuid)
 returns json

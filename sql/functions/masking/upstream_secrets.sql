@@ -280,20 +280,6 @@ as $$
     where jsonb_typeof(field.value) = 'string';
 $$;
 
--- The fields of an object, or the elements of an array, whose key is null. Inlined.
-create or replace function kl_internal.members(p_value jsonb)
-returns table (key text, value jsonb)
-language sql immutable
-as $$
-    select field.key, field.value
-    from jsonb_each(p_value) as field
-    where jsonb_typeof(p_value) = 'object'
-    union all
-    select null, element.value
-    from jsonb_array_elements(p_value) as element
-    where jsonb_typeof(p_value) = 'array';
-$$;
-
 -- Apply the rule to the history of an earlier release, whose marks all stay. Returns whether it
 -- found objects with incomplete marks.
 create or replace function kl_internal.review_stored_secrets()

@@ -168,15 +168,3 @@ begin
     order by causes.cause collate "C";
 end;
 $$;
-
--- "a, b, c and 2 more". Null without names.
-create or replace function kl_internal.first_names(p_names text[])
-returns text
-language sql immutable
-set search_path = pg_catalog, pg_temp
-as $$
-    select nullif(concat(
-        array_to_string(p_names[:3], ', '),
-        case when cardinality(p_names) > 3 then format(' and %s more', cardinality(p_names) - 3) end
-    ), '');
-$$;

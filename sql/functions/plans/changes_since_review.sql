@@ -270,22 +270,3 @@ as $$
         where object.opened_no < p_version_no and coalesce(object.closed_no > p_version_no, true)
     );
 $$;
-
--- Open and closed objects have an index each. Inlined.
-create or replace function kl_internal.objects_ever_at(p_state_id uuid, p_paths text[])
-returns setof kl_internal.objects
-language sql stable
-as $$
-    select object.*
-    from unnest(p_paths) as wanted (path)
-    cross join lateral (
-        select o.*
-        from kl_internal.objects as o
-        where o.state_id = p_state_id and o.path = wanted.path and o.closed_no is null
-        union all
-        select o.*
-        from kl_internal.objects as o
-        where o.state_id = p_state_id and o.path = wanted.path and o.closed_no is not null
-        offset 0  -- forces index lookups, whatever the row estimates
-    ) as object;
-$$;

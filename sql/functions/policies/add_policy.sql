@@ -114,14 +114,6 @@ comment on function kl.list_policies(text) is
 p_environment is WORKSPACE/ENVIRONMENT, empty for the default environment, or null for all.
 Raises: KL101, KL102, KL206.';
 
--- In commands, the names of an environment's states start with its state_prefix.
-create or replace view kl_internal.named_environments as
-select
-    e.id, e.public_id, e.is_default, e.database, w.name || '/' || e.name as name,
-    case when e.is_default then '' else w.public_id || '/' || e.public_id || '/' end as state_prefix
-from kl_internal.environments as e
-join kl_internal.workspaces as w on w.id = e.workspace_id;
-
 -- The empty name stands for the default environment. Raises: KL206.
 create or replace function kl_internal.named_environment(p_environment text)
 returns kl_internal.named_environments

@@ -59,19 +59,6 @@ as $$
     ) as instance (path);
 $$;
 
--- Exactly these paths, without the paths below them.
-create or replace function kl_internal.exact_paths(p_paths text[])
-returns kl_internal.paths
-language sql immutable parallel safe
-set search_path = pg_catalog, pg_temp
-as $$
-    select coalesce(
-        range_agg(kl_internal.path_range(given.path, given.path || kl_internal.path_bracket())),
-        '{}'
-    )
-    from unnest(p_paths) as given (path);
-$$;
-
 -- The paths that a holder of addresses also reserves for reading: the same addresses with fewer
 -- module keys. A writer of module.m["new"].x.y thus reads module.m.x.y, and conflicts with a writer
 -- of that whole block, even if the instance is new. A writer of module.m["old"].x.y only reads it

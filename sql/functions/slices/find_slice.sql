@@ -181,22 +181,6 @@ begin
 end;
 $$;
 
-create or replace function kl_internal.block_address(
-    p_module text,
-    p_mode   text,
-    p_type   text,
-    p_name   text
-)
-returns text
-language sql immutable parallel safe
-as $$
-    select coalesce(
-        p_module || '.', case when p_type = 'output' and p_mode = 'managed' then 'resource.' end, ''
-    )
-        || case p_mode when 'data' then 'data.' when 'output' then 'output.' else '' end
-        || case p_mode when 'output' then '' else p_type || '.' end || p_name;
-$$;
-
 -- The first modules of a module address, with their keys.
 create or replace function kl_internal.first_modules(p_module text, p_count integer)
 returns text

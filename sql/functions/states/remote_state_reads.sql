@@ -173,25 +173,3 @@ begin
     );
 end;
 $$;
-
--- A name from a URL, or null if it is not valid text.
-create or replace function kl_internal.percent_decoded(p_name text)
-returns text
-language plpgsql immutable strict parallel safe
-set search_path = pg_catalog, pg_temp
-as $$
-begin
-    -- Undo the percent-encoding as bytes, because one character can span several escapes.
-    return convert_from(string_agg(
-        case
-            when p.part[1] ~ '^%.' then decode(substr(p.part[1], 2), 'hex')
-            else convert_to(p.part[1], 'UTF8')
-        end,
-        '' order by p.no
-    ), 'UTF8')
-    from regexp_matches(p_name, '%[0-9a-fA-F]{2}|[^%]+|%', 'g') with ordinality as p (part, no);
-exception
-    when character_not_in_repertoire or untranslatable_character or invalid_parameter_value then
-        return null;  -- no name has such characters
-end;
-$$;

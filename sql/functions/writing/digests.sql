@@ -1,15 +1,5 @@
 -- Two objects are equal when their digests are equal. pyengine/statefile computes the same.
 
--- The first half of the SHA-256 of a string.
-create or replace function kl_internal.text_digest(p_text text)
-returns uuid
-language sql immutable parallel safe
-as $$
-    select pg_catalog.encode(pg_catalog.substr(
-        pg_catalog.sha256(pg_catalog.convert_to(p_text, 'UTF8')), 1, 16
-    ), 'hex')::uuid;
-$$;
-
 create or replace function kl_internal.object_digest(
     p_address      text,
     p_block        uuid,

@@ -69,17 +69,6 @@ begin
 end;
 $$;
 
--- The name shown to users, which omits the default environment.
-create or replace function kl_internal.short_name(p_state kl_internal.states)
-returns text
-language sql stable
-set search_path = pg_catalog, pg_temp
-as $$
-    select case when e.is_default then p_state.name else kl_internal.full_name(p_state.id) end
-    from kl_internal.environments as e
-    where e.id = p_state.environment_id;
-$$;
-
 -- The locks on the closed and the staged objects, and on p_other_paths.
 create or replace function kl_internal.operation_conflicts(
     p_state_id    uuid,

@@ -115,15 +115,3 @@ as $$
     cross join lateral kl_internal.version_before_change(p_state_id, r.opened_no) as v (before_no)
     where r.problem is not null;
 $$;
-
--- Quote an argument for a POSIX shell.
-create or replace function kl_internal.shell_word(p_text text)
-returns text
-language sql immutable
-set search_path = pg_catalog, pg_temp
-as $$
-    select case
-        when p_text ~ '^[\w./-]+$' then p_text
-        else '''' || replace(p_text, '''', '''\''''') || ''''
-    end;
-$$;

@@ -132,3 +132,32 @@ as $$
         offset 0  -- otherwise range_below is not inlined
     ) as p;
 $$;
+
+-- Exactly these paths, without the paths below them.
+create or replace function kl_internal.exact_paths(p_paths text[])
+returns kl_internal.paths
+language sql immutable parallel safe
+set search_path = pg_catalog, pg_temp
+as $$
+    select coalesce(
+        range_agg(kl_internal.path_range(given.path, given.path || kl_internal.path_bracket())),
+        '{}'
+    )
+    from unnest(p_paths) as given (path);
+$$;
+
+create or replace function kl_internal.block_address(
+    p_module text,
+    p_mode   text,
+    p_type   text,
+    p_name   text
+)
+returns text
+language sql immutable parallel safe
+as $$
+    select coalesce(
+        p_module || '.', case when p_type = 'output' and p_mode = 'managed' then 'resource.' end, ''
+    )
+        || case p_mode when 'data' then 'data.' when 'output' then 'output.' else '' end
+        || case p_mode when 'output' then '' else p_type || '.' end || p_name;
+$$;

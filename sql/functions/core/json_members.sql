@@ -1,0 +1,30 @@
+-- Read the members of JSON objects.
+
+-- The fields of an object, or the elements of an array, whose key is null. Inlined.
+create or replace function kl_internal.members(p_value jsonb)
+returns table (key text, value jsonb)
+language sql immutable
+as $$
+    select field.key, field.value
+    from jsonb_each(p_value) as field
+    where jsonb_typeof(p_value) = 'object'
+    union all
+    select null, element.value
+    from jsonb_array_elements(p_value) as element
+    where jsonb_typeof(p_value) = 'array';
+$$;
+
+-- The keys of two values, where they are objects.
+create or replace function kl_internal.member_names(p_one jsonb, p_other jsonb)
+returns setof text
+language plpgsql immutable parallel safe  -- as SQL, it would be planned for each calling statement
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+    return query
+    select jsonb_object_keys(case when jsonb_typeof(p_one) = 'object' then p_one end)
+    union
+    select jsonb_object_keys(case when jsonb_typeof(p_other) = 'object' then p_other end);
+end;
+$$;

@@ -1,0 +1,24 @@
+-- What a write needs from its transaction.
+
+-- Writers take a lock and then look for conflicts. A snapshot from before that lock would hide
+-- them. Serializable is no safer: it detects conflicts only with other serializable transactions.
+create or replace function kl_internal.require_read_committed()
+returns void
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_level text := current_setting('transaction_isolation');
+begin
+    if v_level in ('repeatable read', 'serializable')
+        and current_setting('transaction_read_only') = 'off'
+    then
+        raise exception using
+            errcode = 'KL002', detail = json_build_object('transaction_isolation', v_level),
+            message = format(
+                'states cannot be locked or changed at isolation level %s; use: begin isolation '
+                    'level read committed', v_level
+            );
+    end if;
+end;
+$$;

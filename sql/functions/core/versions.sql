@@ -1,0 +1,35 @@
+-- Look up one version of a state.
+
+-- The current version with its rest, which an older version may hold. Null: there is none.
+create or replace function kl_internal.current_version(p_state_id uuid)
+returns kl_internal.state_versions
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_version kl_internal.state_versions%rowtype;
+begin
+    select version.* into v_version
+    from kl_internal.states as state
+    join kl_internal.state_versions as version
+        on version.state_id = state.id and version.version_no = state.version_no
+    where state.id = p_state_id;
+    if v_version.rest is null then
+        select version.rest into v_version.rest
+        from kl_internal.state_versions as version
+        where version.state_id = p_state_id and version.version_no = v_version.rest_no;
+    end if;
+    return v_version;
+end;
+$$;
+
+-- Forces an index lookup, whatever the row estimates. Inlined.
+create or replace function kl_internal.version_of(p_state_id uuid, p_version_no bigint)
+returns setof kl_internal.state_versions
+language sql stable rows 1
+as $$
+    select version.*
+    from kl_internal.state_versions as version
+    where version.state_id = p_state_id and version.version_no = p_version_no
+    offset 0;
+$$;
