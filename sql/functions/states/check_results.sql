@@ -16,7 +16,7 @@ Terraform last stored it.
 
 kind: check, resource, output_value or var. status: pass, fail, error or unknown. failing: the
 status is fail or error. Failure messages are left out, because they can contain secrets. A scoped
-apply evaluates no check blocks, so their results are those of the last full apply.';
+apply evaluates only the check blocks in its scope, so other results can be outdated.';
 
 -- One row for each instance, or for the block if it has none.
 create or replace function kl_internal.list_check_results(p_rest json)
