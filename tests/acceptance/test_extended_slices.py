@@ -44,3 +44,21 @@ def test_a_scoped_apply_of_rest_spares_a_block_that_has_left(backend, folder):
     assert all(row["permanent"] for row in backend.server.call("list_slices", state=backend.name))
     kl(rest)("apply", "-target=terraform_data.web", "-auto-approve")
     assert inputs(backend) == {"vpn": "old", "web": "new"}
+
+
+@pytest.mark.slow
+def test_an_object_that_is_destroyed_too_is_no_user(backend, folder):
+    user = 'resource "terraform_data" "%s" { input = terraform_data.db.id }\n'
+    backend.post(state())
+    backend.slice("net", "module.net")
+    rest = folder(backend.slice("rest"))
+    rest.apply('resource "terraform_data" "db" {}\n' + user % "own" + user % "foreign")
+    kl(rest)("slice", "add", "-name=net", "terraform_data.foreign")
+    rest.write("")
+
+    planned = kl(rest).attempt("plan", "-target=terraform_data.db", "-target=terraform_data.own")
+
+    assert "2 to destroy" in planned.out
+    warning = planned.err.partition("destroys objects that")[2]
+    assert "terraform_data.foreign" in warning
+    assert "terraform_data.own" not in warning

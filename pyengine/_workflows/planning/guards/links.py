@@ -100,9 +100,12 @@ def _search(root: RootModule, addresses: list[str], *, may_be_destroy: bool) -> 
             return []
         return [_failed_search(exc)]
 
+    destroyed = set(addresses)  # their blocks may have left the configuration
     links = []
     for user in users:
-        is_own = user.state == state.name and node_of(user.other_address) in root.configuration
+        is_own = user.state == state.name and (
+            user.other_address in destroyed or node_of(user.other_address) in root.configuration
+        )
         if not is_own:
             links.append(user)
     return links + unsearched
