@@ -99,10 +99,6 @@ set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the query before it may have run without
 set jit = off
 as $$
-declare
-    v_masking constant text[] := array(
-        select masking.cause from kl_internal.masking_causes as masking
-    );
 begin
     if p_subject is null and not p_has_ages then
         return;
@@ -113,18 +109,19 @@ begin
             gap.cause, sum(gap.objects) as objects,
             -- The latest start tells the reader which periods are complete.
             max(gap.detail) filter (where gap.cause = 'unknown history') as period,
-            string_agg(gap.detail, ', ') filter (where gap.cause ^@ any (v_masking)) as types,
+            string_agg(gap.detail, ', ') filter (where cause.kind = 'masking') as types,
             array_agg(distinct gap.short_name collate "C") as names,
             -- See kl_internal.hidden_groups.
-            bool_or(gap.cause ^@ any (v_masking) and gap.objects is null) as has_examples
+            bool_or(cause.kind = 'masking' and gap.objects is null) as has_examples
         from kl_internal.gaps_in_focus(
             p_environment, p_states, p_types, p_attributes,
             p_has_past => p_has_ages or p_subject in ('history', 'moment', 'both'),
             p_has_strings => p_subject <> 'names' and p_attributes is distinct from '{}'
         ) as gap
+        left join kl_internal.gap_kinds as known on known.cause = gap.cause
+        cross join lateral (select coalesce(known.kind, 'import')) as cause (kind)
         cross join lateral (
-            select gap.affects_history
-                and not gap.cause ^@ any ('{encrypted, pruned, unknown history}')
+            select gap.affects_history and cause.kind <> 'unreadable'
         ) as past (affects_moment)
         where (
             case p_subject
@@ -132,17 +129,17 @@ begin
                 when 'history' then gap.affects_history
                 when 'moment' then past.affects_moment
                 when 'both' then gap.affects_present or past.affects_moment
-                when 'names' then gap.affects_present and not gap.cause ^@ any (v_masking)
-                when 'values' then gap.cause ^@ any (v_masking)
+                when 'names' then gap.affects_present and cause.kind <> 'masking'
+                when 'values' then cause.kind = 'masking'
                 else false
             end
             or p_has_ages
                 and gap.cause in ('unknown history', 'missing history', 'encrypted in history')
         ) and (
-            p_attributes is null or not gap.cause ^@ any (v_masking)
+            p_attributes is null or cause.kind <> 'masking'
             or p_attributes <> '{}' and coalesce(gap.attributes && p_attributes, true)
         ) and (
-            p_types is null or not gap.cause ^@ any (v_masking)
+            p_types is null or cause.kind <> 'masking'
             or coalesce(string_to_array(gap.detail, ', ') && p_types, true)
         )
         group by gap.cause

@@ -132,6 +132,22 @@ from (
         )
 ) as known (hidden_cause, cause, remedy, past_remedy);
 
+-- The kind of each cause in kl_internal.content_gaps. Add a new cause here, too, because the
+-- notices treat any other cause as a finding of an import.
+--
+--   masking     queries see the objects, but not all of their strings
+--   unreadable  queries cannot see the objects of some versions at all
+create or replace view kl_internal.gap_kinds as
+select masking.cause, 'masking' as kind from kl_internal.masking_causes as masking
+union all
+select masking.cause || ' in history', 'masking' from kl_internal.masking_causes as masking
+union all
+values
+    ('encrypted', 'unreadable'),
+    ('encrypted in history', 'unreadable'),
+    ('pruned history', 'unreadable'),
+    ('unknown history', 'unreadable');
+
 -- The past contents with hidden strings that the caller may read, and some current ones. Versions
 -- that are not indexed yet need no comparison here, unlike in kl_internal.unindexed_changes.
 create or replace view kl_internal.hidden_contents as
