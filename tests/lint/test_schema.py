@@ -83,6 +83,15 @@ RULES = {
         where c.relnamespace {_OURS} and c.relkind = 'r' and c.relpersistence = 'p'
             and c.relreplident <> 'f' and pg_get_replica_identity_index(c.oid) is null
     """,
+    # Some run once for each object.
+    "constructors are declared so that PostgreSQL can inline them": f"""
+        select p.oid::regprocedure
+        from pg_proc as p
+        join pg_type as t on t.oid = p.prorettype and p.proname = 'new_' || t.typname
+        join pg_language as l on l.oid = p.prolang
+        where p.pronamespace {_OURS} and t.typtype = 'c'
+            and (l.lanname <> 'sql' or p.proisstrict or p.proconfig is not null)
+    """,
     "no extension is needed": """
         select e.extname from pg_extension as e where e.extname <> 'plpgsql'
     """,

@@ -36,12 +36,16 @@ begin
         end;
     end if;
     if v_token is not null then
-        select array_agg((
-            'token:' || t.id,
-            case when t.expires_at <= n.now then '{finish}' else g.permissions end,
-            case when g.environment_id is not null then array[g.environment_id] end, g.state_prefix,
-            g.slice, coalesce(t.identity, '{}') || jsonb_build_object('token_name', t.name)
-        )::kl_internal.access_grant)
+        select array_agg(kl_internal.new_access_grant(
+            p_principal => 'token:' || t.id,
+            p_permissions => case when t.expires_at <= n.now then '{finish}' else g.permissions end,
+            p_environment_ids => case
+                when g.environment_id is not null then array[g.environment_id]
+            end,
+            p_state_prefix => g.state_prefix,
+            p_slice => g.slice,
+            p_identity => coalesce(t.identity, '{}') || jsonb_build_object('token_name', t.name)
+        ))
         into v_grants
         from kl_internal.tokens as t
         cross join clock_timestamp() as n (now)
@@ -128,4 +132,21 @@ set search_path = pg_catalog, pg_temp
 as $$
     select coalesce('the token "' || (c.identity ->> 'token_name') || '"', c.principal)
     from kl_internal.caller() as c;
+$$;
+
+-- Some permissions of a caller, and where they apply. Inlined.
+create or replace function kl_internal.new_access_grant(
+    p_principal       text,
+    p_permissions     text[],
+    p_environment_ids uuid[],
+    p_state_prefix    text,
+    p_slice           text,
+    p_identity        jsonb
+)
+returns kl_internal.access_grant
+language sql immutable parallel safe
+as $$
+    select (
+        p_principal, p_permissions, p_environment_ids, p_state_prefix, p_slice, p_identity
+    )::kl_internal.access_grant;
 $$;

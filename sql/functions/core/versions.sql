@@ -33,3 +33,29 @@ as $$
     where version.state_id = p_state_id and version.version_no = p_version_no
     offset 0;
 $$;
+
+-- Where a new version comes from. Inlined.
+create or replace function kl_internal.new_origin(
+    p_source    text,
+    p_operation text default null,
+    p_run_id    text default null,
+    p_request   uuid default null
+)
+returns kl_internal.origin
+language sql immutable parallel safe
+as $$
+    select (p_source, p_operation, p_run_id, p_request)::kl_internal.origin;
+$$;
+
+-- The members of a document that are not objects, for kl_internal.write_version. Inlined.
+create or replace function kl_internal.new_document_head(
+    p_serial            numeric default null,
+    p_lineage           text default null,
+    p_terraform_version text default null,
+    p_rest              json default null
+)
+returns kl_internal.document_head
+language sql immutable parallel safe
+as $$
+    select (p_serial, p_lineage, p_terraform_version, p_rest)::kl_internal.document_head;
+$$;

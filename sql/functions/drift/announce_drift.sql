@@ -133,7 +133,9 @@ begin
     join kl_internal.apply_runs as run
         on run.state_id = v_state_id and run.id = kl_internal.uuid_or_null(version.run_id);
 
-    select array_agg((stored.id, saved.id, unchanged.arguments, false, false)::kl_internal.reading)
+    select array_agg(kl_internal.new_reading(
+        p_stored_id => stored.id, p_live_id => saved.id, p_arguments => unchanged.arguments
+    ))
     into v_readings
     from kl_internal.found_drift as announced
     cross join lateral (

@@ -110,15 +110,24 @@ declare
     v_ignored    constant text := kl_internal.ignored_pattern(v_state_id, p_live.address);
     v_values     constant jsonb := kl_internal.watched_values(v_state_id, p_live.path, p_shared);
     v_judged     constant jsonb := kl_internal.judged_values(v_live, p_shared);
-    v_compared   constant kl_internal.compared_object := (
-        v_state_id, p_live.path::text, p_reading.stored_id, p_reading.live_id,
-        case when v_is_same then v_judged else kl_internal.judged_values(v_stored, p_shared) end,
-        v_judged, p_schema, p_shared, v_ignored,
-        case
+    v_compared   constant kl_internal.compared_object := kl_internal.new_compared_object(
+        p_state_id => v_state_id,
+        p_path => p_live.path::text,
+        p_stored_id => p_reading.stored_id,
+        p_live_id => p_reading.live_id,
+        p_stored => case
+            when v_is_same then v_judged
+            else kl_internal.judged_values(v_stored, p_shared)
+        end,
+        p_live => v_judged,
+        p_schema => p_schema,
+        p_shared => p_shared,
+        p_ignored => v_ignored,
+        p_set_arguments => case
             when p_are_unset then '{}'
             when p_shared is not null then kl_internal.arguments_set_for(v_state_id, p_live.address)
         end,
-        p_last_at
+        p_last_read_at => p_last_at
     );
     v_part       kl_internal.part;
     v_is_covered boolean := v_is_same;

@@ -23,11 +23,16 @@ set jit = off
 as $$
 declare
     v_state_id constant uuid := p_run.state_id;
-    v_origin   constant kl_internal.reading_origin := (
-        v_state_id, coalesce(p_version_no, (kl_internal.current_version(v_state_id)).version_no),
-        p_version_no is not null, p_run.id,
-        kl_internal.is_first_reading(v_state_id, p_run.slice, p_blocks is not null),
-        p_run.started_at, clock_timestamp()
+    v_origin   constant kl_internal.reading_origin := kl_internal.new_reading_origin(
+        p_state_id => v_state_id,
+        p_version_no => coalesce(
+            p_version_no, (kl_internal.current_version(v_state_id)).version_no
+        ),
+        p_is_stored => p_version_no is not null,
+        p_run_id => p_run.id,
+        p_is_first => kl_internal.is_first_reading(v_state_id, p_run.slice, p_blocks is not null),
+        p_read_at => p_run.started_at,
+        p_judged_at => clock_timestamp()
     );
     v_live_ids bigint[];
     v_readings kl_internal.reading[];
@@ -59,7 +64,9 @@ begin
     perform kl_internal.judge_readings(v_origin, array(
         select case
             when reading.stored_id in (select unnest(p_upgraded))
-                then (reading.live_id, reading.live_id, null, false, false)::kl_internal.reading
+                then kl_internal.new_reading(
+                    p_stored_id => reading.live_id, p_live_id => reading.live_id
+                )
             else reading
         end
         from unnest(v_readings) as reading
@@ -116,14 +123,15 @@ set search_path = pg_catalog, pg_temp
 set jit = off
 as $$
     select array(
-        select (
+        select kl_internal.new_reading(
             -- A mirror's removed object may have returned unchanged.
-            case when live.digest = stored.digest then live.id else stored.id end,
-            case when stored.id not in (select unnest(p_gone)) then
+            p_stored_id => case when live.digest = stored.digest then live.id else stored.id end,
+            p_live_id => case when stored.id not in (select unnest(p_gone)) then
                 coalesce(live.id, stored.id)
             end,
-            null, stored.id in (select unnest(p_kept)), stored.id in (select unnest(p_doubtful))
-        )::kl_internal.reading
+            p_is_kept => stored.id in (select unnest(p_kept)),
+            p_is_doubtful => stored.id in (select unnest(p_doubtful))
+        )
         from (
             select object.id, object.path, object.digest
             from unnest(p_read) as given (id)

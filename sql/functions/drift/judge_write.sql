@@ -32,9 +32,12 @@ language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_origin      constant kl_internal.reading_origin := (
-        p_version.state_id, p_version.version_no, true, null, false, clock_timestamp(),
-        clock_timestamp()
+    v_origin      constant kl_internal.reading_origin := kl_internal.new_reading_origin(
+        p_state_id => p_version.state_id,
+        p_version_no => p_version.version_no,
+        p_is_stored => true,
+        p_read_at => clock_timestamp(),
+        p_judged_at => clock_timestamp()
     );
     v_has_watched constant boolean := exists (
         select from kl_internal.drift as finding where finding.watched_state = p_version.state_id
@@ -83,7 +86,9 @@ language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
     select array(
-        select (coalesce(stored.id, live.id), live.id, null, false, false)::kl_internal.reading
+        select kl_internal.new_reading(
+            p_stored_id => coalesce(stored.id, live.id), p_live_id => live.id
+        )
         from kl_internal.objects_at(p_version.state_id, p_version.version_no - 1, p_scopes)
             as stored
         full join kl_internal.open_objects(p_version.state_id, p_scopes) as live

@@ -211,17 +211,17 @@ begin
                 p_object.state_id, p_object.live_id, p_object.live, p_object.shared -> p_argument
             ) as claim
         )
-        select (
-            kl_internal.is_unset(p_object.set_arguments, p_argument, p_object.shared),
-            count(*) filter (where claim.is_current and claim.element is null) > 0,
-            coalesce(array_agg(claim.element) filter (
+        select kl_internal.new_ownership(
+            p_is_unset => kl_internal.is_unset(p_object.set_arguments, p_argument, p_object.shared),
+            p_is_owned => count(*) filter (where claim.is_current and claim.element is null) > 0,
+            p_owned => coalesce(array_agg(claim.element) filter (
                 where claim.is_current and claim.element is not null
             ), '{}'),
-            count(*) filter (where claim.is_recent and claim.element is null) > 0,
-            coalesce(array_agg(claim.element) filter (
+            p_was_owned => count(*) filter (where claim.is_recent and claim.element is null) > 0,
+            p_once_owned => coalesce(array_agg(claim.element) filter (
                 where claim.is_recent and claim.element is not null
             ), '{}')
-        )::kl_internal.ownership
+        )
         from claims as claim
     );
 end;

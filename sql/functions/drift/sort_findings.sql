@@ -21,8 +21,12 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
     v_state  constant kl_internal.states := kl_internal.lock_state_row(p_state);
-    v_origin constant kl_internal.reading_origin := (
-        v_state.id, v_state.version_no, false, null, false, clock_timestamp(), clock_timestamp()
+    v_origin constant kl_internal.reading_origin := kl_internal.new_reading_origin(
+        p_state_id => v_state.id,
+        p_version_no => v_state.version_no,
+        p_is_stored => false,
+        p_read_at => clock_timestamp(),
+        p_judged_at => clock_timestamp()
     );
     v_object record;
 begin
@@ -100,9 +104,11 @@ begin
 
     -- A block may turn out to set no element of a collection, as with an empty dynamic block. Then
     -- the stored elements need owners, too.
-    perform kl_internal.judge_readings(p_origin, array[(
-        max(finding.after_id), max(finding.after_id), array_agg(finding.argument), false, false
-    )::kl_internal.reading], p_are_unset => true)
+    perform kl_internal.judge_readings(p_origin, array[kl_internal.new_reading(
+        p_stored_id => max(finding.after_id),
+        p_live_id => max(finding.after_id),
+        p_arguments => array_agg(finding.argument)
+    )], p_are_unset => true)
     from unnest(p_findings) as finding
     where v_with.shared -> finding.argument ? 'key'
         and v_values -> 'from_earlier' -> finding.argument = '{}'

@@ -97,11 +97,15 @@ begin
             v_row.is_stored, v_row.left_no, v_row.is_announced, v_row.plan_problem,
             v_row.settled_by, v_row.settled_at, v_row.reason, v_row.actor
         from kl_internal.watched_values(v_row.state_id, v_row.path, null) as watched (values)
-        cross join kl_internal.field_parts((
-            v_row.state_id, null, v_row.before_id, v_row.after_id,
-            watched.values -> v_row.before_id::text, watched.values -> v_row.after_id::text,
-            v_with.schema, null, v_with.ignored, null, null
-        )::kl_internal.compared_object, v_row.argument) as part
+        cross join kl_internal.field_parts(kl_internal.new_compared_object(
+            p_state_id => v_row.state_id,
+            p_stored_id => v_row.before_id,
+            p_live_id => v_row.after_id,
+            p_stored => watched.values -> v_row.before_id::text,
+            p_live => watched.values -> v_row.after_id::text,
+            p_schema => v_with.schema,
+            p_ignored => v_with.ignored
+        ), v_row.argument) as part
         cross join kl_internal.part_change(part.stored, part.live, v_with.schema, v_with.ignored)
             as judged (kind)
         where judged.kind is not null;

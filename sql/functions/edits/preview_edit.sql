@@ -170,7 +170,11 @@ declare
 begin
     perform kl_internal.inherit_unmarked(p_state_id, p_closed);
     v_version := kl_internal.write_version(
-        p_state_id, ('edit', null, p_run_id::text, p_request), p_closed, p_scopes => '{}'
+        p_state_id,
+        kl_internal.new_origin(
+            p_source => 'edit', p_run_id => p_run_id::text, p_request => p_request
+        ),
+        p_closed, p_scopes => '{}'
     );
     perform kl_internal.mark_exposed_values(v_version);
     return v_version;

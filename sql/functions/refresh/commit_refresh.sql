@@ -204,8 +204,9 @@ begin
         v_head.serial := p_base.serial;
     end if;
     return kl_internal.write_version(
-        p_run.state_id, ('refresh', null, p_run.id::text, null), p_found.closed,
-        p_scopes => '{}', p_head => v_head
+        p_run.state_id,
+        kl_internal.new_origin(p_source => 'refresh', p_run_id => p_run.id::text),
+        p_found.closed, p_scopes => '{}', p_head => v_head
     );
 end;
 $$;

@@ -24,10 +24,13 @@ as $$
 declare
     -- Step 1: read the request (scope_request.sql).
     v_items    constant kl_internal.scope_item[] := array(
-        select (
-            item.role, item.address, kl_internal.address_path(item.address),
-            kl_internal.config_path(item.address), kl_internal.is_module(item.address)
-        )::kl_internal.scope_item
+        select kl_internal.new_scope_item(
+            p_role => item.role,
+            p_address => item.address,
+            p_path => kl_internal.address_path(item.address),
+            p_config_path => kl_internal.config_path(item.address),
+            p_is_module => kl_internal.is_module(item.address)
+        )
         from kl_internal.scope_items(p_selectors, p_context) as item
     );
     v_nodes    constant kl_internal.scope_node[] := array(
@@ -67,13 +70,14 @@ as $$
 begin
     return array(
         with nodes as materialized (select * from unnest(p_nodes))
-        select distinct (
-            block.config_path, item.is_module,
-            case
+        select distinct kl_internal.new_selected_block(
+            p_config_path => block.config_path,
+            p_by_module => item.is_module,
+            p_module => case
                 when item.is_module then item.address
                 else (kl_internal.parse_address(item.address)).module
             end
-        )::kl_internal.selected_block
+        )
         from unnest(p_items) as item
         cross join lateral (
             select item.config_path where item.config_path in (select nodes.config_path from nodes)
@@ -98,20 +102,28 @@ set search_path = pg_catalog, pg_temp
 as $$
 begin
     return array(
-        select (
-            item.role, item.address, object.id, object.path, object.address, object.deposed,
-            object.dependencies, block.config_path, block.mode, block.module,
+        select kl_internal.new_selected_object(
+            p_role => item.role,
+            p_item => item.address,
+            p_id => object.id,
+            p_path => object.path,
+            p_address => object.address,
+            p_deposed => object.deposed,
+            p_dependencies => object.dependencies,
+            p_config_path => block.config_path,
+            p_mode => block.mode,
+            p_module => block.module,
             -- Several items may select one object.
-            bool_or(item.role <> 'read') over (partition by object.id),
-            bool_or(item.role = 'removed') over (partition by object.id),
+            p_is_written => bool_or(item.role <> 'read') over (partition by object.id),
+            p_is_removed => bool_or(item.role = 'removed') over (partition by object.id),
             -- If the item is one module instance, each resource in it is reserved. Otherwise the
             -- item itself is, because without a key it also means new instances.
-            case
+            p_reserve => case
                 when starts_with(object.path, item.path || kl_internal.path_dot()) then
                     kl_internal.block_address(block.module, block.mode, block.type, block.name)
                 else item.address
             end
-        )::kl_internal.selected_object
+        )
         from unnest(p_items) as item
         join kl_internal.covered_ranges(
             p_state_id, array(select distinct given.address from unnest(p_items) as given)
@@ -199,13 +211,18 @@ set search_path = pg_catalog, pg_temp
 as $$
 begin
     return array(
-        select (
-            needed.config_path, needed.listed, object.id, object.path, object.address,
-            object.dependencies, object.mode,
-            case when needed.path is null then object.resource else object.address end,
-            count(*) filter (where object.deposed is null and needed.path is null)
+        select kl_internal.new_needed_object(
+            p_config_path => needed.config_path,
+            p_listed => needed.listed,
+            p_id => object.id,
+            p_path => object.path,
+            p_address => object.address,
+            p_dependencies => object.dependencies,
+            p_mode => object.mode,
+            p_reserve => case when needed.path is null then object.resource else object.address end,
+            p_instances => count(*) filter (where object.deposed is null and needed.path is null)
                 over (partition by needed.config_path, needed.within, needed.listed)
-        )::kl_internal.needed_object
+        )
         from unnest(p_blocks) as needed
         left join lateral kl_internal.needed_objects(
             p_state_id, needed.config_path, needed.within, needed.path

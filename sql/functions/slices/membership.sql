@@ -49,14 +49,15 @@ returns kl_internal.arrival[]
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
-    select array_agg((
-        move.address, owner.slice,
-        case
+    select array_agg(kl_internal.new_arrival(
+        p_address => move.address,
+        p_last_slice => owner.slice,
+        p_wanted_slice => case
             when owner.slice = p_slice then p_slice
             else kl_internal.slice_before_move(p_from, object.address, p_to.id, move.address)
         end,
-        kl_internal.entered_container(object.address, move.address)
-    )::kl_internal.arrival)
+        p_container => kl_internal.entered_container(object.address, move.address)
+    ))
     from unnest(p_ids, p_addresses) as move (id, address)
     cross join lateral kl_internal.object_of(p_from.id, move.id) as object
     left join kl_internal.slice_owners(p_to.id) as owner
@@ -137,10 +138,12 @@ as $$
         where exists (select from owners)
         group by old.id, old.address
     )
-    select array_agg((
-        history.address, history.slices[1], coalesce(history.slices_here[1], history.slices[1]),
-        kl_internal.config_path(history.address)
-    )::kl_internal.arrival)
+    select array_agg(kl_internal.new_arrival(
+        p_address => history.address,
+        p_last_slice => history.slices[1],
+        p_wanted_slice => coalesce(history.slices_here[1], history.slices[1]),
+        p_container => kl_internal.config_path(history.address)
+    ))
     from histories as history;
 $$;
 
@@ -298,4 +301,17 @@ as $$
             )
         )
     );
+$$;
+
+-- An object that a repair puts at p_address, with the slices that may own it. Inlined.
+create or replace function kl_internal.new_arrival(
+    p_address      text,
+    p_last_slice   text,
+    p_wanted_slice text,
+    p_container    text
+)
+returns kl_internal.arrival
+language sql immutable parallel safe
+as $$
+    select (p_address, p_last_slice, p_wanted_slice, p_container)::kl_internal.arrival;
 $$;

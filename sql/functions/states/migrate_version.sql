@@ -38,7 +38,10 @@ begin
         select 'written'::text as outcome, w.id as version_id, w.version_no, w.serial::numeric
         into v_written
         from kl_internal.write_version(
-            v_state.id, ('import', 'migrate', null, null), '{}', '{}', (p_serial, null, null, null)
+            v_state.id,
+            kl_internal.new_origin(p_source => 'import', p_operation => 'migrate'),
+            '{}', '{}',
+            kl_internal.new_document_head(p_serial => p_serial)
         ) as w;
     end if;
     if v_written.version_no > v_state.version_no then

@@ -18,7 +18,12 @@ declare
     v_state   kl_internal.states%rowtype := kl_internal.lock_state_row(
         p_state, true, 'finish', p_slice
     );
-    v_head    kl_internal.document_head := (p_serial, p_lineage, p_terraform_version, p_rest);
+    v_head    kl_internal.document_head := kl_internal.new_document_head(
+        p_serial => p_serial,
+        p_lineage => p_lineage,
+        p_terraform_version => p_terraform_version,
+        p_rest => p_rest
+    );
     v_lock    kl_internal.reservations%rowtype;
     v_run_id  text;
     v_slice   kl_internal.slice_paths;
@@ -63,15 +68,21 @@ begin
     ) then
         outcome := 'written';
         v_version := kl_internal.write_version(
-            v_state.id, (p_source, v_lock.info ->> 'Operation', v_run_id, null),
+            v_state.id,
+            kl_internal.new_origin(
+                p_source => p_source,
+                p_operation => v_lock.info ->> 'Operation',
+                p_run_id => v_run_id
+            ),
             v_changes.closed, v_slice.writes,
             case
                 when p_slice = '' then v_head
                 -- The state has a serial and a lineage of its own.
-                else (
-                    null, case when v_state.version_no = 0 then gen_random_uuid() end,
-                    p_terraform_version, v_head.rest
-                )::kl_internal.document_head
+                else kl_internal.new_document_head(
+                    p_lineage => case when v_state.version_no = 0 then gen_random_uuid()::text end,
+                    p_terraform_version => p_terraform_version,
+                    p_rest => v_head.rest
+                )
             end
         );
     else

@@ -92,8 +92,11 @@ begin
         v_version := kl_internal.write_edit(v_run.state_id, v_delta.closed, v_run.id, v_request);
     else
         v_version := kl_internal.write_version(
-            v_run.state_id, ('apply', null, v_run.id::text, v_request), v_delta.closed || v_outputs,
-            v_held.writes, v_head
+            v_run.state_id,
+            kl_internal.new_origin(
+                p_source => 'apply', p_run_id => v_run.id::text, p_request => v_request
+            ),
+            v_delta.closed || v_outputs, v_held.writes, v_head
         );
     end if;
     return kl_internal.describe_commit(v_version, 'delta');

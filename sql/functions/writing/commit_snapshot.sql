@@ -19,7 +19,12 @@ declare
     )::text);
     v_run     kl_internal.apply_runs%rowtype := kl_internal.lock_run(p_apply_id, p_state);
     v_answer  json := kl_internal.earlier_commit(v_run, v_request, 'snapshot');
-    v_head    kl_internal.document_head := (p_serial, p_lineage, p_terraform_version, p_rest);
+    v_head    kl_internal.document_head := kl_internal.new_document_head(
+        p_serial => p_serial,
+        p_lineage => p_lineage,
+        p_terraform_version => p_terraform_version,
+        p_rest => p_rest
+    );
     v_slice   kl_internal.slice_paths := kl_internal.find_slice(v_run.state_id, '');
     v_current kl_internal.state_versions%rowtype;
     v_base    kl_internal.state_versions%rowtype;
@@ -53,8 +58,11 @@ begin
     ) then
         perform set_config('kl.actor', v_run.actor, true);
         v_current := kl_internal.write_version(
-            v_run.state_id, ('apply', null, v_run.id::text, v_request), v_changes.closed,
-            v_held.writes, v_head
+            v_run.state_id,
+            kl_internal.new_origin(
+                p_source => 'apply', p_run_id => v_run.id::text, p_request => v_request
+            ),
+            v_changes.closed, v_held.writes, v_head
         );
     end if;
     return kl_internal.describe_commit(v_current, 'snapshot');

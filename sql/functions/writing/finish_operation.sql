@@ -47,7 +47,9 @@ begin
             raise exception using errcode = 'KL999';
         end if;
         v_version := kl_internal.write_version(
-            p_state.id, (p_source, null, null, null), p_closed, '{}', p_head
+            p_state.id,
+            kl_internal.new_origin(p_source => p_source),
+            p_closed, '{}', p_head
         );
         perform kl_internal.release_emptied(p_state.id, p_closed);
     exception

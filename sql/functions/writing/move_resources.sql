@@ -78,8 +78,10 @@ begin
 
     perform kl_internal.stage_moved(v_from.id, v_moved.ids, v_moved.addresses, '{}');
     if v_to.version_no = 0 then
-        v_head := (
-            1, gen_random_uuid(), (kl_internal.current_version(v_from.id)).terraform_version, null
+        v_head := kl_internal.new_document_head(
+            p_serial => 1,
+            p_lineage => gen_random_uuid()::text,
+            p_terraform_version => (kl_internal.current_version(v_from.id)).terraform_version
         );
         v_preview := jsonb_insert(
             v_preview, '{warnings,0}', to_jsonb('the move creates the state ' || p_to_state)
