@@ -8,9 +8,27 @@ from tests.bench import record_file
 from tests.bench.meter import running_meter
 from tests.bench.results import Results
 from tests.bench.server_setup import WITHOUT_BACKGROUND_WORK
-from tests.support.clusters import running_cluster
+from tests.support.clusters import NEWEST, running_cluster
 from tests.support.measuring import fill_database
 from tests.support.service import running_server
+
+
+def pytest_collection_finish(session):
+    """Refuse to run benchmarks on a PostgreSQL whose counts would differ from the record."""
+    has_benchmarks = any(
+        item.get_closest_marker("bench") and item.path.parent == record_file.PATH.parent
+        for item in session.items
+    )
+    if (
+        has_benchmarks
+        and NEWEST != record_file.POSTGRESQL
+        and not session.config.option.collectonly
+    ):
+        pytest.exit(
+            f"the record is from PostgreSQL {record_file.POSTGRESQL}, but the tests would use"
+            f" {NEWEST}; run: .venv/bin/python -m tests.support.prerequisites --newest",
+            returncode=pytest.ExitCode.USAGE_ERROR,
+        )
 
 
 @pytest.hookimpl(wrapper=True)

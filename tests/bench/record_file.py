@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 PATH: Final = Path(__file__).with_name("recorded.toml")
+POSTGRESQL: Final = 18  # the major version on which the values are recorded
 _HEADER: Final = """\
 # What each operation costs, as { size = value }. A count that is left out is 0.
 # `make bench` checks this file, and `make bench-record` rewrites it.
