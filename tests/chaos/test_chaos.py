@@ -7,6 +7,7 @@ docs/reference/architecture.md. KL_TEST_SEED fixes the order of faults and each 
 but not how the processes interleave.
 """
 
+import json
 import os
 import random
 import re
@@ -28,10 +29,10 @@ import pytest
 
 from pyengine.embedded import EmbeddedServer
 from tests.support.chaos_client import IN_SLICE, address_of, new_state, scope_of
-from tests.support.chaos_history import Notes, check
-from tests.support.documents import encoded
+from tests.support.chaos_history import Notes, check, describe_lock
+from tests.support.documents import encoded, lock_info
 from tests.support.proxy import Proxy, losing_answers
-from tests.support.service import serving
+from tests.support.service import Backend, serving
 from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.slow
@@ -81,6 +82,21 @@ class World:
         client = subprocess.Popen(command, start_new_session=True)
         self.clients[state, kind, name] = client
         self.stack.callback(_send, client, signal.SIGKILL)  # if the test fails
+
+    def stop_clients(self) -> None:
+        """Let each client finish its work, and wait for it to exit."""
+        # SIGTERM would kill a client that is still starting, and its predecessor's lock would stay.
+        wait_for(self._have_all_started)
+        for client in self.clients.values():
+            client.terminate()
+        for client in self.clients.values():
+            assert client.wait(timeout=120) == 0
+
+    def _have_all_started(self) -> bool:
+        return all(
+            f'"pid": {client.pid}}}' in (self.folder / f"{name}.notes").read_text("utf-8")
+            for (_, _, name), client in self.clients.items()
+        )
 
     def wait_for_writes(self, count: int) -> None:
         """Wait until the clients have written so many times, more or less."""
@@ -210,13 +226,26 @@ def _run(clients: int, seconds: int, megabytes: int) -> tuple[Notes, Counter[str
             fault(world)
             happened[fault.__name__] += 1
         wait_for(lambda: all(map(_has_worked, folder.glob("*.notes"))), seconds=300)
-        for client in world.clients.values():
-            client.terminate()
-        for client in world.clients.values():
-            assert client.wait(timeout=120) in (0, -signal.SIGTERM)
+        world.stop_clients()
         conninfo = EmbeddedServer(world.data).conninfo("postgres")
         with psycopg.connect(conninfo, autocommit=True) as conn:
             return check(folder.glob("*.notes"), conn), happened
+
+
+def test_a_client_that_is_killed_last_leaves_no_lock(backend: Backend, tmp_path: Path) -> None:
+    info = lock_info("of-the-killed-client", Who="backend-0")
+    backend.post(new_state()).raise_for_status()
+    backend.lock(info).raise_for_status()
+    note = json.dumps({"who": "backend-0", "state": backend.name, "lock": info["ID"]})
+    notes = tmp_path / "backend-0.notes"
+    notes.write_text(f"{note}\n")
+    assert note in describe_lock(backend.name, info, [notes])
+
+    with losing_answers(backend.server.url) as proxy, ExitStack() as stack:
+        world = World(tmp_path, proxy, stack)
+        world.start_client(backend.name, "backend", "backend-0")
+        world.stop_clients()
+    assert backend.lock(lock_info("next")).status_code == 200
 
 
 @pytest.mark.costly

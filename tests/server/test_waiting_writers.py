@@ -1,8 +1,10 @@
 """Writers that wait for a state leave sessions for the requests of other states."""
 
+import json
 import uuid
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
+from http.client import HTTPConnection
 
 import pytest
 from click.testing import CliRunner
@@ -145,3 +147,15 @@ def test_every_call_that_locks_a_named_state_queues(service):
         where f.description ~ 'Locks: state rows?\.' and f.arguments::jsonb @> '[{"name": "state"}]'
     """)
     assert {name for (name,) in functions} == LOCK_THE_STATE
+
+
+@pytest.mark.variant
+def test_a_client_that_disconnects_while_it_waits_gets_no_lock(setup):
+    server, database = setup
+    backend = written(server)
+    with row_locks(database, [backend]):
+        with closing(HTTPConnection(server.url.removeprefix("http://"))) as client:
+            client.request("LOCK", backend.path, json.dumps(lock_info("gone")))
+            wait_for_attempts(server, database, 1)
+        backend.get().raise_for_status()  # by now, the server has seen the disconnect
+    assert backend.lock(lock_info("next")).status_code == 200

@@ -312,6 +312,7 @@ def main() -> None:
         signal.signal(signal.SIGTERM, stop)
         if earlier:
             notes.write("\n")  # the last line may be a half one
+        client.note("started", pid=os.getpid())
         locks = [line["lock"] for line in earlier if "lock" in line]
         if kind == "terraform":
             locks = [lock_id for (lock_id,) in client.query(_HELD)]

@@ -21,6 +21,13 @@ _LISTS = """
     from kl.resource_history as h
     order by h.state_name, h.address, h.create_version_no
 """
+_LOCKS = """
+    select state.name, held.info
+    from kl_internal.reservations as held
+    join kl_internal.states as state on state.id = held.state_id
+    where held.expires_at is null
+"""
+_LAST_NOTES = 15
 # A refresh always makes a version.
 _TWICE = """
     select v.state_id, v.version_no
@@ -92,6 +99,7 @@ class Notes:
 
 def check(files: Iterable[Path], conn: Connection) -> Notes:
     """Compare the notes with the database, which nobody uses any more."""
+    files = list(files)
     notes = Notes()
     for file in files:
         notes.add(file)
@@ -118,9 +126,19 @@ def check(files: Iterable[Path], conn: Connection) -> Notes:
 
     damage = "select s.state_name, v.* from kl.states as s, kl.verify_state(s.state) as v"
     assert conn.execute(damage.encode()).fetchall() == []
-    locks = "select r.info from kl_internal.reservations as r where r.expires_at is null"
-    assert conn.execute(locks.encode()).fetchall() == [], "a lock needs a person"
+    locks = [describe_lock(state, info, files) for state, info in conn.execute(_LOCKS)]
+    assert not locks, "a lock needs a person:\n" + "\n".join(locks)
     return notes
+
+
+def describe_lock(state: str, info: dict[str, Any], files: Iterable[Path]) -> str:
+    """Return a lock, and the last notes of the client that holds it."""
+    description = [f"{state}: {json.dumps(info)}"]
+    for file in files:
+        lines = list(_lines(file))
+        if any((line["state"], line["who"]) == (state, info["Who"]) for line in lines):
+            description += [f"  {json.dumps(line)}" for line in lines[-_LAST_NOTES:]]
+    return "\n".join(description)
 
 
 def _steps(history: list[tuple[Any, ...]]) -> Iterator[tuple[list[int], list[int]]]:
