@@ -99,6 +99,11 @@ def _describe_unknown(states: Sequence[LastRefresh], *, is_named: bool) -> list[
 def _explain(state: LastRefresh) -> str:
     if state.encrypted:
         return f"{state.name} is encrypted by its client, so it cannot be refreshed"
+    if state.coverage == "outdated":
+        return (
+            f"a write of {state.name} was stored, but the update of its drift failed;"
+            f" run: {kl_command('refresh', state.name)}"
+        )
     if state.attempted_at:
         last = f"the last refresh of {state.name}, {ago(state.attempted_at)},"
         if state.coverage == "superseded":

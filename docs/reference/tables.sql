@@ -1177,14 +1177,17 @@ create index state_versions_unreadable_idx on kl_internal.state_versions (state_
 -- One state. Its row lock orders its writers, and deleting the state only sets deleted_at.
 -- version_no: the current version. 0: nothing has been written yet.
 create table kl_internal.states (
-    id              uuid not null default gen_random_uuid(),
-    environment_id  uuid not null,
-    name            text not null,
-    version_no      bigint not null default 0,
-    created_at      timestamptz not null default now(),
-    deleted_at      timestamptz,
+    id               uuid not null default gen_random_uuid(),
+    environment_id   uuid not null,
+    name             text not null,
+    version_no       bigint not null default 0,
+    created_at       timestamptz not null default now(),
+    deleted_at       timestamptz,
     -- The location that kl migrate imported a state from. Its readers may still name that location.
-    origin          text,
+    origin           text,
+    -- The last version that was stored although the update of its drift failed. Null: there is
+    -- none, or the whole state was refreshed since.
+    drift_failed_no  bigint,
     constraint states_pkey primary key (id),
     constraint states_environment_id_fkey foreign key (environment_id) references
         kl_internal.environments(id)

@@ -15,6 +15,7 @@ from pyengine.wording import count
 # Why a state is not covered, for each value of `coverage`, the most urgent first.
 _REASONS: Final = {
     "failed": "the last refresh failed",
+    "outdated": "a write failed to update the drift",
     "superseded": "the last refresh was superseded",
     "never refreshed": "never refreshed",
     "only in slices": "never refreshed as a whole",

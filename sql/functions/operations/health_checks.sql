@@ -28,6 +28,8 @@ begin
         select 'mirrors', p.* from kl_internal.mirror_problems() as p
         union all
         select 'logging', p.* from kl_internal.logging_problems() as p
+        union all
+        select 'drift', p.* from kl_internal.drift_problems() as p
     )
     select c.name, coalesce(p.status, 'ok'), coalesce(p.message, c.message), p.command
     from (
@@ -42,7 +44,8 @@ begin
             (8, 'outputs', 'no two slices write the same output'),
             (9, 'coverage', 'queries see the current objects of all states'),
             (10, 'mirrors', 'no mirror has stopped'),
-            (11, 'logging', 'PostgreSQL does not log the parameters of statements')
+            (11, 'logging', 'PostgreSQL does not log the parameters of statements'),
+            (12, 'drift', 'no write has left the drift of a state outdated')
     ) as c (no, name, message)
     left join problems as p on p.name = c.name
     order by c.no, p.status, p.message;
@@ -181,6 +184,24 @@ as $$
     from kl_internal.state_gaps as gap
     where gap.affects_present
     group by gap.cause;
+$$;
+
+-- See drift/drift_failures.sql. An encrypted state has no drift, and cannot be refreshed.
+create or replace function kl_internal.drift_problems()
+returns table (status text, message text, command text)
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select
+        'warning', format(
+            '%s v%s was stored, but the update of its drift failed',
+            state.name, state.drift_failed_no
+        ),
+        format('kl refresh %s', kl_internal.shell_word(kl_internal.short_name(state)))
+    from kl_internal.states as state
+    join kl_internal.state_versions as version
+        on version.state_id = state.id and version.version_no = state.version_no
+    where state.drift_failed_no is not null and state.deleted_at is null and not version.encrypted;
 $$;
 
 create or replace function kl_internal.token_problems()

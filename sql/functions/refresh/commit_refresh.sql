@@ -50,6 +50,7 @@ declare
     end;
     v_found  kl_internal.refresh_outcome;
     v_origin kl_internal.reading_origin;
+    v_is_complete boolean;
 begin
     -- Step 1: choose the objects to restore, replace or remove.
     v_found := kl_internal.choose_refreshed(
@@ -83,6 +84,10 @@ begin
     end;
 
     -- Step 3: end the run.
+    v_is_complete := version_no is not null and v_run.slice = '' and p_skipped = '{}';
+    if v_is_complete and v_state.drift_failed_no <= v_run.from_no then
+        perform kl_internal.clear_drift_failure(v_origin);
+    end if;
     superseded := v_found.superseded;
     perform kl_internal.end_refresh(
         v_run, v_paths, v_found, version_no, p_checked, p_failed, json_array_length(changes),

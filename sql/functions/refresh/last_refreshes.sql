@@ -26,6 +26,7 @@ as $$
         ),
         case
             when state.encrypted then 'encrypted'
+            when result.drift_failed_version_no is not null then 'outdated'
             when state.object_count = 0 then 'covered'  -- nothing can drift
             -- A document that was pushed with the source "refresh" has no run.
             when result.refreshed_at > coalesce(last_run.finished_at, '-infinity') then 'covered'
@@ -37,7 +38,7 @@ as $$
         last_run.finished_at
     from kl.states as state
     left join lateral (
-        select freshness.last_refresh_at as refreshed_at
+        select freshness.last_refresh_at as refreshed_at, freshness.drift_failed_version_no
         from kl.freshness as freshness
         where freshness.state_id = state.state_id and not state.encrypted
         offset 0  -- forces a lookup for each state
@@ -61,6 +62,7 @@ comment on function kl.last_refreshes(text) is
 name: as in kl list. refreshed_at: the last successful refresh of the whole state, or null if there
 was none or its client encrypts it. slices: those that had a refresh of their own. coverage:
 "covered" if the last refresh of the whole state succeeded or the state is empty. Otherwise its
-drift is unknown: "failed" (also cancelled or killed), "superseded", "never refreshed" or
-"encrypted". attempted_at: when that refresh ended. Dry runs do not count.
+drift is unknown: "failed" (also cancelled or killed), "superseded", "never refreshed",
+"encrypted" or "outdated" (a later write could not update the drift). attempted_at: when that
+refresh ended. Dry runs do not count.
 Raises: KL001, KL101, KL102, KL201, KL206.';

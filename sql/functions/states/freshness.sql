@@ -8,7 +8,10 @@ select
     a.actor as last_apply_actor,
     r.created_at as last_refresh_at, r.version_no as last_refresh_version_no,
     r.actor as last_refresh_actor,
-    now() - greatest(a.created_at, r.created_at) as age
+    now() - greatest(a.created_at, r.created_at) as age,
+    (
+        select state.drift_failed_no from kl_internal.states as state where state.id = s.id
+    ) as drift_failed_version_no
 from kl_internal.visible_states as s
 join kl_internal.state_versions as w on w.state_id = s.id and w.version_no = s.version_no
 left join lateral (
@@ -48,3 +51,5 @@ comment on column kl.freshness.last_refresh_at is 'When the whole state was last
 comment on column kl.freshness.last_refresh_version_no is 'The version of the last refresh.';
 comment on column kl.freshness.last_refresh_actor is 'Who ran the last refresh.';
 comment on column kl.freshness.age is 'The time since the last apply or refresh.';
+comment on column kl.freshness.drift_failed_version_no is
+'The last version whose write could not update the drift. Null after a refresh of the whole state.';
