@@ -230,13 +230,16 @@ as $$
         bit_xor(d.digest) filter (where e.attribute <> '')
     from (
         select
-            -- An instance key may contain spaces.
-            kl_internal.config_path(left(e.entry, -1 - length(split_part(e.entry, ' ', -1))))
-                as path,
-            kl_internal.first_instance(e.entry) as instance,
-            split_part(e.entry, ' ', -1) as attribute, array_agg(distinct e.no) as numbers
-        from unnest(p_numbers, p_entries) as e (no, entry)
-        group by e.entry
+            kl_internal.config_path(given.address) as path,
+            kl_internal.first_instance(given.address) as instance, given.attribute, given.numbers
+        from (
+            select
+                -- An instance key may contain spaces.
+                left(e.entry, -1 - length(split_part(e.entry, ' ', -1))) as address,
+                split_part(e.entry, ' ', -1) as attribute, array_agg(distinct e.no) as numbers
+            from unnest(p_numbers, p_entries) as e (no, entry)
+            group by e.entry
+        ) as given
         offset 0  -- parse each entry once
     ) as e
     cross join lateral (
