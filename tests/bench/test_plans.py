@@ -2,6 +2,7 @@
 
 import json
 import re
+from itertools import product
 
 import pytest
 
@@ -97,23 +98,22 @@ def test_one_edited_grant(meter):
         assert meter.cloud.take_reads() == ["/grants/r3", "/repos/r3"]
 
 
-@pytest.mark.parametrize("shape", ["one module", "ten blocks"])
-def test_one_edited_entry(meter, results, shape):
+def test_one_edited_entry(meter, results):
     """The size is the number of objects. The limits are lowered, so that both sizes are huge."""
-    for size in (200, 2000):
+    for shape, size in product(("one module", "ten blocks"), (200, 2000)):
         backend = meter.server.backend()
         terraform = meter.folder(backend)
         loops.create_monolith(terraform, backend, shape, size // 10)
         settle(meter.server.superuser)
-        with meter.counting("kl plan -changed, first run", size, growth=CONSTANT):
+        with meter.counting(f"{shape}, first run", size, growth=CONSTANT):
             loops.cache_entries(terraform)
 
         loops.resize(terraform, "s3")
-        with meter.counting("kl apply -changed", size, growth=CONSTANT):
+        with meter.counting(f"{shape}, kl apply -changed", size, growth=CONSTANT):
             printed = run(terraform, loops.APPLY, fault=loops.LOW_LIMITS + _COUNT_INSTANCES).out
         assert _ONE_UPDATE in printed
         planned = sum(map(int, re.findall(r"planned (\d+) instances", printed)))
-        results.add("kl apply -changed", PLANNED_INSTANCES, size, planned, 1)
+        results.add(f"{shape}, kl apply -changed", PLANNED_INSTANCES, size, planned, 1)
 
 
 def test_one_edited_file_of_a_fileset(meter):
