@@ -12,7 +12,12 @@ comment on function kl.address_path(text) is
 Paths sort like a state document. To find a module with everything in it:
 path >= address_path(MODULE) and path < address_path(MODULE) || E''\x03''.';
 
--- "[" and "." become U+0001 and U+0002, which Terraform never prints. Inlined.
+-- Convert an address to a path, the form in which objects are indexed. "[" and "." become U+0001
+-- and U+0002, which Terraform never prints. They sort before all other characters, so an address
+-- and everything below it form one index range: a.b, then a.b[0], and only then a.b2.
+--
+-- "Inlined", here and in other files, means that PostgreSQL should inline the function into the
+-- calling query. A SET clause would prevent that. This function is inlined too.
 create or replace function kl_internal.address_path(p_address text)
 returns text
 language sql immutable parallel safe
@@ -24,7 +29,8 @@ as $$
     end;
 $$;
 
--- An index row has a limit, so keys and names over 250 bytes are truncated and end in a hash.
+-- The path of a long address. PostgreSQL limits the size of an index entry, so each instance key or
+-- name over 250 bytes is truncated and ends in a hash.
 create or replace function kl_internal.long_path(p_address text)
 returns text
 language sql immutable parallel safe
@@ -44,7 +50,8 @@ as $$
     ) with ordinality as m (found, no);
 $$;
 
--- The path of one object. A deposed one lies within its instance. Inlined.
+-- The path of one object. A deposed object's key is appended to the path of its instance, so the
+-- range of an instance includes its deposed objects. Inlined.
 create or replace function kl_internal.object_path(p_address text, p_deposed text)
 returns text
 language sql immutable parallel safe
@@ -52,7 +59,8 @@ as $$
     select kl_internal.address_path(p_address) || coalesce(E'\x01' || p_deposed, '');
 $$;
 
--- The path of an address without its instance keys.
+-- The configuration path of an address: its path without any instance keys. For example,
+-- module.m["a"].x.y[0] gives the path of module.m.x.y.
 create or replace function kl_internal.config_path(p_address text)
 returns text
 language sql immutable parallel safe
@@ -87,7 +95,8 @@ as $$
     select E'\x02'::text;
 $$;
 
--- Appended to a path, this sorts after everything below that path, and before any other.
+-- The suffix that makes an exclusive upper bound: the range from path to path || path_end()
+-- contains exactly that path and the paths below it.
 create or replace function kl_internal.path_end()
 returns text
 language sql immutable parallel safe
@@ -103,7 +112,8 @@ as $$
     select '{(,)}'::kl_internal.paths;
 $$;
 
--- A string that sorts after every path, to end an index scan of a range without an end. Inlined.
+-- A string that sorts after every path. An index scan uses it as the upper bound of an unbounded
+-- range. Inlined.
 create or replace function kl_internal.after_all_paths()
 returns text
 language sql immutable parallel safe
@@ -116,7 +126,8 @@ create or replace function kl_internal.range_below(p_path text)
 returns kl_internal.path_range
 language sql immutable parallel safe
 as $$
-    -- Below U+0003 are only "[" and "."; the empty path covers everything.
+    -- Only the characters for "[" and "." sort before U+0003. The empty path gives an unbounded
+    -- range, which covers the whole state.
     select kl_internal.path_range(nullif(p_path, ''), nullif(p_path, '') || E'\x03');
 $$;
 

@@ -8,7 +8,9 @@ returns table (path text, address text, deposed text, block uuid, old_id bigint,
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off
-set enable_sort = off  -- so only the indexes by version give the order, whatever statistics say
+-- With sorting disabled, ORDER BY forces the indexes on closed_no and opened_no, whatever the
+-- statistics say.
+set enable_sort = off
 as $$
 begin
     if p_from_no > p_to_no then

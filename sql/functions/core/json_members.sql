@@ -1,6 +1,7 @@
 -- Read the members of JSON objects.
 
--- The fields of an object, or the elements of an array, whose key is null. Inlined.
+-- One row for each field of a JSON object, or for each element of a JSON array. key is null for
+-- array elements. A scalar gives no rows. Inlined.
 create or replace function kl_internal.members(p_value jsonb)
 returns table (key text, value jsonb)
 language sql immutable
@@ -14,10 +15,11 @@ as $$
     where jsonb_typeof(p_value) = 'array';
 $$;
 
--- The keys of two values, where they are objects.
+-- The union of the keys of two JSON objects. An argument that is not an object adds no keys.
 create or replace function kl_internal.member_names(p_one jsonb, p_other jsonb)
 returns setof text
-language plpgsql immutable parallel safe  -- as SQL, it would be planned for each calling statement
+-- This is PL/pgSQL because a SQL function would be planned again for each calling statement.
+language plpgsql immutable parallel safe
 set search_path = pg_catalog, pg_temp
 set plan_cache_mode = force_generic_plan
 as $$

@@ -24,7 +24,8 @@ as $$
     where state.id = p_state_id;
 $$;
 
--- In commands, the names of an environment's states start with its state_prefix.
+-- Each environment with its name, WORKSPACE/ENVIRONMENT. state_prefix is the text that precedes the
+-- name of one of its states in a command. It is empty for the default environment.
 create or replace view kl_internal.named_environments as
 select
     e.id, e.public_id, e.is_default, e.database, w.name || '/' || e.name as name,

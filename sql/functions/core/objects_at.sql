@@ -1,6 +1,9 @@
 -- Look up the current objects, the objects of any version, and the resource block of an object.
+--
+-- An object belongs to the versions from opened_no up to, but not including, closed_no. An object
+-- of the current version is called open, and its closed_no is null (writing/write_version.sql).
 
--- Inlined.
+-- The objects of the current version within p_paths. Inlined.
 create or replace function kl_internal.open_objects(p_state_id uuid, p_paths kl_internal.paths)
 returns setof kl_internal.objects
 language sql stable
@@ -13,11 +16,11 @@ as $$
         where o.state_id = p_state_id and o.closed_no is null
             and o.path >= coalesce(lower(r.range), '')
             and o.path < coalesce(upper(r.range), chr(1114111))
-        offset 0  -- by index for each range, whatever the row estimates
+        offset 0  -- forces an index scan for each range, whatever the row estimates
     ) as o;
 $$;
 
--- In document order. Inlined.
+-- The objects of one version within p_paths, ordered by path, as in a state document. Inlined.
 create or replace function kl_internal.objects_at(
     p_state_id   uuid,
     p_version_no bigint,
@@ -48,7 +51,8 @@ as $$
             where o.state_id = p_state_id and o.closed_no > p_version_no
                 and o.opened_no <= p_version_no
                 and o.path >= b.first and o.path < b.last
-                -- Checked once, so that reading the current version never walks the history.
+                -- Skip this branch if no object was closed after the version. PostgreSQL evaluates
+                -- the subquery once, so reading the current version never scans the history.
                 and p_version_no < (
                     select c.closed_no
                     from kl_internal.objects as c
@@ -64,7 +68,7 @@ as $$
     limit p_limit;
 $$;
 
--- Forces an index lookup, whatever the row estimates. Inlined.
+-- The block with this digest. OFFSET 0 forces an index lookup, whatever the row estimates. Inlined.
 create or replace function kl_internal.block_of(p_state_id uuid, p_digest uuid)
 returns setof kl_internal.blocks
 language sql stable rows 1
@@ -75,7 +79,7 @@ as $$
     offset 0;
 $$;
 
--- Forces an index lookup, whatever the row estimates. Inlined.
+-- The object with this ID. OFFSET 0 forces an index lookup, whatever the row estimates. Inlined.
 create or replace function kl_internal.object_of(p_state_id uuid, p_id bigint)
 returns setof kl_internal.objects
 language sql stable rows 1
@@ -96,7 +100,8 @@ as $$
     offset 0;
 $$;
 
--- Open and closed objects have an index each. Inlined.
+-- The current and past objects at exactly these paths. The query has two branches because open and
+-- closed objects have separate partial indexes. Inlined.
 create or replace function kl_internal.objects_ever_at(p_state_id uuid, p_paths text[])
 returns setof kl_internal.objects
 language sql stable

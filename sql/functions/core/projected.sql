@@ -1,8 +1,10 @@
--- Stored JSON as jsonb that every reader can handle. Apply it to a whole body: json -> fails on a
--- NUL that is anywhere in the text.
--- Values that are too large or too deep become placeholders, and the body gets the field
--- "(abbreviated)". A placeholder ends in a digest, so comparisons stay right; like the digest of a
--- mask, it must not be shown.
+-- Convert stored json to jsonb that is safe to query, even where a plain cast would fail. Pass an
+-- object's whole body, and extract fields afterwards: the json operator -> fails if the text
+-- contains \u0000 anywhere.
+--
+-- Values that are too large or too deeply nested are replaced by placeholder strings, and the body
+-- gets the field "(abbreviated)". A placeholder ends in a digest of the value, so different values
+-- still compare as different. Like the digest of a masked value, that digest must not be shown.
 create or replace function kl_internal.projected(p_value json)
 returns jsonb
 language plpgsql immutable parallel safe
@@ -31,7 +33,8 @@ begin
 end;
 $$;
 
--- Over 4 MiB. No compression reaches 1:500, so the first test spares most values a copy. Inlined.
+-- Whether the JSON text exceeds 4 MiB. Compression never reaches 500:1, so a value stored in 8 KiB
+-- or less cannot be that large. Testing the stored size first avoids copying most values. Inlined.
 create or replace function kl_internal.is_large(p_value json)
 returns boolean
 language sql stable parallel safe
@@ -39,7 +42,7 @@ as $$
     select pg_column_size(p_value) > 8192 and octet_length(p_value::text) > 4194304;
 $$;
 
--- The column abbreviated of an object. Inlined.
+-- The value for the column objects.abbreviated: projected() of a large body, or else null. Inlined.
 create or replace function kl_internal.abbreviated(p_body json)
 returns jsonb
 language sql stable parallel safe
@@ -47,7 +50,7 @@ as $$
     select case when kl_internal.is_large(p_body) then kl_internal.projected(p_body) end;
 $$;
 
--- Fill that column for the objects of earlier releases.
+-- Backfill objects.abbreviated for the objects that earlier releases stored.
 create or replace function kl_internal.abbreviate_stored()
 returns void
 language sql volatile
@@ -58,8 +61,9 @@ as $$
     where o.abbreviated is null and kl_internal.is_large(o.body);
 $$;
 
--- A json as jsonb, unabbreviated. A NUL, half a surrogate pair or an endless numeral becomes a
--- string. Fails beyond 256 MiB, the limit of jsonb.
+-- Convert json to jsonb without abbreviating it. If the cast fails, the escapes of NULs and
+-- surrogates become literal text, and numbers that may overflow numeric become strings. Fails
+-- beyond 256 MiB, the limit of jsonb.
 create or replace function kl_internal.whole_jsonb(p_value json)
 returns jsonb
 language plpgsql immutable parallel safe
@@ -83,13 +87,14 @@ exception
 end;
 $$;
 
--- Split JSON at its quotes: the even elements are the strings and keys, with their escapes.
+-- Split JSON text at its unescaped double quotes. The even-numbered elements are the contents of
+-- the strings and keys, still escaped. For example, {"a":1} gives the three elements {, a and :1}.
 create or replace function kl_internal.json_parts(p_value json)
 returns text[]
 language sql immutable parallel safe
 set search_path = pg_catalog, pg_temp
 as $$
-    -- Valid JSON contains neither control character.
+    -- U+0001 and U+0002 stand in for \\ and \" during the split. Valid JSON contains neither.
     select array(
         select replace(replace(p.part, E'\x01', '\\'), E'\x02', '\"')
         from string_to_table(
@@ -98,8 +103,9 @@ as $$
     );
 $$;
 
--- Turn the escapes that PostgreSQL may reject into plain characters. Regular expressions would fail
--- on a value of 256 MiB.
+-- Double the backslash of \u0000 and of every \uDxxx, which includes the surrogates. PostgreSQL may
+-- reject these escapes, and now reads them as literal text. This uses replace() because a regular
+-- expression would fail on a value of 256 MiB.
 create or replace function kl_internal.without_bad_escapes(p_value json)
 returns json
 language plpgsql immutable parallel safe
@@ -116,8 +122,9 @@ begin
 end;
 $$;
 
--- Abbreviate the fields of a body, or of its attributes, that exceed 4 MiB. If the others exceed
--- 12 MiB together, the largest of them are abbreviated too.
+-- Replace each field over 4 MiB with a placeholder. If the remaining fields exceed 12 MiB together,
+-- the largest of them are replaced too.
+-- p_is_body: the value is an object's body, so its "attributes" are abbreviated one by one.
 create or replace function kl_internal.abbreviate_large(p_value json, p_is_body boolean)
 returns jsonb
 language plpgsql immutable parallel safe
@@ -146,12 +153,14 @@ begin
 exception
     when untranslatable_character or invalid_text_representation then
         return kl_internal.abbreviate_large(kl_internal.without_bad_escapes(p_value), p_is_body);
-    when program_limit_exceeded then  -- millions of fields: the write must not fail
+    -- Millions of fields exceed the limits of jsonb, but the write of the state must not fail.
+    when program_limit_exceeded then
         return case when p_is_body then '{}' else kl_internal.placeholder(p_value::text) end;
 end;
 $$;
 
--- Abbreviate the arrays and objects that are p_levels below a value.
+-- Limit the nesting depth: replace the non-empty arrays and objects that are p_levels below a value
+-- with placeholders.
 create or replace function kl_internal.abbreviate_deep(p_value jsonb, p_levels integer)
 returns jsonb
 language plpgsql immutable parallel safe

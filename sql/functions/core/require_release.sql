@@ -1,5 +1,6 @@
--- Reject a server or kl of another release. Each sets kl.release to identify the functions that it
--- was written for. Reads are still allowed, because the functions that they call still exist.
+-- Reject a write by a server or kl whose release differs from the database's. Each client sets
+-- kl.release to the checksum of the SQL functions that it was written for. A connection without
+-- that setting passes. Reads are still allowed, because the functions that they call still exist.
 create or replace function kl_internal.require_release()
 returns void
 language plpgsql stable

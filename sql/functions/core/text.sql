@@ -17,7 +17,7 @@ as $$
     select case when p_text ~ '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' then p_text::uuid end;
 $$;
 
--- A name from a URL, or null if it is not valid text.
+-- Decode a percent-encoded name from a URL. Returns null if the decoded bytes are not valid text.
 create or replace function kl_internal.percent_decoded(p_name text)
 returns text
 language plpgsql immutable strict parallel safe
@@ -51,7 +51,7 @@ as $$
     end;
 $$;
 
--- "a, b, c and 2 more". Null without names.
+-- List the first three names for a message: "a, b, c and 2 more". Returns null for an empty array.
 create or replace function kl_internal.first_names(p_names text[])
 returns text
 language sql immutable
@@ -63,7 +63,7 @@ as $$
     ), '');
 $$;
 
--- RFC 3339 in UTC.
+-- Format a timestamp for API responses: RFC 3339, in UTC.
 create or replace function kl_internal.wire_time(p_time timestamptz)
 returns text
 language sql stable

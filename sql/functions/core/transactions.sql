@@ -1,7 +1,8 @@
--- What a write needs from its transaction.
+-- Writes require the isolation level read committed.
 
--- Writers take a lock and then look for conflicts. A snapshot from before that lock would hide
--- them. Serializable is no safer: it detects conflicts only with other serializable transactions.
+-- A writer locks the state's row, and then looks for conflicts. Under repeatable read, its snapshot
+-- could predate the lock, and hide what the previous writer committed. Serializable is no safer: it
+-- detects conflicts only with other serializable transactions.
 create or replace function kl_internal.require_read_committed()
 returns void
 language plpgsql stable

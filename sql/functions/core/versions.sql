@@ -1,6 +1,8 @@
 -- Look up one version of a state.
 
--- The current version with its rest, which an older version may hold. Null: there is none.
+-- The current version of a state, or null if it has none. The column rest has the document's
+-- remaining fields, such as check_results. It is stored only when it changes, so this function
+-- fills it in from the version rest_no.
 create or replace function kl_internal.current_version(p_state_id uuid)
 returns kl_internal.state_versions
 language plpgsql stable
@@ -23,7 +25,7 @@ begin
 end;
 $$;
 
--- Forces an index lookup, whatever the row estimates. Inlined.
+-- One version, by number. OFFSET 0 forces an index lookup, whatever the row estimates. Inlined.
 create or replace function kl_internal.version_of(p_state_id uuid, p_version_no bigint)
 returns setof kl_internal.state_versions
 language sql stable rows 1
@@ -34,7 +36,8 @@ as $$
     offset 0;
 $$;
 
--- Where a new version comes from. Inlined.
+-- Construct the origin of a new version: the kind of write (its source), the client's operation,
+-- the run, and the digest of the request, by which a retry is recognized. Inlined.
 create or replace function kl_internal.new_origin(
     p_source    text,
     p_operation text default null,
@@ -47,7 +50,8 @@ as $$
     select (p_source, p_operation, p_run_id, p_request)::kl_internal.origin;
 $$;
 
--- The members of a document that are not objects, for kl_internal.write_version. Inlined.
+-- Construct the head of a state document for kl_internal.write_version: its top-level fields other
+-- than resources and outputs. Inlined.
 create or replace function kl_internal.new_document_head(
     p_serial            numeric default null,
     p_lineage           text default null,
