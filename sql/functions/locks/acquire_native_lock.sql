@@ -1,6 +1,8 @@
--- The rule: the protocol's lock for Terraform is no second lock. A run's write reservation already
--- blocks Terraform, so this only sets the message that Terraform's users see. A run without one
--- reserves a placeholder, which overlaps a lock of the whole state, but no resource.
+-- The rule: the native lock, with which a run of the state engine protocol keeps Terraform out, is
+-- part of the run's reservation and not a separate lock. A write reservation already blocks
+-- Terraform, so taking the native lock only sets the message that Terraform's users see. A run
+-- without a write reservation reserves a placeholder address, which conflicts with a lock of the
+-- whole state, but not with the reservation of any resource.
 --
 -- Example: a run has reserved web, and takes this lock. terraform apply fails, and shows the run's
 -- holder and summary. Another run can still reserve db, and take this lock too.
@@ -32,7 +34,7 @@ begin
                 p_writes => kl_internal.native_lock_path(v_run.id),
                 p_reads => '{}',
                 p_info => kl_internal.run_info(v_run, p_holder),
-                -- An existing lease stays as it is, because reserve keeps the later end.
+                -- 0 s leaves an existing lease unchanged, because reserve keeps the later expiry.
                 p_lease => case when v_held.holder is null then interval '900 s' else '0 s' end
             ) as conflict
         );
@@ -103,7 +105,8 @@ The state stays locked as long as the run has write reservations. lock_id is nul
 such lock.
 Locks: state row. Raises: KL001, KL101, KL102, KL201, KL204.';
 
--- No resource has this address, so it conflicts only with locks that cover unknown addresses.
+-- The placeholder that a native lock reserves. No resource has this address, so it conflicts only
+-- with locks that also cover addresses not in the state, such as a lock of the whole state.
 create or replace function kl_internal.native_lock_path(p_apply_id uuid)
 returns kl_internal.paths
 language sql stable
@@ -112,7 +115,8 @@ as $$
     select kl_internal.paths_below(array['terraform_lock.' || p_apply_id]);
 $$;
 
--- The LockInfo that other clients see. Without a summary it has the ID of the run.
+-- The LockInfo (Terraform's JSON description of a lock) that other clients see for a run. Its ID is
+-- the run's ID. The native lock passes p_summary, which gives the ID the prefix "state-engine-".
 create or replace function kl_internal.run_info(
     p_run     kl_internal.apply_runs,
     p_holder  text,

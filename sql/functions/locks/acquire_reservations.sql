@@ -1,5 +1,6 @@
--- The rule: a run of the protocol reserves addresses for a limited time, its lease. This file turns
--- the request into paths, and reserve.sql decides. A further request adds to the run's reservation.
+-- The rule: a run of the state engine protocol reserves addresses for a limited time, its lease.
+-- This file converts the request to paths, and reserve.sql grants or rejects it. A further request
+-- adds to the run's reservation.
 --
 -- Example: [{"address_glob": "module.db", "mode": "write"}] keeps other clients from reserving or
 -- writing anything in module.db for 15 minutes, unless the run renews, releases or ends before
@@ -37,11 +38,12 @@ begin
         ) as conflict
     );
     if cardinality(v_conflicts) > 0 then
-        -- Forget a run that only this request has created, because the client may never retry.
+        -- Delete an implicit run (implicit_runs.sql) that holds no reservation, because the client
+        -- may never retry.
         delete from kl_internal.apply_runs as run
         where run.state_id = v_run.state_id and run.id = v_run.id
             and kl_internal.is_idle_implicit(run);
-        -- Not an exception: that would also roll back the queue position.
+        -- Return the error: raising an exception would roll back the queue position.
         return json_build_object(
             'error', 'reservation_conflict',
             'message', 'the scope is reserved: ' || kl_internal.describe_conflict(v_conflicts[1]),
@@ -66,7 +68,8 @@ retry within that time. A run that already has a reservation is not queued.
 p_apply_id: the ID of a run, or a new UUID.
 Locks: state row. Raises: KL001, KL004, KL101, KL102, KL201, KL206, KL306.';
 
--- widened and note are for older clients: a reservation is never wider than its address.
+-- The response to a granted or renewed reservation. The fields widened and note exist only for
+-- older clients. They are constant, because a reservation is never wider than its address.
 create or replace function kl_internal.describe_lease(p_expires_at timestamptz, p_scopes json)
 returns json
 language sql stable
@@ -97,8 +100,8 @@ begin
 end;
 $$;
 
--- The addresses that a request wants to write and to read. An empty one is the whole state.
--- Raises: KL001.
+-- The addresses that a request wants to write and to read. "*", the whole state, is returned as the
+-- empty string. Raises: KL001.
 create or replace function kl_internal.read_scopes(p_want json, out writes text[], out reads text[])
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
@@ -119,7 +122,8 @@ begin
     cross join lateral (
         select case wanted.address_glob
             when '*' then ''
-            else regexp_replace(wanted.address_glob, '^(module\..*)\.\*$', '\1')  -- module.m.*
+            -- module.m.* means the same as module.m.
+            else regexp_replace(wanted.address_glob, '^(module\..*)\.\*$', '\1')
         end
     ) as parsed (address);
     if v_wrong is not null then
@@ -127,7 +131,8 @@ begin
             errcode = 'KL001', message = 'invalid mode: use "read" or "write"',
             detail = json_build_object('pointer', format('/want/%s/mode', v_wrong - 1));
     end if;
-    -- The whole state has no address to check. A valid one takes its place, to keep the positions.
+    -- The empty string would fail validation. Substitute a valid address instead of removing it, so
+    -- that an error reports the right array index.
     perform kl_internal.require_addresses(
         array_replace(v_addresses, '', 'module.all'), '/want/%s/address_glob'
     );

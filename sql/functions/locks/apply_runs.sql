@@ -1,4 +1,5 @@
--- A client of the protocol can put any JSON into info, so no column may fail on it.
+-- A client of the state engine protocol can put any JSON into info, so the expressions that read
+-- info must not raise an error for any value.
 create or replace view kl.apply_runs
 with (security_barrier)
 as
@@ -33,27 +34,29 @@ join kl_internal.permitted_states as s on s.id = r.state_id
 where not r.is_edit and case
     when s.deleted_at is null then true
     when s.id not in (select purged.id from kl_internal.purged_states as purged) then true
-end is not null;  -- keeps the condition out of the row estimate
+end is not null;  -- CASE ... IS NOT NULL keeps this filter from lowering the row estimate
 
 comment on view kl.apply_runs is
 'One row for each kl apply and each run of the state engine protocol, finished or not.
 
 kl apply -recursive has a row for each root module that it did not skip. If kl planned a root module
-more than once, the latest row has its result. The client reports the columns from lane on, except
-person. kl state edit is no apply, and has no row.';
+more than once, the latest row has its result. The values of lane and all later columns, except
+person, are reported by the client. kl state edit does not count as an apply, and has no row.';
 comment on column kl.apply_runs.lane is
-'native-slice or full-trunk-fallback if kl apply made or used a plan, otherwise null.';
+'How kl apply ran Terraform: native-slice (on a slice of the state) or full-trunk-fallback (in the
+real directory, with the backend''s ordinary lock). Null unless kl apply made or used a plan.';
 comment on column kl.apply_runs.invocation_id is 'The same in all rows of one kl apply command.';
 comment on column kl.apply_runs.root is 'The name of the root module, for kl apply -recursive.';
 comment on column kl.apply_runs.result is
-'applied, unchanged, failed, stopped, not run or incomplete, as kl reports it; otherwise the status.
-error_summary has the reason.';
+'The outcome that kl reports: applied, unchanged, failed, stopped, not run or incomplete. If there
+is none, this equals the column status. error_summary has the reason.';
 comment on column kl.apply_runs.job_url is 'The http or https URL of the CI job.';
-comment on column kl.apply_runs.reviewed is 'Whether a review file bounded the apply.';
+comment on column kl.apply_runs.reviewed is
+'Whether the apply was limited to the changes in a review file.';
 comment on column kl.apply_runs.overrides is
-'The given flags that switch off a guard, such as -ignore-other-states.';
+'The flags of the command that disabled a safety check, such as -ignore-other-states.';
 comment on column kl.apply_runs.failed_addresses is
-'Up to 100 addresses at which Terraform failed. A key that may be secret is masked.';
+'Up to 100 addresses at which Terraform failed. An instance key that may be secret is masked.';
 comment on column kl.apply_runs.branch is
 'The branch that was planned. For a pull request, it is the source branch.';
 comment on column kl.apply_runs.pull_request is
@@ -77,7 +80,8 @@ as $$
     )::integer;
 $$;
 
--- The web UI links to these, so no other scheme may pass. Inlined.
+-- The text if it is an http or https URL, otherwise null. The web UI renders the result as a link,
+-- so other schemes, such as javascript:, must not pass. Inlined.
 create or replace function kl_internal.web_url_or_null(p_text text)
 returns text
 language sql immutable parallel safe
@@ -85,7 +89,7 @@ as $$
     select case when p_text ~* '^https?://[^[:space:][:cntrl:]]+$' then p_text end;
 $$;
 
--- The strings in a JSON array. Any other value has none.
+-- The string elements of a JSON array. Any other JSON value gives an empty array.
 create or replace function kl_internal.strings_in(p_value jsonb)
 returns text[]
 language sql immutable

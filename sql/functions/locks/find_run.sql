@@ -1,7 +1,8 @@
 -- An apply run belongs to the credential that began it.
 
--- The run, with the row lock of its state. p_admin: an administrator may use any run. Raises: KL001
--- (the run belongs to another state), KL102, KL204.
+-- Lock the row of a run's state, check that the caller owns the run, and return the run.
+-- p_admin: an administrator may use any run.
+-- Raises: KL001 (the run belongs to another state), KL102, KL204.
 create or replace function kl_internal.lock_run(
     p_apply_id uuid,
     p_state    text default null,
@@ -69,7 +70,7 @@ begin
 end;
 $$;
 
--- A run as the protocol shows it.
+-- A run as JSON, for the responses of the state engine protocol.
 create or replace function kl_internal.describe_run(p_apply_id uuid)
 returns json
 language sql stable
@@ -88,13 +89,16 @@ as $$
     where run.id = p_apply_id;
 $$;
 
--- Runs with the version and the serial of their last commit. The serial that a client reported
--- counts only if the same credential committed it during the run, under an implicit run.
+-- Each run with the version and the serial of its last commit. A run may have no commit of its own
+-- because its client committed under an implicit run (implicit_runs.sql). The view then uses the
+-- serial that the client reported when it finished, but only if the same credential committed that
+-- serial, under an implicit run, while this run was active.
 create or replace view kl_internal.run_results as
 select
     run.*, base.id as from_version_id, last_commit.id as to_version_id,
     last_commit.serial as last_serial,
-    -- A run that only edits is no apply. Before its first commit, only its info can tell.
+    -- is_edit: all commits of the run are manual edits, so it does not count as an apply. Before
+    -- the first commit, the command that the client reported in info decides.
     case
         when last_commit.id is null then (run.info ->> 'command' = 'state edit') is true
         when last_commit.source <> 'edit' then false
@@ -122,7 +126,8 @@ left join lateral (
         and (
             select writer.implicit
             from kl_internal.apply_runs as writer
-            -- Only commits of the protocol have a request, and their run_id is a UUID.
+            -- CASE guards the cast: request is set only by commits of the state engine protocol,
+            -- whose run_id is always a UUID.
             where writer.state_id = version.state_id
                 and writer.id = case when version.request is not null then version.run_id::uuid end
         )

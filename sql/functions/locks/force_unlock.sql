@@ -38,7 +38,7 @@ begin
         where not conflict.waits
         limit 1;
         if not found then
-            perform kl.state_id(p_state);  -- a name that does not exist is an error
+            perform kl.state_id(p_state);  -- raises an error if the state does not exist
         elsif v_conflict.slice is null then
             raise exception using
                 errcode = 'KL303',
@@ -64,7 +64,8 @@ begin
         select from kl_internal.reservations as held
         where held.state_id = v_state.id and held.slice = v_slice and not held.waits
     ) then
-        -- kl.unlock_state would take the ID of a released lock for a retry.
+        -- Another lock is active. Raise the error here: if the caller has recently released
+        -- p_lock_id, kl.unlock_state would treat this call as a retry, and succeed.
         perform kl_internal.raise_lock_mismatch(v_state.id, v_slice, p_lock_id);
     end if;
     perform kl.unlock_state(p_state, p_lock_id, v_slice);

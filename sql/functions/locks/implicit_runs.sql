@@ -1,10 +1,12 @@
 -- A client may reserve under an apply_id of its own before it begins a run, or without ever
 -- beginning one. The first request with that ID creates an implicit run.
 --
--- kl.begin_apply_run continues that run only if it gets the ID. Otherwise it creates a second run,
--- which has no reservations, so the client must keep committing under its own ID.
+-- kl.begin_apply_run continues the implicit run only if the client passes that ID. Otherwise it
+-- creates a second run, which has no reservations, so the client must keep committing under the ID
+-- of the implicit run.
 
--- The active run with this ID, and the row lock of its state. Raises: KL001, KL102, KL306.
+-- Lock the state's row, and return the active run with this ID. If the ID is new, create an
+-- implicit run. Raises: KL001, KL102, KL306.
 create or replace function kl_internal.open_run(p_apply_id uuid, p_state text, p_holder text)
 returns kl_internal.apply_runs
 language plpgsql volatile
@@ -14,7 +16,7 @@ declare
     v_state kl_internal.states%rowtype := kl_internal.lock_state_row(p_state);
     v_run   kl_internal.apply_runs%rowtype;
 begin
-    -- No index keeps the ID unique across states.
+    -- No index keeps the ID unique across states, so serialize the requests that use the same ID.
     perform pg_advisory_xact_lock(hashtextextended('kl_internal.apply_runs ' || p_apply_id, 0));
     if not exists (select from kl_internal.apply_runs as run where run.id = p_apply_id) then
         if p_apply_id is null or exists (
@@ -59,7 +61,7 @@ as $$
     );
 $$;
 
--- No client finishes an implicit run, so it ends with its last reservation.
+-- End an implicit run once it holds no reservation, because no client will finish it explicitly.
 create or replace function kl_internal.end_implicit_run(p_run kl_internal.apply_runs)
 returns void
 language plpgsql volatile

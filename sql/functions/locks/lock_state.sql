@@ -41,7 +41,7 @@ begin
                     v_id
                 );
         end if;
-        return null;  -- the first response was lost
+        return null;  -- a retry after a lost response: the client already holds the lock
     end if;
 
     v_info := kl_internal.claim_lock(v_state.id, p_slice, v_info);
@@ -50,7 +50,8 @@ begin
         -- A plan only reads, so several people can plan at the same time.
         v_paths.reads := v_paths.writes + v_paths.reads;
         v_paths.writes := '{}';
-        v_patience := '3 s';  -- most plans do not wait, and must not keep others waiting
+        -- Most rejected plans never retry, so their queue position must not block others for long.
+        v_patience := '3 s';
     end if;
     select conflict.* into v_conflict
     from kl_internal.reserve(
@@ -61,7 +62,8 @@ begin
         return kl_internal.conflict_info(v_conflict, p_slice);
     end if;
     if v_info ->> 'Operation' = 'OperationTypeApply' and p_slice <> '' then
-        -- From here on, the reservation blocks new dependents.
+        -- Make the slice's plan stale if, for example, its objects have gained a dependent since
+        -- the plan. One check is enough: from here on, the reservation blocks new dependents.
         perform kl_internal.outdate_plan(v_state.id, p_slice);
     end if;
     perform set_config('kl.actor', v_info ->> 'Who', true)
@@ -96,7 +98,8 @@ declare
     v_state kl_internal.states%rowtype;
     v_freed json;
 begin
-    -- An expired token lost its access to the state with the first of these requests.
+    -- Let an expired token retry its unlock. Such a token has access to the state only while it
+    -- holds a lock, so after its first unlock the checks below would reject it.
     if kl_internal.is_expired()
         and kl_internal.is_repeated_unlock(p_state, p_slice, p_lock_id)
         and not exists (select from kl_internal.reservations as held where held.holder = p_lock_id)
@@ -133,11 +136,12 @@ comment on function kl.unlock_state(text, text, text) is
 'Release a lock that Terraform holds on a state, or on a slice of it.
 
 If nothing is locked, or the caller has released this lock within the last day, nothing happens.
-Without an ID (terraform force-unlock) every lock of this state or slice is released, and an event
-is recorded. Reservations of state engine protocol runs are not released.
+Without an ID (terraform force-unlock) every lock of this state or slice is released, and the audit
+event is force_unlock. Reservations of state engine protocol runs are not released.
 Locks: state row. Raises: KL001, KL101, KL102, KL206, KL304.';
 
--- By name, because a state that was never written gets a new id with each lock.
+-- Whether the caller has already released this lock within the last day. Events are matched by the
+-- state's name, because a state that was never written gets a new ID with each lock.
 create or replace function kl_internal.is_repeated_unlock(
     p_state   text,
     p_slice   text,

@@ -56,9 +56,10 @@ end;
 $$;
 
 comment on function kl.release_reservations(uuid) is
-'Release all reservations of an apply run. A run that kl.begin_apply_run began continues.
+'Release all reservations of an apply run.
 
-released: the number of reservations released.
+A run that was begun with kl.begin_apply_run stays active. A run that was created implicitly, by its
+first reservation, ends. released: the number of reservations released.
 Locks: state row. Raises: KL101, KL102, KL201, KL204.';
 
 -- The active reservation of a run. Raises: KL305.

@@ -4,8 +4,9 @@
 -- reservation: the client retries. The exceptions:
 --
 -- - A run that only reads does not block Terraform.
--- - A run is queued only if it asks for that, and holds nothing yet.
--- - A queued Terraform lock blocks neither its own user nor a request that covers all of its paths.
+-- - A rejected run is queued only if it asks to be (p_queue), and holds no reservation yet.
+-- - A queued Terraform lock does not block other requests of the same user, or a request that
+--   covers all of the queued paths.
 --
 -- Example, in the order of the requests:
 --
@@ -24,7 +25,7 @@
 --
 -- A slice is a part of a state that Terraform uses as a separate state.
 --
--- Two requests cannot miss each other, because each first takes the row lock of the state.
+-- Concurrent requests always see each other, because each first locks the state's row.
 
 -- Reserve paths for a holder, all or none. Returns the conflicts, so no rows means success.
 -- p_info: the LockInfo that others see. p_lease: null if the reservation never expires.
@@ -87,7 +88,7 @@ end;
 $$;
 
 -- The ranges of other holders that block a request: active ones first, then those in the queue.
--- p_slice is null unless Terraform asks. p_who: the user behind the request.
+-- p_slice: null unless the request comes from Terraform. p_who: the user who makes the request.
 create or replace function kl_internal.find_conflicts(
     p_state_id uuid,
     p_holder   text,
@@ -101,11 +102,12 @@ language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
     with wanted as materialized (
-        select p_writes + p_reads as paths  -- once, not for each range
+        select p_writes + p_reads as paths  -- materialized to compute the union only once
     )
     select
         case
-            -- The whole state has no address, nor has a range that begins where a slice ends.
+            -- Report "*" for a range that does not start at an address: the whole state, or a range
+            -- that starts just after the paths of a slice.
             when lower(blocking.range) is null
                 or right(lower(blocking.range), 1) = kl_internal.path_end() then '*'
             else rtrim(kl_internal.path_address(lower(blocking.range)), '[.')
@@ -114,7 +116,7 @@ as $$
     from kl_internal.reservations as other
     cross join wanted
     cross join lateral (
-        -- The other's writes block any use, and its reads block only writes.
+        -- The other holder's writes block reads and writes. Its reads block only writes.
         select 'write', held.range
         from unnest(other.writes) as held (range)
         where other.writes && wanted.paths and held.range && wanted.paths
@@ -129,13 +131,14 @@ as $$
         and not (other.writes = '{}' and other.slice is null and p_slice is not null)
         and case
             when not other.waits then true
-            -- Earlier requests go first. But a rejected Terraform may never retry, so it blocks
-            -- only other users with narrower requests, which could otherwise starve it.
+            -- The other request is queued, and normally blocks later ones. But Terraform may never
+            -- retry, so its queued lock blocks only the requests that could starve it: those that
+            -- come from another user, and do not cover all of its paths.
             when other.slice is not null and (
                 other.info ->> 'Who' = p_who
                 or (p_writes @> other.writes and wanted.paths @> other.reads)
             ) then false
-            -- A request without a row of its own is the last in the queue.
+            -- The older row goes first. A holder that has no row yet is last in the queue.
             else other.created_at < coalesce(
                 (
                     select own.created_at
@@ -166,8 +169,9 @@ as $$
         and run.status = 'running';
 $$;
 
--- For writes that need no lock of their own, since they hold the row lock until they are done. They
--- are brief enough to skip the queue.
+-- Raise an error if another holder has an active reservation that conflicts with writing p_writes.
+-- This is for writes that take no reservation, because they hold the state's row lock until they
+-- are done. They are brief, so they ignore queued requests.
 -- Raises: KL301, KL303.
 create or replace function kl_internal.require_free(
     p_state_id uuid,
@@ -193,7 +197,7 @@ begin
 end;
 $$;
 
--- Raises: KL303 if either side is Terraform, otherwise KL301.
+-- Raises: KL303 if the requester or the first conflicting holder is Terraform, otherwise KL301.
 create or replace function kl_internal.raise_conflict(
     p_conflicts kl_internal.conflict[],
     p_slice     text default null
@@ -215,7 +219,7 @@ begin
 end;
 $$;
 
--- The conflicts as the protocol shows them.
+-- The conflicts as JSON, for the responses of the state engine protocol.
 create or replace function kl_internal.list_conflicts(p_conflicts kl_internal.conflict[])
 returns json
 language sql stable
@@ -260,8 +264,9 @@ as $$
     );
 $$;
 
--- The LockInfo that a rejected client sees. Terraform before 1.15 shows only the ID, so the ID is a
--- sentence, unless both sides lock the same thing and the ID can be used to unlock it.
+-- The LockInfo that a rejected client sees. Terraform before 1.15 shows only the field ID, so a
+-- description of the conflict replaces the ID. An active Terraform lock on the same state or slice
+-- keeps its real ID, because the user can pass that to force-unlock.
 create or replace function kl_internal.conflict_info(p_conflict kl_internal.conflict, p_slice text)
 returns json
 language sql stable
@@ -273,7 +278,9 @@ as $$
     end;
 $$;
 
--- A LockInfo with omitted fields filled in: Terraform rejects a time that it cannot parse.
+-- Complete a LockInfo, Terraform's JSON description of a lock, with defaults for omitted fields. A
+-- missing or malformed Created becomes the current time: Terraform rejects a time that it cannot
+-- parse.
 create or replace function kl_internal.lock_info(p_info json, p_id text)
 returns json
 language sql stable

@@ -12,7 +12,7 @@ cross join lateral kl_internal.held_scopes(held.writes, held.reads) as scope
 where not held.waits and (held.expires_at is null or held.expires_at > clock_timestamp());
 
 comment on view kl.resource_reservations is
-'Every reserved scope of a state, for reading or for writing.
+'One row for each address that is currently reserved, for reading or for writing.
 
 A Terraform lock has no apply_id and no expires_at. widened is always false.';
 
@@ -44,11 +44,12 @@ comment on view kl.state_locks is
 'Every lock that keeps Terraform from writing a state, and who holds it.
 
 kind: "terraform", or "native" for a run of the state engine protocol that writes. addresses: the
-addresses that no other client may write; "*" is everything. A Terraform lock lasts until it is
-released; its age shows whether it was forgotten.';
+addresses reserved for writing; "*" is everything. kl.holders also shows those reserved for reading.
+A Terraform lock lasts until it is released, so a high age suggests that it was forgotten.';
 
--- The scopes of a reservation, without the ranges of kl_internal.shared_paths. A reservation of
--- everything except some slices is "*".
+-- Convert the ranges of a reservation back to addresses, for display. The extra read ranges from
+-- kl_internal.shared_paths are omitted. A reservation of everything except some slices shows as
+-- "*".
 create or replace function kl_internal.held_scopes(
     p_writes kl_internal.paths,
     p_reads  kl_internal.paths
