@@ -1,17 +1,18 @@
--- The rule: an address covers itself and everything below it, and without a key it means all
--- instances. As paths (address_path.sql), that is a set of ranges, so an overlap is an
--- intersection.
+-- The rule: an address covers itself and everything below it. Without an instance key, it covers
+-- all instances. The covered paths (core/address_path.sql) form a multirange, so two addresses
+-- overlap if their multiranges intersect.
 --
 --     address       covers                         does not cover
 --     x.y           x.y, x.y[0], x.y["new"]        x.y2
 --     module.m      module.m["a"].x.y              module.m2.x.y
 --     module.m.x.y  module.m["a"].x.y, if stored   module.m["a"].x.z
 --
--- No single range has the last one in every module instance. covered_paths lists the stored
--- instances. shared_paths protects those that do not exist yet, but only for a writer of the block:
--- a reader does not keep others from creating it in a new module instance.
+-- The last example is not one range, because other resources sort between the x.y of one module
+-- instance and the next. So covered_paths adds a range for each stored module instance.
+-- shared_paths protects module instances that do not exist yet, but only if the block is reserved
+-- for writing: a read reservation does not keep others from creating x.y in a new module instance.
 
--- The paths that addresses cover, with the module instances that the state has.
+-- The paths that the addresses cover, including those in each stored instance of their modules.
 create or replace function kl_internal.covered_paths(p_state_id uuid, p_addresses text[])
 returns kl_internal.paths
 language sql stable
@@ -21,7 +22,7 @@ as $$
     from kl_internal.covered_ranges(p_state_id, p_addresses) as covered;
 $$;
 
--- The same ranges, each with the address that covers it.
+-- The ranges of covered_paths, one in each row, with the address that covers it.
 create or replace function kl_internal.covered_ranges(p_state_id uuid, p_addresses text[])
 returns table (address text, range kl_internal.path_range)
 language sql stable rows 10
@@ -37,7 +38,8 @@ as $$
     -- The same resource in each stored instance of its modules.
     select given.address, kl_internal.range_below(instance.path)
     from (
-        -- Addresses in modules without keys. Their last part may have a key.
+        -- Only addresses inside a module that have no key, except on their last part: module.m.x.y
+        -- and module.m.x.y[0], but not module.m["a"].x.y.
         select block.config_address, array_agg(given.address) as addresses
         from unnest(p_addresses) as given (address)
         cross join lateral (
@@ -59,11 +61,15 @@ as $$
     ) as instance (path);
 $$;
 
--- The paths that a holder of addresses also reserves for reading: the same addresses with fewer
--- module keys. A writer of module.m["new"].x.y thus reads module.m.x.y, and conflicts with a writer
--- of that whole block, even if the instance is new. A writer of module.m["old"].x.y only reads it
--- too. The lower bound of such a range ends in a separator, which tells it from the range of an
--- address.
+-- The extra paths that a holder of these addresses reserves for reading: each address with one or
+-- more of its module keys omitted. They work like intention locks.
+--
+-- Example: a writer of module.m["new"].x.y also reserves module.m.x.y for reading. It therefore
+-- conflicts with a writer of that whole block, even if the module instance is not stored yet. It
+-- does not conflict with a writer of module.m["old"].x.y, because both only read module.m.x.y.
+--
+-- The lower bound of each range ends in path_bracket() or path_dot(). That is how held_scopes
+-- distinguishes it from the range of a requested address.
 create or replace function kl_internal.shared_paths(p_addresses text[])
 returns kl_internal.paths
 language sql immutable
@@ -93,7 +99,8 @@ as $$
     where shorter.form <> instance.module;
 $$;
 
--- A module address with and without each of its keys.
+-- A module address with every combination of its keys kept or omitted. module.a[0].module.b[1] has
+-- four forms, from itself to module.a.module.b.
 create or replace function kl_internal.address_forms(p_module text)
 returns setof text
 language sql immutable
@@ -102,7 +109,7 @@ as $$
     with recursive forms (form, rest) as (
         select '', p_module
         union all
-        -- Take one module call from the rest. Its parts: all of it, its name, its key, the dot.
+        -- Consume the next module call. parts: 1 all of it, 2 module.NAME, 3 the key, 4 the dot.
         select
             forms.form || call.parts[2] || choice.key || call.parts[4],
             substr(forms.rest, length(call.parts[1]) + 1)

@@ -1,13 +1,14 @@
--- Terraform stores dependencies without keys, so the state cannot say which repository a grant
--- reads. The client therefore sends the edges of its configuration, with the keys that Terraform
--- has evaluated. For example, t.grant["a"] reads t.repo["x"], and every repository reads t.org:
+-- Terraform stores dependencies without instance keys, so the state does not say which instance of
+-- a dependency an object reads. The client therefore sends the edges of its configuration's
+-- dependency graph, with the keys that Terraform has evaluated. For example, t.grant["a"] reads
+-- t.repo["x"], and every instance of t.repo reads t.org:
 --
 --     [{"reader": "t.grant", "dependency": "t.repo",
 --       "keys": {"t.grant[\"a\"]": ["t.repo[\"x\"]"]}},
 --      {"reader": "t.repo", "dependency": "t.org"}]
 --
--- The edges are checked against the state: if an object has a stored dependency to which no path
--- leads from that object, the whole block is needed.
+-- The edges are checked against the state. If a requested object has a stored dependency that
+-- cannot be reached from its block along the edges, all instances of that dependency are needed.
 
 create or replace function kl.dependency_closure(p_state text, p_objects text[], p_edges jsonb)
 returns table (address text, instances text[], needed_by text)
@@ -24,11 +25,12 @@ $$;
 comment on function kl.dependency_closure(text, text[], jsonb) is
 'List the blocks that some objects depend on, directly or indirectly, with the instances they read.
 
-p_objects: the addresses of instances or whole blocks, which are part of the result. p_edges:
-[{"reader", "dependency", "keys"}]. Each end is a resource, an outermost module with instance keys,
-or "the value of ..." for any other item. "keys" maps each instance of the reader to the
-addresses that it reads. Without "keys", every instance reads the whole dependency, and so does an
-object of p_objects that "keys" lacks. A stored dependency that no path reaches is needed whole.
+p_objects: the addresses of the instances or whole blocks to start from. The result includes them.
+p_edges: [{"reader", "dependency", "keys"}]. "reader" and "dependency" each name a resource, an
+outermost module with instance keys, or "the value of ..." for any other item. "keys" maps each
+instance of the reader to the addresses that it reads. Without "keys", every instance reads the
+whole dependency. So does an object of p_objects that has no entry in "keys". If the edges do not
+lead to a dependency that the state records for one of p_objects, that whole block is needed.
 instances: null if the whole block is needed; needed_by then names a reader that causes this.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
@@ -43,7 +45,8 @@ set search_path = pg_catalog, pg_temp
 set jit = off
 as $$
 declare
-    -- Each step looks these up, which stays fast whatever the row estimates.
+    -- Each recursive step looks up edges in these jsonb maps. Unlike a join, that stays fast
+    -- whatever the row estimates.
     v_needs constant jsonb := kl_internal.needs_by_block(p_edges);
     v_reads constant jsonb := kl_internal.reads_by_instance(p_edges);
 begin
@@ -55,7 +58,8 @@ begin
         from unnest(p_objects) as given (address)
         cross join lateral kl_internal.reader_around(given.address, v_needs) as block (name)
     ),
-    -- instance equals block for a whole block, and is null if no instance of it is read.
+    -- The blocks reached from each starting block (origin). The column instance equals block if the
+    -- whole block is needed, and is null if none of its instances is read.
     reached (origin, block, instance, reader) as (
         select starts.block, starts.block, starts.instance, null::text from starts
         union
@@ -67,7 +71,9 @@ begin
         left join lateral jsonb_array_elements_text(coalesce(
             v_reads -> reached.instance -> dependency.name,
             case
-                -- The edge has no keys, or the whole reader is needed, or its entry was removed.
+                -- The whole dependency is needed if the edge has no keys, if the whole reader is
+                -- needed, or if a starting instance is missing from the keys because it was removed
+                -- from the configuration.
                 when not dependency.has_keys::boolean
                     or reached.instance = reached.block or reached.reader is null
                     then jsonb_build_array(dependency.name)
@@ -114,7 +120,8 @@ begin
 end;
 $$;
 
--- {READER: {DEPENDENCY: whether the edge has keys}}. A block without dependencies has {}.
+-- Index the edges by block: {READER: {DEPENDENCY: whether the edge has keys}}. A block without
+-- dependencies maps to {}.
 create or replace function kl_internal.needs_by_block(p_edges jsonb)
 returns jsonb
 language sql immutable
@@ -132,7 +139,7 @@ as $$
         || (select jsonb_object_agg(readers.reader, readers.needs) from readers);
 $$;
 
--- {INSTANCE: {DEPENDENCY: the addresses that the instance reads in it}}.
+-- Index the edges by instance: {INSTANCE: {DEPENDENCY: the addresses that the instance reads}}.
 create or replace function kl_internal.reads_by_instance(p_edges jsonb)
 returns jsonb
 language sql immutable
@@ -147,7 +154,8 @@ as $$
     ) as instance;
 $$;
 
--- The name that the edges have for an address: the outermost keyed module, or else its block.
+-- The name under which an address appears in the edges: its outermost module with instance keys, or
+-- else its block. For example, module.m["a"].x.y gives module.m, and x.y[0] gives x.y.
 create or replace function kl_internal.reader_around(p_address text, p_needs jsonb)
 returns text
 language sql immutable
@@ -160,7 +168,7 @@ as $$
     where p_needs ? prefix.address;
 $$;
 
--- An address up to its first instance key, or null if it has none. Inlined.
+-- An address up to and including its first instance key, or null if it has none. Inlined.
 create or replace function kl_internal.first_instance(p_address text)
 returns text
 language sql immutable parallel safe

@@ -1,8 +1,9 @@
 -- The rule: the scope of a change is the objects that the client selects, which it may write, and
 -- everything that they depend on, directly or indirectly, which it may only read. Their dependents
 -- are not included. Dependencies come from the state, and from the client's description of its
--- configuration. One that neither explains is never dropped: it makes the scope unsafe. One that is
--- only in the configuration has yet to be created, so it is reserved for writing.
+-- configuration. A dependency whose block is in neither is never dropped: it makes the scope
+-- unsafe. A dependency whose block is only in the configuration has yet to be created, so it is
+-- reserved for writing.
 --
 -- Example: dns depends on web, web on subnet, and subnet on vpc. The client selects web.
 --
@@ -62,7 +63,7 @@ begin
         'serial', v_current.serial,
         'version_id', v_current.id, 'contract_source', 'backend_authoritative',
         'scope_contract', v_contract,
-        -- For the first clients of the protocol.
+        -- Early clients of the protocol expect these fields of scope_contract at the top level.
         'fetch_addresses', v_contract -> 'fetch_addresses',
         'realized_write_closure', v_contract -> 'write_addresses',
         'realized_read_closure', v_contract -> 'read_addresses',
@@ -92,7 +93,8 @@ of the response. confidence: safe, widened (perhaps more than needed), or unsafe
 why). p_require_safe: raise an error unless confidence is safe.
 Raises: KL001, KL002, KL004, KL101, KL102, KL201, KL206, KL401.';
 
--- The field scope_contract of the response: the rows of a scope as lists, with the confidence.
+-- Build the response's field scope_contract: group the rows of scope_rows into lists of addresses,
+-- and rate the confidence.
 create or replace function kl_internal.scope_contract(
     p_state_id  uuid,
     p_selectors json,
@@ -121,7 +123,7 @@ begin
                     filter (where object.role = 'read') as read
             from objects as object
         ),
-        -- The addresses that stand for no stored object.
+        -- The addresses that the response reports as new, unknown or removed.
         declared as (
             select
                 json_agg(entry.address order by entry.address)
@@ -145,7 +147,8 @@ begin
             where scope.reserve is not null
             group by 1, 2
         ),
-        -- What makes the scope unsafe. A file beside selected addresses only gets a note.
+        -- The rows that make the scope unsafe. A file_hint selector does so only if the request has
+        -- no addresses. Otherwise its role is 'hint', and it only produces a note.
         culprits as (
             select jsonb_build_object('address', scope.address, 'reason', scope.reason) as culprit
             from scope
@@ -192,7 +195,8 @@ begin
 end;
 $$;
 
--- Tell the user why a row makes the scope unsafe, or without a reason, why it widens it. Inlined.
+-- The note that tells the user why a row makes the scope unsafe. If p_reason is null, the note says
+-- why the row widens the scope. Inlined.
 create or replace function kl_internal.scope_note(
     p_reason      text,
     p_address     text,

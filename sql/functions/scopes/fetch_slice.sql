@@ -56,10 +56,9 @@ $$;
 comment on function kl.fetch_slice(text, text[], text[], numeric, uuid, text) is
 'Read selected instances and outputs of a state, with all their fields. Nothing is masked.
 
-p_addresses: exact addresses; one without a key means the instance without a key. p_outputs: names,
-or "*" for all. p_base_serial, p_version_id: the version that the client knows already. It is an
-error if a requested object has changed since. p_format: "native", or "terraform-state" for a state
-document.
+p_addresses: exact instance addresses, so a.b does not include a.b[0]. p_outputs: names, or "*" for
+all. p_base_serial, p_version_id: the version that the client knows already. It is an error if a
+requested object has changed since. p_format: "native", or "terraform-state" for a state document.
 Raises: KL001, KL002, KL004, KL101, KL102, KL201, KL202, KL206, KL302, KL402.';
 
 -- The paths of the objects at exact addresses. Raises: KL402.
@@ -118,7 +117,7 @@ begin
 end;
 $$;
 
--- One element for each instance, which includes its deposed objects.
+-- The response's array "resources". Each element is one instance, with its deposed objects.
 create or replace function kl_internal.slice_resources(p_state_id uuid, p_paths kl_internal.paths)
 returns json
 language sql stable
@@ -149,8 +148,9 @@ as $$
     ) as i;
 $$;
 
--- The fields of one object, as text: SQL cannot parse a body with a NUL. attributes comes before
--- all other fields that may have one. Inlined.
+-- The JSON fields of one object, without the enclosing braces. They are assembled as text, because
+-- PostgreSQL cannot parse a body that contains \u0000. In a body, "attributes" precedes all other
+-- fields that may contain one. Inlined.
 create or replace function kl_internal.object_members(
     p_object kl_internal.objects,
     p_block  kl_internal.blocks

@@ -25,12 +25,12 @@ as $$
         from kl_internal.objects as object
         where object.state_id = p_state_id and object.closed_no is null
             and object.path >= given.path and object.path < given.path || kl_internal.path_end()
-        offset 0  -- by index for each address, whatever the row estimates
+        offset 0  -- forces an index scan for each address, whatever the row estimates
     ) as object;
 $$;
 
--- The resources in a dependency list. path: the instance, if OpenTofu stored it; null: all
--- instances count.
+-- The resources that a stored dependency list names. path is the exact instance, if OpenTofu
+-- recorded it in depends_on. If path is null, the dependency is on all instances.
 create or replace function kl_internal.list_needs(p_state_id uuid, p_digest uuid)
 returns table (config_path text, path text)
 language sql stable
@@ -44,7 +44,7 @@ as $$
         where kl_internal.config_path(exact.address) = needed.config_path
     ) as instance on true
     where list.state_id = p_state_id and list.digest = p_digest
-    offset 0;  -- by index for each list, whatever the row estimates
+    offset 0;  -- forces an index lookup for each list, whatever the row estimates
 $$;
 
 -- The open objects of a resource of the configuration, in all module instances.
@@ -69,7 +69,7 @@ as $$
             kl_internal.block_address(block.module, block.mode, block.type, block.name) as resource
         from kl_internal.blocks as block
         where block.state_id = p_state_id and block.config_path = p_config_path
-        offset 0  -- by index for each path, whatever the row estimates
+        offset 0  -- forces an index lookup for each path, whatever the row estimates
     ) as block
     cross join lateral (select kl_internal.address_path(block.resource)) as resource (path)
     cross join lateral (

@@ -1,7 +1,7 @@
 -- The addresses of instances, resources, modules and outputs in requests, as Terraform prints them.
 
--- The parts of the address of an instance, a resource or an output. index_key is JSON. All parts
--- are null for any other string.
+-- Split the address of an instance, a resource or an output into its parts. index_key is JSON text.
+-- mode and name are null for any other string, and if the last instance key has a \U escape.
 create or replace function kl_internal.parse_address(
     p_address     text,
     out module    text,
@@ -33,7 +33,7 @@ as $body$
     ) as a (parts);
 $body$;
 
--- Inlined.
+-- Whether the string is the address of a module or of a module instance. Inlined.
 create or replace function kl_internal.is_module(p_address text)
 returns boolean
 language sql immutable parallel safe
@@ -44,7 +44,7 @@ as $$
     );
 $$;
 
--- An instance, a resource or an output. Inlined.
+-- Whether the string is the address of an instance, a resource or an output. Inlined.
 create or replace function kl_internal.is_resource(p_address text)
 returns boolean
 language sql immutable parallel safe
@@ -55,7 +55,9 @@ as $$
     );
 $$;
 
--- Raises: KL001, with the JSON pointer of the first invalid address; KL004.
+-- Validate the addresses of a request. p_pointer: their JSON pointer, with %s for the array index.
+-- p_modules: also accept module addresses.
+-- Raises: KL001, with the pointer of the first invalid address; KL004 if a limit is exceeded.
 create or replace function kl_internal.require_addresses(
     p_addresses text[],
     p_pointer   text,
@@ -66,14 +68,15 @@ language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    -- Each module key doubles the work of kl_internal.shared_paths.
+    -- The maximum number of module keys in an address. Each doubles the work of shared_paths.
     v_keys    constant integer := 12;
     v_invalid record;
 begin
     perform kl_internal.limit_addresses(cardinality(p_addresses), split_part(p_pointer, '/%s', 1));
     select a.no - 1 as no into v_invalid
     from unnest(p_addresses) with ordinality as a (address, no)
-    where split_part(a.address, '[', v_keys + 2) <> ''  -- spares most addresses the pattern
+    -- The first test is cheap, and avoids the regular expression for most addresses.
+    where split_part(a.address, '[', v_keys + 2) <> ''
         and regexp_count(a.address, 'module\.[^.\[]+\[') > v_keys
     limit 1;
     if found then

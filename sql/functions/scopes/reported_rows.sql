@@ -1,4 +1,5 @@
--- The last step of scope_rows.sql: the rows of each role.
+-- The last step of scope expansion: build the result rows, such as those to write and to read.
+-- scope_rows.sql defines the terms item and node.
 
 create or replace function kl_internal.written_rows(
     p_selected kl_internal.selected_object[],
@@ -9,7 +10,8 @@ language sql stable
 as $$
     select
         'write', selected.address, selected.path, selected.config_path, selected.reserve,
-        -- Without a stored list, only a node can prove that the object has no dependencies.
+        -- An object without a stored dependency list may still have dependencies. They are known
+        -- only if the client has described its block in config_nodes.
         case
             when selected.deposed is null and selected.dependencies is null
                 and not selected.is_removed
@@ -34,8 +36,9 @@ language sql stable
 as $$
     select
         'read', object.address, object.path, object.config_path, object.reserve,
-        -- Terraform does not store what a data source depends on. But a stored list that names the
-        -- data source also has those indirect dependencies.
+        -- Terraform does not store the dependencies of a data source, so they are unknown unless
+        -- the client describes its block, or another object's stored list names it (listed). Such a
+        -- list also has indirect dependencies, including those of the data source.
         case
             when object.mode = 'data' and object.dependencies is null
                 and not bool_or(object.listed) over (partition by object.id)
@@ -60,7 +63,8 @@ as $$
     ) as object;
 $$;
 
--- The addresses that the state lacks. is_new: the client will create it.
+-- The rows for addresses that are not in the state. The role is 'create' if the client will create
+-- the address (is_new), and otherwise 'unknown'.
 create or replace function kl_internal.absent_rows(
     p_items    kl_internal.scope_item[],
     p_nodes    kl_internal.scope_node[],
@@ -85,7 +89,8 @@ as $$
                 select selected.config_path from unnest(p_selected) as selected
             )
         union all
-        -- Dependencies without an object, unless an item stands for them.
+        -- Dependencies that have no stored object. Those that the request names are left to the
+        -- first branch.
         select
             kl_internal.path_address(needed.config_path), needed.config_path,
             'unresolved_dependency', needed.config_path in (table described)
@@ -103,8 +108,9 @@ as $$
     from absent;
 $$;
 
--- The items that select no object, unless they were removed, or the rows of their blocks stand for
--- them.
+-- The requested addresses that match no stored object. This omits addresses that the client has
+-- declared as removed. It also omits modules that are new or have blocks in config_nodes, because
+-- absent_rows reports their blocks instead.
 create or replace function kl_internal.absent_items(
     p_items    kl_internal.scope_item[],
     p_nodes    kl_internal.scope_node[],
@@ -134,7 +140,8 @@ as $$
         and not judged.is_removed and not (item.is_module and (judged.is_new or judged.has_blocks));
 $$;
 
--- The removed items and the selected files, which the response only names.
+-- The rows for removed addresses and file_hint selectors. The response mentions them, but these
+-- rows reserve nothing.
 create or replace function kl_internal.noted_rows(
     p_items     kl_internal.scope_item[],
     p_selectors json

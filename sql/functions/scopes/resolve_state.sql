@@ -25,7 +25,7 @@ $$;
 comment on function kl.resolve_state(text) is
 'Resolve a state name, and show the state''s current version.
 
-creator: the source of its first version.
+creator: the kind of operation that wrote the state''s first version, such as import.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 create or replace function kl.capabilities()

@@ -7,14 +7,15 @@
 create or replace function kl_internal.scope_items(p_selectors json, p_context json)
 returns table (role text, address text)
 language plpgsql stable
-rows 10  -- a higher estimate makes plans for millions of objects
+rows 10  -- with a higher estimate, the planner expects joins of millions of objects
 set search_path = pg_catalog, pg_temp
 as $$
 #variable_conflict use_column
 declare
     v_list record;
 begin
-    -- A file has no address to check. A valid one takes its place, to keep the others' positions.
+    -- A file name would fail validation. Substitute a valid address instead of removing it, so that
+    -- an error reports the right array index.
     perform kl_internal.require_addresses(
         array_agg(
             case when selector.kind = 'file_hint' then 'module.none' else selector.value end
@@ -50,12 +51,12 @@ begin
 end;
 $$;
 
--- The resources in the client's configuration, each with its dependencies.
--- target: null for one without dependencies.
+-- One row for each resource in the client's configuration and each of its dependencies (target). A
+-- resource without dependencies has one row, with a null target.
 create or replace function kl_internal.config_nodes(p_nodes json)
 returns table (config_path text, target text)
 language sql immutable
-rows 10  -- a higher estimate makes plans for millions of objects
+rows 10  -- with a higher estimate, the planner expects joins of millions of objects
 set search_path = pg_catalog, pg_temp
 as $$
     select distinct
@@ -64,8 +65,10 @@ as $$
     left join lateral json_array_elements_text(node.dependencies) as dependency (address) on true;
 $$;
 
--- Module calls, as configuration paths, whose inputs reach none of their own outputs. All enclosing
--- calls must qualify too: otherwise a value could enter through another instance of one of them.
+-- The configuration paths of the module calls that the client declares self-contained: no input of
+-- the call depends on one of the call's own outputs, so its instances cannot read each other. All
+-- enclosing calls must be self-contained too. Otherwise a value could enter through another
+-- instance of an enclosing module.
 create or replace function kl_internal.self_contained_calls(p_calls json)
 returns text[]
 language sql immutable
@@ -79,7 +82,8 @@ as $$
     select array(
         select call.path
         from calls as call
-        -- Its depth equals the number of self-contained calls around it, including itself.
+        -- All enclosing calls are self-contained if the call's nesting depth equals the number of
+        -- self-contained calls around it, including itself.
         where regexp_count(call.path, format('(^|%1$s)module%1$s', kl_internal.path_dot())) = (
             select count(*)
             from calls as enclosing

@@ -15,7 +15,7 @@
 --     read    subnet[1]  subnet   2
 --     create  key        key
 
--- The types of the steps are in migrations/0051_steps.sql.
+-- migrations/0051_steps.sql defines and explains the composite types that the steps pass on.
 create or replace function kl_internal.scope_rows(p_state_id uuid, p_selectors json, p_context json)
 returns setof kl_internal.scope_row
 language plpgsql stable
@@ -116,8 +116,9 @@ begin
             -- Several items may select one object.
             p_is_written => bool_or(item.role <> 'read') over (partition by object.id),
             p_is_removed => bool_or(item.role = 'removed') over (partition by object.id),
-            -- If the item is one module instance, each resource in it is reserved. Otherwise the
-            -- item itself is, because without a key it also means new instances.
+            -- If the item is one module instance, reserve each resource in it. Otherwise reserve
+            -- the item's own address: without a key, it also covers instances that do not exist
+            -- yet.
             p_reserve => case
                 when starts_with(object.path, item.path || kl_internal.path_dot()) then
                     kl_internal.block_address(block.module, block.mode, block.type, block.name)
@@ -140,8 +141,10 @@ begin
 end;
 $$;
 
--- The closure. A dependency comes from an object's stored list, or from a node. UNION drops
--- repeated rows, so a cycle ends the recursion. p_calls: see kl_internal.own_module.
+-- The transitive closure of the selection's dependencies. They have two sources: the objects'
+-- stored dependency lists, and the client's configuration (p_nodes). UNION drops repeated rows, so
+-- the recursion ends even if there is a cycle.
+-- p_calls: the self-contained module calls; see kl_internal.own_module.
 create or replace function kl_internal.follow_dependencies(
     p_state_id uuid,
     p_selected kl_internal.selected_object[],
@@ -173,7 +176,7 @@ begin
             from unnest(p_blocks) as block
             join nodes as node on node.config_path = block.config_path
             union
-            -- The same two sources again, for each dependency of the previous round.
+            -- The recursive step: follow the stored lists and the nodes of each dependency found.
             select indirect.*
             from needed
             cross join lateral (
@@ -231,8 +234,10 @@ begin
 end;
 $$;
 
--- The objects of a resource that something depends on. p_within, p_path: the module instance or the
--- instance that is meant, if that is known. If that module has none, all of them count.
+-- The current objects of the dependency p_config_path.
+-- p_path: return only this instance; null for all.
+-- p_within: return only the objects in this module instance; '' for all. If that module instance
+-- has no such object, those of all module instances are returned.
 create or replace function kl_internal.needed_objects(
     p_state_id    uuid,
     p_config_path text,
