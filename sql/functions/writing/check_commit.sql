@@ -1,6 +1,7 @@
--- The rule: a run may write only what it has reserved, and only from what it has really seen. If no
--- other client has written since the run's base version, the reservation is enough. Otherwise a
--- delta must meet two more conditions, and a whole document (commit_snapshot.sql) is refused:
+-- The rule: a run may write only the instances that it has reserved, and its changes must not be
+-- based on outdated values. The base is the version that the run has read. If no other client has
+-- written since the base, the reservation is enough. Otherwise a whole document
+-- (commit_snapshot.sql) is refused, and a delta must meet two more conditions:
 --
 -- 1. The others have changed nothing that the run has reserved, for writing or for reading.
 -- 2. The run has reserved the old and new dependencies of the objects that it writes or deletes,
@@ -15,7 +16,8 @@
 --     web, vpc              vpc               refused by 1; vpc changed before it was reserved
 --     web                   db                refused by 2
 
--- The current version, if single objects of it can be written. Raises: KL002 (encrypted), KL003.
+-- The current version, for a native write: one that Kilolock makes itself, unlike Terraform's
+-- upload. Raises: KL002 (the state is encrypted), KL003 (the serial cannot be incremented).
 create or replace function kl_internal.native_version(p_state_id uuid)
 returns kl_internal.state_versions
 language plpgsql stable
@@ -61,7 +63,8 @@ begin
         select written.address
         from unnest(p_addresses) as written (address)
         where (v_held.writes @> kl_internal.address_path(written.address)) is not true
-            -- A new instance of a module is reserved with its block.
+            -- A write reservation of module.m.x.y also covers module.m["new"].x.y, although that
+            -- module instance was not stored when the reservation was made.
             and not exists (
                 select
                 from unnest(kl_internal.shared_paths(array[written.address])) as shared (range)
@@ -97,8 +100,8 @@ begin
 end;
 $$;
 
--- The base version of a client's request. Several versions may have one serial; the first is the
--- cautious choice. Raises: KL001, KL202, KL302.
+-- The base version of a client's request, by ID or else by serial. If several versions have that
+-- serial, use the earliest, so that no later change is missed. Raises: KL001, KL202, KL302.
 create or replace function kl_internal.find_base(
     p_current    kl_internal.state_versions,
     p_serial     numeric,
@@ -128,7 +131,8 @@ begin
         limit 1;
     end if;
     if found and not exists (
-        select  -- after a prune, the changes since the base are unknown
+        -- If the base or a later version was pruned, the changes since the base are unknown.
+        select
         from kl_internal.state_versions as version
         where version.state_id = v_base.state_id and version.version_no >= v_base.version_no
             and version.pruned
@@ -145,7 +149,8 @@ begin
 end;
 $$;
 
--- Check that the client means this state: a serial alone could be another's. Raises: KL001, KL302.
+-- Check that the commit is meant for this state. Another state could have the same serial, so the
+-- client must send the lineage or a version ID. Raises: KL001, KL302.
 create or replace function kl_internal.require_lineage(
     p_current    kl_internal.state_versions,
     p_lineage    text,
@@ -174,8 +179,8 @@ begin
 end;
 $$;
 
--- Check conditions 1 and 2. p_closed: the objects that the commit replaces or deletes. Raises:
--- KL302.
+-- Check conditions 1 and 2 from the top of this file.
+-- p_closed: the objects that the commit replaces or deletes. Raises: KL302.
 create or replace function kl_internal.require_unchanged(
     p_base    kl_internal.state_versions,
     p_current kl_internal.state_versions,
@@ -195,7 +200,8 @@ begin
     if v_others = '{}' then
         return;
     end if;
-    perform kl_internal.keep_shared(p_base.state_id);  -- the new lists are looked up below
+    -- Store the staged dependency lists now, because list_needs reads only stored ones.
+    perform kl_internal.keep_shared(p_base.state_id);
     v_stale := array(
         with changed_by_others as (
             select object.address
@@ -264,7 +270,7 @@ as $$
         select object.address, object.path
         from kl_internal.objects as object
         where object.state_id = p_state_id and object.closed_no = version.version_no
-        offset 0  -- by index for each version, whatever the row estimates
+        offset 0  -- forces index lookups for each version, whatever the row estimates
     ) as object;
 $$;
 

@@ -1,13 +1,14 @@
 -- The rule: a delta writes and deletes the instances that it names, and leaves all others as they
 -- are now. It becomes one version on top of the current one, or changes nothing. It is accepted if:
 --
--- 1. It is complete. Each written address has a payload, and each payload is named. An instance is
---    deleted only by delete_set, never by its absence.
+-- 1. It is complete. Each address in write_set has a payload (its new content), and write_set names
+--    each payload. An instance is deleted only by delete_set, never by its absence.
 -- 2. The run holds an unexpired write reservation for each of those addresses (check_commit.sql).
 -- 3. Its base, the version that the client has read, is recent enough (check_commit.sql). It need
 --    not be the current one, so runs on separate scopes do not disturb each other.
--- 4. It gives no new value to an output that another client has changed since the base. Such an
---    output stays, and the delta may repeat its base or current value. Outputs are not reserved.
+-- 4. It gives no new value to an output that another client has changed since the base. The delta
+--    may send that output's base value or its current value, and the current value is kept in both
+--    cases. Outputs are not reserved.
 --
 -- Example: two runs read serial 7. One reserves and commits web, which gives serial 8. The other
 -- reserves and commits db, still with the base 7. Serial 9 has both changes. Had it reserved web
@@ -109,13 +110,15 @@ comment on function kl.commit_delta(
 'Commit the changes of an apply run: write some instances, delete others, and leave the rest
 unchanged.
 
-p_write_set, p_delete_set: their addresses. The run must have reserved all of them. First stage the
-instances and outputs to write, in the same transaction. The base is p_version_id, or the
-first version with p_base_serial. It may be an older version if no other client has changed the
-reserved addresses, and the run has reserved the old and new dependencies of all that it writes or
-deletes. A repeated request gets the same response, unless the run has written those addresses
-since. p_edit: a user has changed attributes by hand, as kl.preview_edit checks. The version then
-has the source "edit", is no apply, and needs no reserved dependencies.
+p_write_set, p_delete_set: the addresses to write and to delete. The run must have reserved all of
+them. First insert the instances and outputs to write into the staging tables, in the same
+transaction. The base, the version that the client has read, is p_version_id, or else the first
+version with p_base_serial. Other clients may have written since the base on two conditions: they
+changed no address that the run has reserved, and the run has reserved the old and new dependencies
+of all instances that it writes or deletes. A repeated request gets the same response, unless the
+run has written those addresses since. p_edit: the delta is a manual edit of attributes, and must
+pass the checks of kl.preview_edit. The version then has the source "edit" and does not count as an
+apply, and the run need not reserve dependencies.
 Locks: state row. Raises: KL001, KL002, KL003, KL004, KL101, KL102, KL201, KL202, KL204, KL206,
 KL301, KL302, KL305, KL306.';
 
@@ -151,8 +154,9 @@ begin
     touched as materialized (
         select payloads.address from payloads union select unnest(p_delete_set)
     ),
-    -- The objects at or below each name in the two sets. A name without a key means the instance
-    -- without a key, or all instances if there is none.
+    -- The objects at or below each address (name) in write_set and delete_set. The name a.b means
+    -- the single instance a.b if that is stored or staged, and otherwise all instances, such as
+    -- a.b[0].
     stored as materialized (
         select
             object.name, object.id, object.address,
@@ -165,7 +169,7 @@ begin
         select distinct stored.id from stored where stored.address in (table touched)
     ),
     without_payload as (
-        -- Stored instances that a name means, but that the delta neither writes nor deletes.
+        -- Stored instances that either set covers, but that the delta neither writes nor deletes.
         select stored.address
         from stored
         where (stored.address = stored.name or not stored.names_one_instance)

@@ -35,7 +35,8 @@ begin
         return v_answer;
     end if;
     v_current := kl_internal.native_version(v_run.state_id);
-    v_current.encrypted := p_digests is null;  -- the new document may be encrypted, too
+    -- An encrypted document has no object digests. Refuse it with the error for an encrypted state.
+    v_current.encrypted := p_digests is null;
     perform kl_internal.refuse_encrypted(v_current);
     v_base := kl_internal.find_base(v_current, p_base_serial, p_version_id);
     if kl_internal.versions_by_others(v_base, v_run.id) <> '{}' then
@@ -74,9 +75,10 @@ comment on function kl.commit_snapshot(
 ) is
 'Save a whole state document for an apply run.
 
-The state then has exactly the objects in p_digests. First stage those that kl.missing_objects
-returns, in the same transaction. No other client may have written since the base, and the run must
-have reserved every address that changes. A repeated request gets the same response, unless the run
-has committed since.
+The state then has exactly the objects in p_digests. First insert those that kl.missing_objects
+returns into the staging tables, in the same transaction. No other client may have written since the
+base version (p_version_id or p_base_serial). The run must have reserved every instance that
+changes; outputs need no reservation. A repeated request gets the same response, unless the run has
+committed since.
 Locks: state row. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL202, KL204, KL206, KL301,
 KL302, KL305, KL306, KL307.';

@@ -1,5 +1,6 @@
--- A deleted state stays in the history views, and the next state of its name or source often has
--- the same secrets. So share_marks also gives the marks of that state to the deleted one.
+-- Pair each state with its namesakes: the states deleted earlier that had the same name, or were
+-- imported from the same location. A deleted state stays in the history views, and often has the
+-- same secrets as its successor. So share_marks copies the successor's sensitive marks to it.
 create or replace view kl_internal.deleted_namesakes as
 select later.id as state_id, deleted.id as deleted_id
 from kl_internal.states as later
@@ -8,7 +9,7 @@ where deleted.environment_id = later.environment_id
     and deleted.deleted_at < coalesce(later.deleted_at, 'infinity')
     and exists (select from kl_internal.blocks as block where block.state_id = deleted.id);
 
--- Share the marks that earlier releases have stored.
+-- Backfill: copy the sensitive marks that earlier releases stored to the deleted namesakes.
 create or replace function kl_internal.mark_stored_namesakes()
 returns void
 language sql volatile

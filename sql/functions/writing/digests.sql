@@ -1,4 +1,5 @@
--- Two objects are equal when their digests are equal. pyengine/statefile computes the same.
+-- Two objects are equal when their digests are equal. pyengine/statefile computes the same digests
+-- in Python, so the two implementations must agree.
 
 create or replace function kl_internal.object_digest(
     p_address      text,
@@ -44,7 +45,8 @@ as $$
     );
 $$;
 
--- The part of a digest that counts for the version, whose digest is the xor of these.
+-- The last 48 bits of an object's digest. A version's digest is the XOR of these bits over all of
+-- its objects.
 create or replace function kl_internal.digest_bits(p_digest uuid)
 returns bigint
 language sql immutable parallel safe

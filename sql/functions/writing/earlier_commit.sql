@@ -1,12 +1,13 @@
 -- The rule: a client that has lost a response can repeat its commit, and nothing is written twice.
 -- Each version stores the digest of its request.
 --
--- Example: a run commits size = 1 twice, which gives one version. If it commits 1, 2 and 1, the
--- last request is no retry, and gives a third version.
+-- Example: a run commits size = 1 twice, which gives one version. If it commits the sizes 1, 2 and
+-- 1, the last request does not count as a retry, and gives a third version.
 
--- The response that the run got when it last sent this request. Null: the request is new, or the
--- run may have overwritten a part of it since, so it is not a retry.
--- p_addresses, p_rest: what a delta changes besides the staged objects.
+-- If this request is a retry, discard its staged rows and return the original response. Returns
+-- null if the request is new, or if a later commit of the run may have overwritten a part of it.
+-- p_addresses: the instances and outputs that a delta deletes.
+-- p_rest: the delta's other document fields, such as check_results.
 create or replace function kl_internal.earlier_commit(
     p_run       kl_internal.apply_runs,
     p_request   uuid,
@@ -27,7 +28,8 @@ begin
     from kl_internal.state_versions as version
     where version.state_id = p_run.state_id and version.run_id = p_run.id::text
         and version.request = p_request
-    order by version.version_no + 0 desc  -- + 0 forces the index of requests
+    -- "+ 0" keeps the planner from using an index on version_no instead of the index on request.
+    order by version.version_no + 0 desc
     limit 1;
     if not found then
         return null;

@@ -1,9 +1,12 @@
--- rm, mv and rollback end here. They have staged the objects to open, and pass those to close. A
--- preview runs the same code and discards the write.
+-- The common last step of state rm, state mv and rollback. The caller has staged the new objects,
+-- and passes the IDs of those to replace or delete as p_closed. A preview (p_apply is false) runs
+-- the same checks, but rolls back before it writes a version.
 
--- p_preview: fields of the preview that only this operation has. p_head: fields of the document
--- that change as well. p_slice: the slice that the command addresses. p_arrivals: see
--- slices/membership.sql; null if there are none. Raises: KL001, KL301, KL303.
+-- p_preview: the operation's own fields for the preview in the response.
+-- p_head: the top-level fields of the state document that change as well.
+-- p_slice: the slice that the command was run on.
+-- p_arrivals: the moved or restored objects that may join a slice (slices/membership.sql), or null.
+-- Raises: KL001, KL301, KL303.
 create or replace function kl_internal.finish_operation(
     p_state    kl_internal.states,
     p_source   text,
@@ -53,7 +56,8 @@ begin
         );
         perform kl_internal.release_emptied(p_state.id, p_closed);
     exception
-        when sqlstate 'KL999' then  -- rolls everything back, but keeps the variables
+        -- A preview, or nothing to write. The block rolls back, but variables keep their values.
+        when sqlstate 'KL999' then
             perform kl_internal.clear_stage();
     end;
     return jsonb_build_object(
@@ -71,7 +75,8 @@ begin
 end;
 $$;
 
--- The locks on the closed and the staged objects, and on p_other_paths.
+-- The active locks and reservations that conflict with writing the objects p_closed, the staged
+-- objects, or p_other_paths.
 create or replace function kl_internal.operation_conflicts(
     p_state_id    uuid,
     p_closed      bigint[],
@@ -98,13 +103,14 @@ begin
             )),
             kl_internal.shared_paths(v_addresses)
         ) as c
-        where not c.waits  -- brief enough to skip the queue
+        where not c.waits  -- the operation is brief, so it ignores queued requests
         limit 100
     );
 end;
 $$;
 
--- The state, with its row lock. A preview needs only the permission to read. Raises: KL002, KL003.
+-- Lock the state's row, and return the state. A preview needs only the permission state:read.
+-- Raises: KL002, KL003.
 create or replace function kl_internal.lock_for_operation(
     p_state  text,
     p_apply  boolean,
@@ -124,7 +130,7 @@ begin
 end;
 $$;
 
--- The other objects that depend on these.
+-- The current objects, other than p_ids, whose stored dependencies name the block of one of p_ids.
 create or replace function kl_internal.dependents_of(p_state_id uuid, p_ids bigint[])
 returns bigint[]
 language sql stable
@@ -143,12 +149,12 @@ as $$
                     from kl_internal.objects as r
                     join kl_internal.blocks as b on b.state_id = r.state_id and b.digest = r.block
                     where r.state_id = p_state_id and r.id = any (p_ids)
-                )) is true  -- keeps the lookup hashed
+                )) is true  -- IS TRUE keeps this a hashed subplan instead of a join
             )
     );
 $$;
 
--- Objects as previews list them.
+-- The addresses and deposed keys of objects, as a JSON array for a preview.
 create or replace function kl_internal.list_objects(p_state_id uuid, p_ids bigint[])
 returns jsonb
 language sql stable

@@ -90,7 +90,8 @@ begin
     v_target := kl_internal.finish_operation(
         v_to, 'move', '{}', p_apply, '{}', v_head, p_arrivals => v_arrivals
     );
-    perform kl_internal.forget_unwritten(v_to);  -- after a preview
+    -- A preview must not leave behind the empty destination state that locking has created.
+    perform kl_internal.forget_unwritten(v_to);
     v_preview := v_preview || jsonb_build_object(
         'to_state', v_target #> '{preview,state}',
         'to_conflicts', v_target #> '{preview,conflicts}',
@@ -122,10 +123,11 @@ changed.
 p_moves: [{"address": "aws_vpc.main", "to": "aws_vpc.core"}], for instances, resources or modules.
 The moves are atomic, and never overwrite an object. Stored dependencies get the new address, except
 in dependents that stay behind in another state.
-Without p_apply this is a dry run, and the permission
-state:read is enough. p_create: create p_to_state if it does not exist. See also kl.pending_moves.
-p_slice: the caller''s slice. Its objects stay in it, unless another slice covers the destination,
-or has an object in its block or child module. A warning names each change of a slice.
+Without p_apply this is a dry run, and the permission state:read is enough. p_create: create
+p_to_state if it does not exist. See also kl.pending_moves.
+p_slice: the caller''s slice. An object that moves from it stays in that slice, unless another slice
+covers the new address, or has an object in the destination''s block or child module. A warning
+reports when objects pass to another slice.
 Locks: state rows. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL203, KL206, KL301, KL303.';
 
 -- Warnings about the data that does not follow objects into another state.
@@ -140,7 +142,8 @@ as $$
     ));
 $$;
 
--- Lock in a fixed order, so that two moves cannot deadlock.
+-- Lock the rows of both states in the order of their IDs, so that two moves cannot deadlock.
+-- Returns the source and the destination.
 create or replace function kl_internal.lock_two_states(
     p_state    text,
     p_to_state text,
@@ -197,7 +200,8 @@ begin
         as m (address, "to", no);
 
     with found as materialized (
-        -- Without a key, an address means the instance without a key, or the whole resource.
+        -- The source a.b means the single instance a.b if that exists (is_instance), and otherwise
+        -- all instances, such as a.b[0].
         select
             m.no, m.address as source, m."to" as target, o.id, o.address, o.deposed, o.block,
             m."to" || substr(o.address, length(m.address) + 1) as new_address,
@@ -241,7 +245,8 @@ begin
         ) as o on o.name = t.place
         where (
                 o.address = t.place or not t.is_instance
-                -- Neither has a key: a whole resource does not move onto another one.
+                -- If neither address has a key, a whole resource moves, so any instance at the
+                -- destination is a conflict: a.x cannot move to a.y if a.y[0] exists.
                 or (t.source !~ '\]$' and t.target !~ '\]$')
             )
             and (

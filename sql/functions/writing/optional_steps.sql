@@ -1,5 +1,6 @@
--- The rule: an error in the statistics or the drift must not reject an upload or a commit, because
--- the infrastructure has already changed. write_version rolls back only that step.
+-- The rule: an error while updating the planner's statistics (refresh_statistics) or the drift
+-- findings (settle_drift) must not reject an upload or a commit, because the infrastructure has
+-- already changed. write_version rolls back only the failed step.
 --
 -- Outdated statistics only slow queries down. Outdated drift can be wrong, so that failure is
 -- recorded (drift/drift_failures.sql).

@@ -1,5 +1,6 @@
--- Provider addresses that keep OpenTofu from reading a state. Native writes are refused if they
--- would create one. A client's document is stored anyway, since the cloud has changed already.
+-- Detect provider addresses that keep OpenTofu from reading a state. A state operation, such as a
+-- move or a rollback, is refused if it would create one. A client's upload or apply is stored
+-- anyway, because the infrastructure has already changed.
 
 -- Why these provider addresses are invalid for the instances of one resource; null if valid.
 create or replace function kl_internal.provider_problem(p_providers text[])
@@ -17,13 +18,14 @@ as $$
     end
     from (
         select
-            -- Only the key that provider for_each gives to instances may differ.
+            -- Strip the provider's for_each key, the only part that may differ between instances.
             regexp_replace(a.provider, '(provider\["[^"]*"\]\.[^.\[]+)\[.*\]$', '\1') as address,
             substring(a.provider from '^.*provider\["[^"]*"\]\[.*$') as lone_key
         from unnest(p_providers) as a (provider)
     ) as p;
 $$;
 
+-- Check that each resource with staged objects will have valid provider addresses after the write.
 -- Raises: KL001.
 create or replace function kl_internal.require_one_provider(p_state_id uuid, p_closed bigint[])
 returns void

@@ -1,6 +1,7 @@
 -- Update the planner's statistics for a state that has just been written. Autovacuum would come too
 -- late, even for the rest of this transaction.
--- p_before, p_after: the state's object counts.
+-- p_opened: the number of instances written. p_before, p_after: the state's object counts before
+-- and after the write.
 create or replace function kl_internal.refresh_statistics(
     p_state_id   uuid,
     p_version_no bigint,
@@ -16,20 +17,23 @@ declare
     v_rows       constant real := (
         select c.reltuples from pg_class as c where c.oid = 'kl_internal.objects'::regclass
     );
-    v_listed     constant integer := 25;  -- the largest states, see migration 0029
+    -- The statistics target of state_id: pg_stats lists the 25 largest states (migration 0029).
+    v_listed     constant integer := 25;
     v_plan       json;
     v_is_unknown boolean := false;
 begin
-    -- For a state that it estimates as almost empty, the planner rates all indexes on state_id
-    -- alike. Each lookup of one object may then read the whole state.
+    -- Check whether the planner underestimates this state more than 20-fold. If it expects almost
+    -- no rows, all indexes that start with state_id seem equally cheap. It may then choose one that
+    -- scans the whole state for each lookup of one object.
     if p_after >= 100 and (p_after > p_before or p_opened >= 10) then
         execute 'explain (format json) select from kl_internal.objects as o where o.state_id = '
             || quote_literal(p_state_id)
         into v_plan;
         v_is_unknown := (v_plan #>> '{0,Plan,Plan Rows}')::numeric < p_after / 20;
     end if;
-    -- Analyzing is futile if larger states fill the list of common values, and there are so many
-    -- others that this one would hardly raise their average.
+    -- ANALYZE cannot correct the estimate if larger states fill the list of most common values, and
+    -- many other states are unlisted. The planner assumes the average size for an unlisted state,
+    -- and this state would hardly raise that average.
     if v_is_unknown then
         v_is_unknown := not exists (
             select
@@ -37,10 +41,12 @@ begin
             where (s.schemaname, s.tablename, s.attname) = ('kl_internal', 'objects', 'state_id')
                 and cardinality(s.most_common_freqs) = v_listed
                 and s.most_common_freqs[v_listed] * v_rows >= p_after
-                and s.n_distinct not between 0 and v_listed + 20  -- negative: a share of all rows
+                -- A negative n_distinct is a fraction of the row count, and means many states.
+                and s.n_distinct not between 0 and v_listed + 20
         );
     end if;
-    -- Waiting for these locks could deadlock with share_marks. A later write tries again.
+    -- Use skip_locked, because waiting for ANALYZE's table locks could deadlock with share_marks.
+    -- If a table is skipped, a later write tries again.
     if v_is_unknown or p_opened >= greatest(1000, v_rows / 2) then
         analyze (skip_locked) kl_internal.objects (
             state_id, id, opened_no, closed_no, block, dependencies, path, deposed
@@ -48,7 +54,8 @@ begin
         analyze (skip_locked) kl_internal.blocks;
         analyze (skip_locked) kl_internal.dependency_sets (state_id, digest);
     end if;
-    -- Likewise, each lookup of a version may read the whole history of a state in a new database.
+    -- In a new database, the planner also underestimates state_versions, so each lookup of a
+    -- version may scan the state's whole history. Check for that at every 64th version.
     if p_version_no % 64 = 0 and p_version_no > 2 * (
         select c.reltuples from pg_class as c where c.oid = 'kl_internal.state_versions'::regclass
     ) then

@@ -29,10 +29,11 @@ comment on function kl.remove_resources(text, text[], boolean, text) is
 p_addresses: instances, resources or modules. Without a key, an address means all instances. All
 addresses are removed atomically, in one version. Without p_apply this is a dry run, and the
 permission state:read is enough.
-p_slice: the caller''s slice. A warning names the objects of other slices.
+p_slice: the caller''s slice. A warning names the removed objects that belong to other slices.
 Locks: state row. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL203, KL206, KL301, KL303.';
 
--- The objects at and below addresses. Raises: KL001, KL203.
+-- The IDs of the current objects at or below the addresses. Each address must match an object.
+-- Raises: KL001, KL203.
 create or replace function kl_internal.require_objects(p_state_id uuid, p_addresses text[])
 returns bigint[]
 language plpgsql stable

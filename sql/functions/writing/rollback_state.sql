@@ -104,12 +104,12 @@ comment on function kl.rollback_state(text, text, text[], boolean, text) is
 'Roll a state, or some of its resources, back to an earlier version. Real infrastructure is not
 changed.
 
-p_to: a version as for kl.version_no. p_addresses: instances, resources, modules or outputs; null:
-the whole state with its outputs. The result is one new version. If nothing differs, no version is
-written, and committed_serial is null. Without p_apply this is a dry run, and the permission
-state:read is enough. Objects with a string that kl.scrub_state replaced cannot be restored.
-Nor can an object that has moved to an address outside p_addresses. To keep later changes, use
-kl.undo_change.
-p_slice: the caller''s slice. A warning names the objects of other slices.
+p_to: a version, in any form that kl.version_no accepts. p_addresses: instances, resources, modules
+or outputs; null means the whole state with its outputs. The result is one new version. If nothing
+differs, no version is written, and committed_serial is null. Without p_apply this is a dry run, and
+the permission state:read is enough. An object cannot be restored if kl.scrub_state replaced a
+string in it, or if it has moved to an address outside p_addresses. To undo one change and keep
+later ones, use kl.undo_change.
+p_slice: the caller''s slice. A warning names the affected objects that belong to other slices.
 Locks: state row. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL202, KL203, KL206, KL301,
 KL303.';

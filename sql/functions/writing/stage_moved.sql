@@ -39,8 +39,8 @@ begin
         cross join lateral kl_internal.parse_address(move.address) as target
     ),
 
-    -- Step 2: what replaces each old name in a list. A resource is replaced by all resources that
-    -- get its instances, and by itself if some instances stay.
+    -- Step 2: map each old address in a dependency list to its replacements. A resource is replaced
+    -- by all resources that receive its instances. It also stays listed if it keeps some instances.
     successors as materialized (
         select distinct moved.old_path, moved.config_address from moved
         union
@@ -110,8 +110,8 @@ begin
         select distinct on (list.digest) list.digest, list.dependencies, list.depends_on
         from new_lists as list
     ),
-    -- A schema that was cached only for this state would mask nothing after a move to another
-    -- state. So its sensitive attributes become marks of the new address.
+    -- A provider schema that is cached only for this state would mask nothing after a move to
+    -- another state. So stage its sensitive attributes as sensitive marks of the new address.
     stage_marks as (
         insert into kl_internal.staged_lists (digest, config_address, list)
         select
@@ -131,8 +131,8 @@ begin
         from moved
     )
 
-    -- Step 5: stage the objects. One whose sensitive marks are incomplete stays flagged as
-    -- unmarked.
+    -- Step 5: stage the objects. Each keeps its flag unmarked, which says that its sensitive marks
+    -- may be incomplete.
     insert into kl_internal.staged_objects (
         digest, block, dependencies, address, index_key, deposed, provider, body, unmarked
     )
@@ -151,7 +151,7 @@ begin
 end;
 $$;
 
--- A list of addresses as Terraform writes it: each once, in order.
+-- A JSON array of addresses as Terraform writes it: sorted, distinct, and with &, < and > escaped.
 create or replace function kl_internal.address_list(p_addresses text[])
 returns json
 language sql immutable
