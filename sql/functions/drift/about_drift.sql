@@ -1,13 +1,26 @@
--- Drift is a set of findings. A finding is one changed value at any depth, one element of a
--- collection (fields.sql, widen_findings.sql), or a deletion. It is a row of kl_internal.drift, and
--- holds no values: before_id names the object with the intended value, and after_id the object as
--- its provider last returned it. So the views mask a finding as they mask those objects.
+-- Drift, the changes made outside Terraform, is a set of findings. A finding is one changed value
+-- at any depth, one element of a collection (fields.sql, widen_findings.sql), or a deletion. It is
+-- a row of kl_internal.drift. It holds no values, but refers to two rows of kl_internal.objects:
+-- before_id has the intended value, and after_id is the object as its provider last returned it. So
+-- the views mask a finding as they mask those objects.
 --
--- 1. Only a provider's read opens a finding (judge_readings.sql): in a refresh, in kl apply
---    (announce_drift.sql), or in a pushed document. A failed refresh opens them, too.
--- 2. A read ends a finding if it shows the intended value. Storing the drifted value repairs
---    nothing, so a write ends a finding only by giving it a new value (judge_write.sql). Otherwise
---    an apply makes the finding older.
+-- Terms in this directory:
+--
+--     stored value    the value in the state
+--     live value      the value that the provider has returned
+--     intended value  the value before the drift
+--     reading         a stored object, paired with what its provider has returned for it
+--     part            the field or element that one finding is about
+--     to judge        to compare values, and then open, update or end findings
+--     to sort         to classify findings by the results of Terraform plans
+--     older finding   one whose drift an apply has left in place, or only stored (left_no is set)
+--     watched finding one that is open, or accepted but not yet ended (settled_no is null)
+--
+-- 1. Only a reading opens a finding (judge_readings.sql). Readings come from a refresh, even a
+--    failed one, from kl apply (announce_drift.sql), or from a state that is pushed as a refresh.
+-- 2. A reading ends a finding if it shows the intended value. Storing the drifted value repairs
+--    nothing, so a write ends an open finding only by giving its part a new value, or by removing
+--    or creating the object (judge_write.sql). Otherwise an apply marks the finding as older.
 -- 3. A refresh in the root module then plans the block from the live values (sort_findings.sql):
 --
 --        the plan                                        the finding
@@ -19,12 +32,13 @@
 --                                                            field, or else changed
 --        cannot be made                                  keeps its kind; a new one is changed
 --
--- 4. The elements of a shared argument (shared_arguments.sql) belong to the objects that claim
---    them, in any state (claims.sql). If the block does not set the argument (block_arguments.sql),
---    each element without an owner is a finding, whether it is stored or not. So is a policy that
---    has no default. No finding of a shared argument is tolerated.
--- 5. Each value of a finding is announced once (drift_news.sql). An accepted finding is no longer
---    listed, but it is still watched, so that no later read finds the same value anew.
+-- 4. A shared argument reports what other resources, its owners, manage (shared_arguments.sql). The
+--    owners can be in any state of the environment (claims.sql). If the block does not set the
+--    argument (block_arguments.sql), each element without an owner is a finding, even if it is
+--    stored. So is a resource policy without an owner, unless the cloud provides a default policy.
+--    No finding of a shared argument is tolerated.
+-- 5. Each value of a finding is posted to the webhook once (drift_news.sql). An accepted finding is
+--    no longer listed, but is still watched, so that no later reading reports the same value again.
 --
 -- Example: a security group without inline rules, and a rule resource for port 443.
 --
@@ -35,7 +49,7 @@
 --     a refresh                    22, 443     22, 443  ingress + tcp 22
 --     an unrelated apply           22, 443     22, 443  the same one, now older
 --     the rule resource is removed 22          22, 443  the same one
---     a refresh                    22          22       the same one: 443 was its owner's business
+--     a refresh                    22          22       the same one: 443 went with its owner
 --     port 22 is closed by hand    none        22
 --     a refresh                    none        none     ended by "refresh"
 --

@@ -55,6 +55,7 @@ comment on function kl.accept_drift(text, text[], text, boolean) is
 'Accept changes made outside Terraform, so that they are no longer listed as drift.
 
 p_addresses: these addresses and everything below them. p_older: only drift that an apply has left
-or stored; without p_addresses, all such drift. p_reason is kept in kl.drift_history. Returns the
-number of objects accepted. An acceptance covers the present value: another one is new drift.
+in place or only saved in the state; without p_addresses, all such drift. p_reason is kept in
+kl.drift_history. Returns the number of objects accepted. Only the current value is accepted: a
+change to another value is new drift.
 Raises: KL001, KL101, KL102, KL201, KL203, KL206.';

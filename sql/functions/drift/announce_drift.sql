@@ -1,11 +1,13 @@
 -- Terraform's plan refreshes objects, and its apply saves the refreshed values as if they were its
 -- own changes. No later refresh could then find that drift. So:
 --
--- 1. Before the apply, kl announces the objects that the plan's refresh has changed, with digests.
--- 2. Terraform's first save has all refreshed values. What this version stores with an announced
---    digest is a provider's reading, and is judged in the same transaction, as in a refresh.
--- 3. The apply may already have changed an object. Then only its other arguments count. An object
---    outside the slice's writes is not stored, so it is left to the next refresh.
+-- 1. Before the apply, kl announces to the server which objects the plan's refresh has changed,
+--    with digests of their refreshed attributes.
+-- 2. Terraform's first save has all refreshed values. A saved object that matches its announced
+--    digest counts as a provider's reading, and is judged in the same transaction, as in a refresh.
+-- 3. The apply may already have changed an object. Then only the arguments that still match their
+--    digests are judged. An object that the slice may not write is not stored, so the next refresh
+--    finds its drift.
 
 create or replace function kl.announce_drift(
     p_state          text,
@@ -47,7 +49,7 @@ begin
         address text, deposed text, moved_from text, is_gone boolean, digest uuid, length integer,
         arguments jsonb
     )
-    on conflict do nothing;  -- the first response was lost
+    on conflict do nothing;  -- the client retries if the first response was lost
 
     perform kl_internal.replace_ignore_changes(v_state_id, v_writes, p_ignore_changes);
     perform kl_internal.record_block_arguments(v_state_id, (
@@ -55,19 +57,20 @@ begin
         from jsonb_each(p_blocks) as block
         where kl_internal.instance_paths(v_state_id, array[block.key]) && v_writes
     ), p_is_complete => false);
-    perform kl_internal.index_claims(v_state_id);  -- so that Terraform's save need not
+    perform kl_internal.index_claims(v_state_id);  -- now, so that Terraform's save is faster
 end;
 $$;
 
 comment on function kl.announce_drift(text, uuid, json, jsonb, text, jsonb) is
-'Name the objects that the plan of kl apply has found changed outside Terraform.
+'Report the objects that the plan of kl apply has found changed outside Terraform.
 
-Call it after kl.begin_scoped_apply. The objects that the run then stores as the plan found them are
-listed as drift. p_objects: [{"address", "deposed", "moved_from", "is_gone", "digest", "length",
-"arguments"}]. digest: the first 16 bytes of the SHA-256 of the refreshed attributes, as JSON
-without white space. length: the characters of that JSON. Without a digest, any stored change
-counts. arguments: such a digest for each attribute that has changed. p_ignore_changes, p_blocks: as
-for kl.commit_refresh; other blocks keep theirs. p_slice: the slice of the root module.
+Call it after kl.begin_scoped_apply. If the run then stores an object with its refreshed values, the
+object is listed as drift. p_objects: [{"address", "deposed", "moved_from", "is_gone", "digest",
+"length", "arguments"}]. digest: the first 16 bytes of the SHA-256 of the refreshed attributes, as
+JSON without white space. length: the number of characters in that JSON. Without a digest, any
+stored change counts. arguments: such a digest for each attribute that has changed.
+p_ignore_changes, p_blocks: as for kl.commit_refresh, but the records of omitted blocks are kept.
+p_slice: the slice of the root module.
 Locks: state row. Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
 
 -- Replace the ignore_changes of the given blocks, if they have objects in p_paths.
@@ -143,7 +146,7 @@ begin
         from kl_internal.objects as object
         where object.state_id = v_state_id and object.path = announced.stored_path
             and object.closed_no is not null
-            and object.closed_no + 0 = p_origin.version_no  -- by path, not among all that it closed
+            and object.closed_no + 0 = p_origin.version_no  -- "+ 0" forces a lookup by path
         offset 0
     ) as stored
     left join lateral kl_internal.open_object(v_state_id, announced.path) as saved on true
@@ -179,7 +182,8 @@ begin
     if v_readings is null then
         return false;
     end if;
-    -- The plan has read the objects while those that this run removes were still their owners.
+    -- Use the run's start, so that the owners that this run removes still count. They existed when
+    -- the plan read the objects.
     p_origin.read_at := v_run.started_at;
     p_origin.is_first := kl_internal.is_first_reading(v_state_id, '', true);
     perform kl_internal.judge_readings(p_origin, v_readings);
@@ -187,7 +191,7 @@ begin
 end;
 $$;
 
--- The attributes of a saved object that have their announced digests.
+-- The names of a saved object's attributes whose values match their announced digests.
 create or replace function kl_internal.arguments_as_announced(p_body json, p_digests jsonb)
 returns text[]
 language plpgsql immutable
@@ -205,8 +209,9 @@ exception
 end;
 $$;
 
--- The digest of an object's attributes, if their text has this length. The body is not parsed,
--- because json -> fails on a NUL.
+-- The digest of the p_length characters after "attributes": in an object's body. That is the digest
+-- of the attributes if they have the announced length. The body is not parsed, because the json
+-- operator -> fails on a NUL.
 create or replace function kl_internal.attributes_digest(p_body json, p_length integer)
 returns uuid
 language sql immutable

@@ -2,7 +2,8 @@
 -- module, which arguments each resource block sets. Without such a record, every argument counts as
 -- set. The clients send {"aws_security_group.web": ["name", "egress"], ...}.
 
--- p_is_complete: the blocks are all that the state has, so the records of others are outdated.
+-- Record which arguments each block sets.
+-- p_is_complete: p_blocks has all blocks of the state, so delete the records of any other block.
 create or replace function kl_internal.record_block_arguments(
     p_state_id    uuid,
     p_blocks      jsonb,

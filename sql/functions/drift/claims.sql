@@ -1,11 +1,12 @@
--- The rule: each current managed object of an environment claims what it manages in another
--- object's shared argument (shared_arguments.sql). A claim is made of real values, so masks do not
--- matter, and only digests are stored.
+-- The rule: a claim records that a managed object, the owner, manages all or one element of another
+-- object's shared argument (shared_arguments.sql), in any state of the environment. For example, an
+-- aws_route claims one route of its route table. Claims are computed from unmasked values, so
+-- masking does not affect them. The argument and the element are stored only as digests.
 --
--- Not every write pays for claims. Instead, whoever needs them first indexes the objects that the
--- states have gained since the last time. An object never changes, so its rows stay right, and
--- whether it is current is looked up when they are read. Two transactions may index the same
--- object. That does no harm, and so neither waits for the other.
+-- Claims are indexed on demand, so that not every write pays for them. A transaction that needs
+-- claims first indexes the objects written since the last indexing. An object row never changes, so
+-- its claims stay valid, and readers check whether it is still current. Two transactions may index
+-- the same object. Duplicate claims are harmless, so neither waits for the other.
 
 -- Bring the claims of a state's environment up to date, if the state has any shared argument.
 create or replace function kl_internal.index_claims(p_state_id uuid)
@@ -64,7 +65,7 @@ begin
             from kl_internal.objects as object
             where object.state_id = v_state.id
                 and object.opened_no > v_state.indexed_no and object.opened_no <= v_state.version_no
-                -- Keeps the lookup hashed, and reads no blocks if the state has no new objects.
+                -- "is true" keeps this a hashed subplan, which reads no blocks if no object is new.
                 and (object.block in (
                     select block.digest
                     from kl_internal.blocks as block
@@ -104,7 +105,8 @@ begin
         cross join lateral kl_internal.block_of(p_state_id, object.block) as block
         where block.mode = 'managed' and block.type in (select owner.type from owners as owner)
     ),
-    -- An attachment names no account, so the other objects of its provider configuration tell.
+    -- An owner such as a policy attachment has no attribute with its cloud account. So take the
+    -- account from other objects of the same provider configuration.
     accounts as materialized (
         select object.provider, kl_internal.provider_account(p_state_id, object.provider) as account
         from objects as object
@@ -120,7 +122,8 @@ begin
     select
         p_state_id, object.id, kl_internal.argument_digest(owner.name, named.link),
         kl_internal.text_digest(claimed.key), coalesce(
-            -- Only a policy of the role's own account can be attached to it.
+            -- A customer managed policy can only be attached within its own account, so its ARN
+            -- also gives the role's account.
             substring(object.fields ->> 'policy_arn' from '^arn:[\w-]+:iam::(\d+):'),
             (select known.account from accounts as known where known.provider = object.provider)
         )
@@ -148,7 +151,8 @@ begin
 end;
 $$;
 
--- What identifies the shared argument p_name of one object. Azure ignores case in its IDs. Inlined.
+-- The digest that identifies the shared argument p_name of the object whose ID, ARN or name is
+-- p_link. An Azure ID, which starts with "/", is case-insensitive. Inlined.
 create or replace function kl_internal.argument_digest(p_name text, p_link text)
 returns uuid
 language sql immutable
@@ -232,8 +236,9 @@ as $$
     cross join lateral kl_internal.block_of(p_state_id, object.block) as block;
 $$;
 
--- The first account that the current objects of a provider configuration name, or null. A data
--- source may describe another account's object, unless it is the caller or a role.
+-- The cloud account of a provider configuration, taken from its first current object that has one,
+-- or null. A data source may describe another account's object, so it counts only if it describes
+-- the caller's identity or an IAM role.
 create or replace function kl_internal.provider_account(p_state_id uuid, p_provider text)
 returns text
 language plpgsql stable

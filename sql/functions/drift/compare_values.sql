@@ -1,5 +1,5 @@
--- The rule: a difference needs attention only if a configuration could have caused it. The
--- provider's schema tells; without a schema, every different value counts.
+-- The rule: a difference needs attention only if it is in a value that a configuration can set. The
+-- provider's schema says which values those are. Without a schema, every attribute counts.
 --
 --     result    what differs                                    example
 --     changed   an argument that a configuration can set        size: "small" -> "large"
@@ -45,9 +45,9 @@ begin
 end;
 $$;
 
--- A value without its empty parts, and with sorted sets. Null if nothing is left.
--- p_arguments_only: also without what no configuration sets, and with each JSON document in one
--- spelling. p_is_element: the value is in a list, so it is no map unless its schema says so.
+-- Normalize a value for comparison: remove empty values, and sort sets. Null if nothing is left.
+-- p_arguments_only: also remove what a configuration cannot set, and normalize JSON strings.
+-- p_is_element: the value is a list element, so it counts as a map only if its schema says so.
 create or replace function kl_internal.plain_form(
     p_value          jsonb,
     p_schema         jsonb,
@@ -104,7 +104,8 @@ begin
 end;
 $$;
 
--- The content of a string that is a JSON document, or null. Equal policies get the same.
+-- Parse a string that holds a JSON document, or return null. A policy is also normalized, so that
+-- equivalent policies compare equal.
 create or replace function kl_internal.document_form(p_value jsonb)
 returns jsonb
 language plpgsql immutable parallel safe
@@ -120,7 +121,7 @@ begin
 end;
 $$;
 
--- In a policy of AWS, a list has no order, and a list of one means its element.
+-- Normalize an AWS policy, in which the order of a list does not matter, and ["a"] equals "a".
 create or replace function kl_internal.policy_form(p_value jsonb)
 returns jsonb
 language plpgsql immutable parallel safe
@@ -195,7 +196,7 @@ begin
 end;
 $$;
 
--- How a nested block or attribute repeats, or null for any other schema. Inlined.
+-- The nesting mode of a nested block or attribute, such as SET. Null for other schemas. Inlined.
 create or replace function kl_internal.nesting(p_schema jsonb)
 returns text
 language sql immutable parallel safe
@@ -206,7 +207,7 @@ as $$
     end;
 $$;
 
--- Inlined.
+-- Whether a schema describes a set. Inlined.
 create or replace function kl_internal.is_set(p_schema jsonb)
 returns boolean
 language sql immutable parallel safe

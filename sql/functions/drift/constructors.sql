@@ -1,7 +1,11 @@
 -- Constructors for the composite types of this directory, so that callers can name each field.
 -- They have no SET clause, so PostgreSQL inlines them.
 
--- What a provider returned for the object p_stored_id. p_live_id is null if the object is gone.
+-- A reading: what a provider returned for the object p_stored_id.
+-- p_live_id: null if the object is gone.
+-- p_arguments: only these attributes are known to come from the provider. Null means all.
+-- p_is_kept: the object is gone, but stays in the state, because the deletion is unconfirmed.
+-- p_is_doubtful: the provider may have searched the wrong account or region.
 create or replace function kl_internal.new_reading(
     p_stored_id   bigint,
     p_live_id     bigint,
@@ -15,7 +19,9 @@ as $$
     select (p_stored_id, p_live_id, p_arguments, p_is_kept, p_is_doubtful)::kl_internal.reading;
 $$;
 
--- Where some readings come from. Only a refresh has a p_run_id.
+-- The refresh or write that a batch of readings comes from. Only a refresh has a p_run_id.
+-- p_is_stored: the version p_version_no stores the live objects.
+-- p_is_first: see kl_internal.is_first_reading.
 create or replace function kl_internal.new_reading_origin(
     p_state_id   uuid,
     p_version_no bigint,
@@ -56,7 +62,12 @@ as $$
     )::kl_internal.compared_object;
 $$;
 
--- Who manages a shared argument of an object. The arrays have the digests of elements.
+-- Who manages a shared argument of an object.
+-- p_is_unset: the object's own block does not set the argument.
+-- p_is_owned: another resource manages the whole argument.
+-- p_owned: the digests of the elements that other resources manage.
+-- p_was_owned, p_once_owned: the same, but including the owners that were removed or changed since
+-- the object was last read.
 create or replace function kl_internal.new_ownership(
     p_is_unset   boolean,
     p_is_owned   boolean,

@@ -1,7 +1,8 @@
--- The rule: each view of drift narrows the next one, and all show masked values. A row stands for
--- those findings of an object that are open, or that ended together, and shows the most serious.
+-- The rule: each view below is a subset of the next, and all show masked values. A row summarizes
+-- one object's open findings, or its findings that ended at the same time, and shows the most
+-- serious kind among them.
 --
---     current_resource_drift  open, changed, tolerated or deleted, and not older than an apply
+--     current_resource_drift  open drift that is changed, tolerated or deleted, and not older
 --     drift                   open, of any kind and age
 --     drift_history           all that was ever found
 --
@@ -35,9 +36,9 @@ comment on view kl.current_resource_drift is
 'One row for each resource object that was changed or deleted outside Terraform, with secrets
 masked.
 
-Omits older drift, which an apply has left or stored. kl.drift also has those rows, and those that
-need no attention. Tolerated drift has the kind "changed" here. Accepted drift is in
-kl.drift_history, so the acknowledged_ columns are always null.';
+Omits older drift, which an apply has left in place or only saved in the state. kl.drift also has
+those rows, and those that need no attention. Tolerated drift has the kind "changed" here. Accepted
+drift is in kl.drift_history, so the acknowledged_ columns are always null.';
 
 create or replace view kl.drift
 with (security_barrier)
@@ -60,11 +61,11 @@ change, or with kl.accept_drift. If the object moves, the row moves with it.';
 comment on column kl.drift.drift_kind is
 'changed: a value differs, whether or not a plan would undo that. deleted: the object is gone; it
 may still be in the state. tolerated: only fields of kl.tolerated_fields that a plan leaves as they
-are. computed: only values that the provider computes or that other resources manage. normalized:
-only the representation, private data or schema version. ignored: only values that ignore_changes
-or a rule in kl.drift_rules covers.';
+are. computed: only values that the provider computes or that other resources manage, or an
+equivalent value, such as false for null. normalized: only the representation, private data or
+schema version. ignored: only values that ignore_changes or a rule in kl.drift_rules covers.';
 comment on column kl.drift.is_older is
-'Whether an apply has left or stored all of this drift.';
+'Whether an apply has left all of this drift in place, or only saved it in the state.';
 comment on column kl.drift.state_id is 'The ID of the state. Join views on it.';
 comment on column kl.drift.state_name is 'The name of the state within its environment.';
 comment on column kl.drift.address is 'The address of the resource instance.';
@@ -80,12 +81,14 @@ comment on column kl.drift.detected_at is
 'When the drift was recorded. The change itself happened earlier.';
 comment on column kl.drift.detected_at_serial is
 'The serial of the version that recorded it, or that a failed refresh read.';
-comment on column kl.drift.detected_at_version_id is 'The ID of that version.';
+comment on column kl.drift.detected_at_version_id is
+'The ID of the version that recorded the drift, or that a failed refresh read.';
 comment on column kl.drift.refresh_run_id is
 'The run in kl.refresh_runs that found the drift. Null if kl apply or a pushed document did.';
 comment on column kl.drift.path is 'Sorts in document order; see kl.address_path.';
 
--- No join with the objects, so that counting and paging do not read them.
+-- The view reads objects through functions instead of a join, so that counting and paging need not
+-- read them.
 create or replace view kl.drift_history
 with (security_barrier)
 as
@@ -145,7 +148,8 @@ as $$
     select drift.*
     from kl.drift as drift
     where (p_state is null or drift.state_id = (select kl.state_id(p_state)))
-        and (p_state is null or (select kl.state_id(p_state)) is not null)  -- raises without rows
+        -- Raises the error for an unknown state even if the view has no rows.
+        and (p_state is null or (select kl.state_id(p_state)) is not null)
         and (p_all or drift.drift_kind in ('changed', 'deleted', 'tolerated'))
     order by drift.state_name, drift.state_id, drift.is_older, drift.path;
 $$;
@@ -157,8 +161,9 @@ That includes tolerated drift. p_all: also list the kinds ignored, computed and 
 columns are those of kl.drift.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
--- The finding that stands for its siblings: a recent one of the most serious kind. Of those, it is
--- the first, because that one knows the object before any of the drift.
+-- The ID of the finding that represents its siblings (kl_internal.sibling_findings) in the views.
+-- The most serious kind wins, then a finding that is not marked as older, then the lowest ID,
+-- because the first finding's before_id predates the drift of the others.
 create or replace function kl_internal.leading_finding(
     p_state_id   uuid,
     p_path       text,
@@ -172,7 +177,7 @@ set enable_seqscan = off  -- a cached plan may date from when the table was smal
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
 begin
-    if p_settled_at is null then  -- by itself, this query can stop at the first row of an index
+    if p_settled_at is null then  -- a separate query can stop at the first index entry
         return (
             select sibling.id
             from kl_internal.drift as sibling
@@ -251,8 +256,8 @@ begin
 end;
 $$;
 
--- The masked changes of an object's findings of one kind. Those of the kind "changed" are followed
--- by the tolerated ones.
+-- The masked changes of an object's findings of the kind p_kind. If that is "changed", the
+-- tolerated changes are appended.
 create or replace function kl_internal.object_changes(
     p_state_id   uuid,
     p_path       text,
@@ -279,7 +284,7 @@ begin
             order by change.kind <> p_kind, change.argument collate "C", change.id, change.no
         ), '[]')
         from (
-            -- Findings can overlap, if their collection has changed its length.
+            -- Two findings can report the same change if their collection's length has changed.
             select distinct on (given.value)
                 given.value, given.no, finding.kind, finding.argument, finding.id
             from kl_internal.sibling_findings(p_state_id, p_path, p_settled_at) as finding

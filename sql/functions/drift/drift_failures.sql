@@ -21,7 +21,8 @@ end;
 $$;
 
 -- Clear the failure after a complete refresh. No refresh reads an object that the write removed, so
--- its findings end here. Those of a moved object stay at the old address: they may still be true.
+-- that object's findings end here. A moved object's findings stay open at its old address, because
+-- the drift may still exist.
 create or replace function kl_internal.clear_drift_failure(p_origin kl_internal.reading_origin)
 returns void
 language plpgsql volatile

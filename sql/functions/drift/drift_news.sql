@@ -1,6 +1,6 @@
--- The rule: each value of a finding is announced once, by the first job with a webhook that runs
--- after it was found. A field of kl.tolerated_fields is named only the first time, even if its
--- finding ends and returns, unless a plan has shown that it is not left alone.
+-- The rule: each value of a finding is posted once, by the next job that has a webhook. A field of
+-- kl.tolerated_fields is posted only the first time that it changes, even if its finding ends and
+-- returns. That limit does not apply if a plan has given the verdict "undone" or "adopted".
 --
 -- A webhook has a wider audience than the views, so of a finding's values it gets only unmasked
 -- numbers, Booleans, and the keys of shared elements.
@@ -77,11 +77,12 @@ $$;
 comment on function kl.drift_news(text, text) is
 'List the findings not yet posted to a webhook, with descriptions that are safe to post.
 
-field: its name, without indexes and keys of maps. change: the same, with values only if they are
-unmasked numbers or Booleans, or the key of a shared element. is_inherited: a state''s first refresh
-found it in the stored values, so it is only counted. urgency: 1 for a deletion or an element,
-3 for a tolerated field, or else 2. line: the same number for the same type, field and
-element, in the order of urgency. Afterwards, call kl.mark_findings_announced.
+field: the changed field''s name, without indexes and map keys. change: that name, with values only
+if they are unmasked numbers or Booleans, or the key of a shared element. is_inherited: the state''s
+first refresh found the drift already stored, so the message only counts it. urgency: 3 for a
+tolerated finding; otherwise 1 for a deletion, an element or a change that no plan shows, and 2 for
+the rest. line: a line number for the message, in the order of urgency. Findings with the same
+urgency, type, field and element share a line. After posting, call kl.mark_findings_announced.
 Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
 
 create or replace function kl.mark_findings_announced(p_state text, p_findings bigint[])
@@ -100,11 +101,11 @@ end;
 $$;
 
 comment on function kl.mark_findings_announced(text, bigint[]) is
-'Record that a webhook has been told of some rows of kl.drift_news.
+'Record that some rows of kl.drift_news have been posted to a webhook.
 
 Locks: state row. Raises: KL001, KL101, KL102, KL201, KL206.';
 
--- Record the fields that have been announced, and are named only once.
+-- Record the tolerated fields that have been posted, so that their later changes are not posted.
 create or replace function kl_internal.remember_named_fields(p_state_id uuid)
 returns void
 language sql volatile
@@ -118,7 +119,8 @@ as $$
     on conflict do nothing;
 $$;
 
--- Inlined.
+-- Whether a finding's field is posted only once: the change is expected (tolerated_fields.sql), and
+-- the last plan, if any, has left it in place. Inlined.
 create or replace function kl_internal.is_named_once(p_finding kl_internal.drift)
 returns boolean
 language sql immutable
@@ -126,7 +128,8 @@ as $$
     select p_finding.is_expected and coalesce(p_finding.plan_verdict, 'left') = 'left';
 $$;
 
--- An object is known by its identifier, so that this outlasts a move, and pruning.
+-- The key of a finding's field in kl_internal.named_fields. It uses the object's ARN or cloud ID if
+-- there is one, so that the key survives a move and the pruning of history.
 create or replace function kl_internal.field_digest(p_finding kl_internal.drift)
 returns uuid
 language sql stable
@@ -140,8 +143,8 @@ as $$
     from kl_internal.real_attributes(p_finding.state_id, p_finding.after_id) as live (attributes);
 $$;
 
--- p_name: see kl_internal.shown_findings. The path of a change is left out, because it may have the
--- key of a map.
+-- Describe a finding for the webhook, such as "retention_in_days 0 → 30". This uses p_name (see
+-- kl_internal.shown_findings) instead of the change's path, which could reveal the key of a map.
 create or replace function kl_internal.public_change(
     p_finding kl_internal.drift,
     p_name    text,

@@ -1,5 +1,6 @@
--- A finding of a collection or a dynamic value can have several drifted places. Its elements may
--- have shifted, so a place is a path without indexes, with the value that it has gained or lost.
+-- List the individual differences, called places, within a finding that covers a whole collection
+-- or dynamic value. A place is a path, with a value that was gained or lost there. The path has no
+-- indexes, because the elements may have shifted.
 --
 -- Example, from [{"name": "app", "image": "v1"}]:
 --
@@ -28,7 +29,7 @@ as $$
     select array(
         select concat_ws(' ', place.is_gained, place.path, place.value)
         from places as place
-        -- A value that another one has replaced is no place of its own.
+        -- If a value was replaced, list only the new value.
         where place.is_gained
             or place.path not in (select other.path from places as other where other.is_gained)
     );
@@ -50,8 +51,8 @@ as $$
         && kl_internal.drifted_places(p_intended, p_other, p_schema, p_ignored);
 $$;
 
--- The strings, numbers and Booleans in a value, and the statements of its policies. A list's
--- element is known by its name, if any.
+-- The strings, numbers, Booleans and policy statements in a value, with their paths. Instead of a
+-- list index, a path has the element's field "name", as in [app], or else [].
 create or replace function kl_internal.leaves_of(p_value jsonb)
 returns table (path text, value jsonb)
 language sql immutable

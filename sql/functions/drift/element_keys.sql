@@ -1,5 +1,7 @@
--- An element's key is how an object and its owner name the same thing, and how a person reads it.
--- shared_arguments.sql gives a pattern for each side. The words of a pattern are:
+-- An element of a shared collection has a readable key, such as "tcp 22 ::/0". The same key is
+-- computed from the owner's attributes, which matches the element to its owner.
+-- shared_arguments.sql has a key pattern for each of the two. A pattern consists of these
+-- space-separated words:
 --
 --     a|b.c    each value of these fields, or of the lists in them
 --     a:b:c    a protocol and its ports
@@ -9,7 +11,8 @@
 -- example, {"protocol": "6", "from": 22, "to": 22, "cidrs": ["::/0"], "self": true} has the keys
 -- "tcp 22 ::/0" and "tcp 22 self" for the pattern "protocol:from:to cidrs|self".
 
--- p_id: the ID of the object that has the shared argument. It is written as "self".
+-- The keys of an element. p_id: the cloud ID of the object that has the shared argument. In a word
+-- with "|", that ID becomes "self", as when a security group allows traffic from itself.
 create or replace function kl_internal.element_keys(p_element jsonb, p_pattern text, p_id text)
 returns text[]
 language plpgsql immutable parallel safe
@@ -38,7 +41,8 @@ begin
         from unnest(v_keys) as earlier (key)
         cross join string_to_table(v_word, '|') as field
         cross join jsonb_path_query(p_element, kl_internal.field_path(field)) as item
-        -- Only some types put an account before a security group, or a path before a subscription.
+        -- Strip the prefixes that only some resource types write: an AWS account before a security
+        -- group's ID, and /subscriptions/ before an Azure subscription's ID.
         cross join regexp_replace(item #>> '{}', '^\d{12}/(?=sg-)|^/subscriptions/(?!.*/)', '')
             as named (text)
         where item not in ('null', 'false', '""');
@@ -47,7 +51,7 @@ begin
 end;
 $$;
 
--- Inlined.
+-- The JSON path to a pattern's field, or to its elements if it is a list. Inlined.
 create or replace function kl_internal.field_path(p_field text)
 returns jsonpath
 language sql immutable parallel safe
@@ -69,7 +73,8 @@ as $$
     end;
 $$;
 
--- An apply stores a protocol as the block spells it, and a read may give its number. Inlined.
+-- Normalize a protocol, such as "6" or "TCP" to "tcp". An apply stores the block's spelling, but a
+-- refresh may return the number. Inlined.
 create or replace function kl_internal.protocol_name(p_protocol text)
 returns text
 language sql immutable parallel safe
@@ -84,8 +89,8 @@ as $$
     end;
 $$;
 
--- The keys of a shared collection, without those of exempt elements. no: the element's index.
--- value: its key as "(key)", and its other fields that are not empty.
+-- One row for each key of each element of a shared collection, except for exempt elements.
+-- no: the element's index. value: its key as "(key)", and its non-empty fields outside the key.
 -- p_shared: the argument's entry in kl_internal.shared_arguments_of.
 create or replace function kl_internal.elements_of(
     p_attributes jsonb,

@@ -1,5 +1,5 @@
--- The rule: a changed argument is divided as far as its old and its new parts have certain
--- partners. Each part is a finding of its own.
+-- The rule: a changed argument is split into smaller parts as long as its old and new parts can be
+-- paired unambiguously. Each changed part is a separate finding.
 --
 --     old                         new                          findings
 --     {a: 1, b: 1}                {a: 2, b: 2}                 the fields a and b
@@ -7,12 +7,14 @@
 --     ["ann"]                     ["ann", "bob", "eve"]        the elements "bob" and "eve"
 --     ["ann", "bob"]              ["ann", "eve"]               the whole collection
 --
--- A policy counts as the list of its statements. A masked value is not divided. A field is stored
--- as the digests of its keys and indexes, and an element as the digest of its content.
+-- A JSON policy counts as the list of its statements. A masked value is not split. A finding
+-- identifies a field by the digests of the keys and indexes on its path, and an element by the
+-- digest of its content.
 
--- The parameters are those of kl_internal.changes_below.
--- name: the field without indexes, and only up to the first key of a map. changes: masked.
--- is_part: false for an element that another row covers.
+-- Split the difference between two values into parts. As in kl_internal.changes_below, p_real_old
+-- and p_real_new are unmasked, and p_old and p_new are masked.
+-- name: the field's path without indexes, cut off before the first map key. changes: masked.
+-- is_part: false for an element that opens no finding, because another row covers its change.
 create or replace function kl_internal.changed_fields(
     p_path     text,
     p_real_old jsonb,
@@ -31,14 +33,15 @@ declare
         coalesce(jsonb_typeof(p_old), 'null'), coalesce(jsonb_typeof(p_new), 'null')
     ];
     v_keys    constant text[] := array(select kl_internal.member_names(p_old, p_new));
-    -- A state has a dynamic value beside its type, and a plan does not.
+    -- Computed and dynamic values are not split. A state wraps a dynamic value as {type, value} and
+    -- a plan does not, so a path into it would not match both.
     v_is_atom constant boolean := kl_internal.is_computed(p_schema)
         or (p_schema ->> 'type' = 'dynamic') is true
         or cardinality(v_keys) = 2 and v_keys @> '{type,value}';
     v_is_map  constant boolean := p_schema is null
         or 'map' in (p_schema #>> '{type,0}', lower(kl_internal.nesting(p_schema)));
 begin
-    -- Each finding searches its container, so a huge one stays whole.
+    -- Looking up a finding's field scans all keys, so an object with over 1000 keys is not split.
     if not v_is_atom and v_types <@ '{object,null}' and cardinality(v_keys) between 1 and 1000 then
         return query
         select
@@ -70,7 +73,7 @@ begin
 end;
 $$;
 
--- The same for two lists, sets or policies.
+-- kl_internal.changed_fields for two lists, sets or policies.
 create or replace function kl_internal.changed_elements(
     p_path     text,
     p_real_old jsonb,
@@ -99,12 +102,14 @@ declare
     v_added       constant uuid[] := array(
         select unnest(v_new_ids) except all select unnest(v_old_ids)
     );
-    -- No new element can be an edit of a removed one, and none is merely repeated. Each finding
-    -- searches the list, so many new elements stay together.
+    -- Whether each added or removed element is a separate finding. Elements must be only added or
+    -- only removed, so that none can be an edit of another, and none may be in both lists. The
+    -- limit of 50 exists because each finding scans the list.
     v_are_apart   constant boolean := (v_removed = '{}' or v_added = '{}')
         and cardinality(v_removed || v_added) between 1 and 50
         and not (v_removed && v_new_ids or v_added && v_old_ids);
-    -- They are blocks or statements, and none has moved. A set may change its order at any time.
+    -- Whether the elements can be paired by index: they are blocks or statements, and none has
+    -- moved. A set may change its order at any time, so it qualifies only with one element.
     v_are_aligned constant boolean := cardinality(v_old_ids) = cardinality(v_new_ids)
         and jsonb_typeof(v_new -> 0) is not distinct from 'object'
         and (cardinality(v_new_ids) = 1 or not kl_internal.is_set(p_schema))
@@ -139,7 +144,8 @@ begin
     from generate_series(0, cardinality(v_new_ids) - 1) as no
     cross join lateral kl_internal.changed_fields(
         format('%s[%s]', v_path, no), v_real_old -> no, v_real_new -> no, v_old -> no, v_new -> no,
-        -- A statement stays whole, because its lists have several spellings.
+        -- The type "dynamic" keeps a statement from being split. Its lists have several equivalent
+        -- forms, such as "a" and ["a"].
         case
             when v_is_policy then '{"type": "dynamic"}'
             else kl_internal.member_schema(p_schema, '0')
@@ -162,7 +168,7 @@ as $$
             where old.document ? 'Statement' and new.document ? 'Statement'
         )
         else (
-            -- Telling blocks apart costs much more than telling strings apart.
+            -- The limit is lower for blocks, whose digests cost much more than those of strings.
             select bool_and(
                 jsonb_array_length(list)
                     <= case jsonb_typeof(list -> 0) when 'object' then 100 else 1000 end
@@ -203,8 +209,9 @@ begin
 end;
 $$;
 
--- A value with only one field or element left in it, so that schemas and ignore rules still fit.
--- Null if it lacks that element. p_ignored: see kl_internal.ignored_pattern.
+-- Reduce a value to one field or element, but keep the nesting around it, so that schemas and
+-- ignore rules still match. For the field a.b, {"a": {"b": 1, "c": 2}} becomes {"a": {"b": 1}}.
+-- Returns null if the value lacks the element. p_ignored: see kl_internal.ignored_pattern.
 create or replace function kl_internal.only_at(
     p_value   jsonb,
     p_field   uuid[],
@@ -243,7 +250,7 @@ begin
     if p_field = '{}' then
         v_no := array_position(kl_internal.element_ids(v_list), v_step) - 1;
         v_member := v_list -> v_no;
-        -- An element that has only moved is the same, unless an ignore rule names an index.
+        -- Drop the index so that a moved element compares equal, unless an ignore rule has indexes.
         if (p_ignored ~ '[?][0-9]') is not true then
             v_no := null;
         end if;
@@ -258,7 +265,7 @@ begin
     elsif jsonb_typeof(p_value) = 'string' then
         return to_jsonb(jsonb_build_object('Statement', v_member)::text);
     elsif jsonb_typeof(v_list -> v_no) = 'object' then
-        v_member := v_member || (  -- a rule such as disk[name="data"] needs that field
+        v_member := v_member || (  -- keep "name" for an ignore rule such as disk[name="data"]
             select coalesce(jsonb_object_agg(field.key, field.value), '{}')
             from jsonb_each(v_list -> v_no) as field
             where strpos(p_ignored, chr(2) || field.key || chr(1)) > 0
@@ -268,8 +275,8 @@ begin
 end;
 $$;
 
--- kl_internal.changed_fields for an argument. p_old and p_new have the real and the masked
--- attributes, as in kl_internal.contents. p_schema: the object's.
+-- kl_internal.changed_fields for one argument. p_old and p_new are pairs [unmasked attributes,
+-- masked attributes], as in kl_internal.contents. p_schema: the whole object's schema.
 create or replace function kl_internal.argument_fields(
     p_argument text,
     p_old      jsonb,
@@ -290,8 +297,9 @@ as $$
     ) as part;
 $$;
 
--- The effective value of an argument on the real side (0) or the masked side (1) of compared
--- attributes, which may be masked as a whole. Inlined.
+-- An argument's value in the pair p_compared: unmasked if p_side is 0, and masked if it is 1. For
+-- tags, this reads tags_all (kl_internal.effective_name). If the attributes are masked as a whole,
+-- it returns that mask. Inlined.
 create or replace function kl_internal.argument_in(p_compared jsonb, p_side integer, p_name text)
 returns jsonb
 language sql immutable

@@ -13,7 +13,7 @@ select
     finding.found_at as detected_at, finding.run_id as refresh_run_id, state.id as state_id,
     object.path, finding.id as finding_id
 from kl_internal.visible_states as state
--- The findings of an object are shown together, so that it is read only once.
+-- Format an object's findings of one kind in a single call, instead of reading it for each finding.
 join (
     select distinct finding.open_state, finding.path, finding.kind
     from kl_internal.drift as finding
@@ -32,7 +32,7 @@ cross join lateral (
             and sibling.kind = object.kind
         offset 0
     ) as same
-    offset 0  -- no later step copies the result for the whole object
+    offset 0  -- keeps later plan nodes from copying together.shown for each finding
 ) as finding;
 
 comment on view kl.findings is
@@ -47,17 +47,20 @@ comment on column kl.findings.deposed_key is 'Null for the current object of the
 comment on column kl.findings.type is 'The resource type, such as aws_instance.';
 comment on column kl.findings.drift_kind is
 'As in kl.drift. Only changed and deleted need attention.';
-comment on column kl.findings.argument is 'Null if the row is about the whole object.';
+comment on column kl.findings.argument is
+'The top-level attribute that has changed. Null if the row is about the whole object.';
 comment on column kl.findings.element is
 'The key of an element of a shared argument, such as "tcp 22 0.0.0.0/0", or null.';
 comment on column kl.findings.summary is 'The changes in one line. Null for a deleted object.';
 comment on column kl.findings.changes is
 'What differs: [{"path", "old", "new", "element", "tolerated"}]. Null for a deleted object.';
-comment on column kl.findings.is_older is 'Whether an apply has left or stored the drift.';
+comment on column kl.findings.is_older is
+'Whether an apply has left the drift in place, or only saved it in the state.';
 comment on column kl.findings.is_hidden_from_plan is
-'Whether no plan shows this: a plan has left it, or its block does not set the shared argument.';
+'Whether Terraform plans do not show this drift: a plan has left the value unchanged, or the
+argument is one that other resources can manage and the block does not set.';
 comment on column kl.findings.plan_problem is
-'Why no plan has told whether the drift is adopted or tolerated, or null.';
+'Why no plan could check whether the drift is adopted or tolerated, or null.';
 comment on column kl.findings.detected_at is 'When the present value was first found.';
 comment on column kl.findings.refresh_run_id is
 'The run in kl.refresh_runs that found it. Null if kl apply or a pushed document did.';
@@ -71,7 +74,8 @@ as $$
     select finding.*
     from kl.findings as finding
     where (p_state is null or finding.state_id = (select kl.state_id(p_state)))
-        and (p_state is null or (select kl.state_id(p_state)) is not null)  -- raises without rows
+        -- Raises the error for an unknown state even if the view has no rows.
+        and (p_state is null or (select kl.state_id(p_state)) is not null)
         and (p_all or finding.drift_kind in ('changed', 'deleted', 'tolerated'))
     order by
         finding.state_name, finding.state_id, finding.path, finding.argument collate "C",
@@ -84,7 +88,8 @@ comment on function kl.list_findings(text, boolean) is
 p_all: also list the kinds ignored, computed and normalized.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
--- Changes without those between two kinds of empty. A tag with an empty value differs from no tag.
+-- Remove the changes from one empty value to another, such as null -> []. Adding or removing a map
+-- key with the value "" is a real change, because an empty tag differs from no tag.
 create or replace function kl_internal.real_changes(p_changes jsonb)
 returns jsonb
 language sql immutable
@@ -124,7 +129,7 @@ begin
                     then concat_ws(
                         ' ', split_part(change.value ->> 'path', '[', 1), side.sign,
                         change.value ->> 'element',
-                        -- A mere number or name does not say what a rule allows.
+                        -- A one-word key, such as a rule number, does not say what a rule allows.
                         case when change.value ->> 'element' !~ ' ' and side.value @? 'strict $.*'
                             then kl_internal.describe_value(side.value)
                         end
@@ -136,20 +141,20 @@ begin
             ', ' order by given.no, change.no
         )
         from jsonb_array_elements(p_changes) with ordinality as given (value, no)
-        -- A policy is too long to read, so name the places in it.
+        -- A JSON document, such as a policy, is too long to read, so list the changes inside it.
         cross join kl_internal.parsed_document(given.value -> 'old') as old (document)
         cross join kl_internal.parsed_document(given.value -> 'new') as new (document)
         cross join jsonb_array_elements(case
             when new.document ? 'Statement' and kl_internal.is_empty(given.value -> 'old')
                 then jsonb_build_array(given.value - 'old')
-            -- Only a masked value in it has changed.
+            -- The masked documents are equal, so only a masked value in them has changed.
             when old.document = new.document and given.value ->> 'new' like '%(sensitive value)%'
                 then jsonb_build_array(
                     given.value || '{"old": "(sensitive value)", "new": "(sensitive value)"}'
                 )
             when old.document <> new.document then kl_internal.changes_below(
                 given.value ->> 'path', old.document, new.document, old.document, new.document,
-                '{"type": ["object", {"Statement": ["set", "dynamic"]}]}'  -- they have no order
+                '{"type": ["object", {"Statement": ["set", "dynamic"]}]}'  -- ignore their order
             )
             else jsonb_build_array(given.value)
         end) with ordinality as change (value, no)
@@ -162,7 +167,7 @@ begin
 end;
 $$;
 
--- Inlined.
+-- A value as text of at most 80 characters. Inlined.
 create or replace function kl_internal.short_value(p_value jsonb)
 returns text
 language sql immutable
@@ -174,8 +179,9 @@ as $$
     end;
 $$;
 
--- An added or removed value. Each field of a block or a statement is shortened by itself, so that a
--- long list of actions hides no principal. A policy is shown as its statements.
+-- Format an added or removed value. Each field of a block or a policy statement is truncated
+-- separately, so that a long Action cannot cut off the Principal. A policy is shown as its
+-- statements.
 create or replace function kl_internal.describe_value(p_value jsonb)
 returns text
 language plpgsql immutable

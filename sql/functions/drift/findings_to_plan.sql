@@ -18,7 +18,7 @@ begin
             from unnest(object.findings) as finding
             having count(distinct finding.plan_inputs) = 1 and bool_and(
                 finding.plan_inputs is not null
-                -- Only a new plan ends a finding.
+                -- An adopted finding can end after an apply, but that requires a new plan.
                 and not (finding.plan_verdict = 'adopted' and finding.id = any (object.applied))
             )
         )
@@ -27,16 +27,18 @@ end;
 $$;
 
 comment on function kl.findings_to_plan(text, text) is
-'List the objects whose findings a plan can sort, and the values to plan them from.
+'List the objects whose findings a plan can classify, and the values to plan them from.
 
-Call it after a refresh in the root module, and pass the plans to kl.sort_findings. reading: pass it
-back. live: the drifted arguments as their provider returned them, or null if no plan from those is
-needed. earlier: their values before the drift. inputs: those of the last plan, if it still holds
-for the same inputs. Nothing is masked, so this needs the permission to write.
+Call it after a refresh in the root module, and pass the plans to kl.sort_findings. reading: an ID
+to pass back, so that stale plans are skipped. live: the drifted arguments as their provider
+returned them, or null if no plan from those is needed. earlier: their values before the drift.
+inputs: the digest of the last plan''s inputs. Plan again if your digest differs, or if this one is
+null. Nothing is masked, so this needs the permission to write.
 Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
 
--- The open findings that a plan can say something about, by object. applied: the IDs of those that
--- an apply has left or stored. p_blocks: as for kl.commit_refresh, instead of the recorded ones.
+-- The open findings that a plan can classify, grouped by object.
+-- applied: the IDs of the findings that are marked as older, or were found before the last apply.
+-- p_blocks: as for kl.commit_refresh. If given, it is used instead of kl_internal.block_arguments.
 create or replace function kl_internal.objects_to_plan(
     p_state_id uuid,
     p_slice    text,
@@ -88,7 +90,8 @@ as $$
             finding.left_no is not null
                 or finding.found_at < (select kl_internal.last_apply_at(p_state_id))
     ) as judged (is_sorted, is_applied)
-    -- The others can only be adopted: by a block that drops the instance, or sets the argument.
+    -- For a deletion or a shared argument, a plan can only show adoption. So plan those only after
+    -- an apply, and only if the block may have dropped the instance, or sets the argument.
     where judged.is_sorted or judged.is_applied and object.names is not null and case
         when finding.kind = 'deleted'
             then strpos(finding.address, '[') > 0 or object.names && '{count,for_each}'
@@ -98,7 +101,8 @@ as $$
     order by object.address collate "C";
 $$;
 
--- The arguments that have findings, with their live values, or with those before all the drift.
+-- The values from which a plan starts, for the arguments that have findings: the live values if
+-- p_is_live, or else the values before all the drift.
 create or replace function kl_internal.plan_start(
     p_findings kl_internal.drift[],
     p_shared   jsonb,
@@ -129,8 +133,8 @@ as $$
     ]) as name;
 $$;
 
--- When a state's last apply began. One without changes writes no version, and kl does not even
--- start Terraform for it.
+-- When a state's last apply began. An apply without changes writes no version, so this reads the
+-- lock events. It also reads the apply runs, because kl does not start Terraform for such an apply.
 create or replace function kl_internal.last_apply_at(p_state_id uuid)
 returns timestamptz
 language sql stable

@@ -51,7 +51,8 @@ begin
         )
         select array_agg(followed.id) into v_followed from followed;
 
-        -- A deleted object exists again if another one has taken its address.
+        -- End the findings that the destination address already had, such as a deletion, because
+        -- the moved object now has that address.
         perform kl_internal.end_findings(p_origin, array(
             select finding.id
             from unnest(v_new_ids) as move (new_id)
@@ -127,8 +128,9 @@ begin
 end;
 $$;
 
--- Repeat the ignore rules of moved objects for the new addresses that no such rule covers. A rule
--- for single instances stays one.
+-- Copy the ignore rules of moved objects to their new addresses, unless a rule for the same
+-- attribute already covers the address. If a rule's address has an instance key, the copy covers
+-- only the moved instance. Otherwise it covers the whole block.
 create or replace function kl_internal.copy_rules(
     p_from_id uuid,
     p_old_ids bigint[],

@@ -1,5 +1,5 @@
--- The rule: a finding is "ignored" if it would be no finding without the values that ignore rules
--- cover. The rules are a user's (ignore_drift.sql), and the blocks' ignore_changes.
+-- The rule: a finding has the kind "ignored" if no change remains after removing the values that
+-- ignore rules cover. The rules come from users (ignore_drift.sql) and from blocks' ignore_changes.
 
 -- "changed", "ignored", "computed", or null if two values of a part do not differ.
 create or replace function kl_internal.part_change(
@@ -25,8 +25,8 @@ begin
 end;
 $$;
 
--- Give the open findings the kinds that the current rules and schemas call for. Returns how many
--- objects that concerns.
+-- Reclassify the open findings under the current ignore rules and schemas. Returns the number of
+-- objects with a finding whose kind has changed.
 create or replace function kl_internal.classify_findings(p_state_id uuid)
 returns bigint
 language sql volatile
@@ -68,7 +68,7 @@ as $$
     updated as (
         update kl_internal.drift as finding
         set kind = classified.kind, is_expected = classified.is_expected,
-            -- Its present value may never have been announced.
+            -- Announce a finding that is no longer tolerated: its value may never have been posted.
             is_announced = finding.is_announced
                 and (classified.old_kind, classified.kind) <> ('tolerated', 'changed')
         from classified
@@ -79,8 +79,9 @@ as $$
     select count(distinct updated.path) from updated where updated.has_new_kind;
 $$;
 
--- A value without the members and elements that a pattern matches, or null if it matches the value
--- itself. Each step of p_path begins with chr(1), and chr(3) marks the key of an element.
+-- Remove the fields and elements whose paths match p_pattern. Returns null if p_path, the path of
+-- the value itself, matches. Each step of a path begins with chr(1), followed by chr(3) if the step
+-- is the key of a shared collection's element.
 create or replace function kl_internal.without_ignored(
     p_value   jsonb,
     p_pattern text,
@@ -110,7 +111,7 @@ begin
         return (
             select case
                 when bool_or(rest.value <> 'null') then jsonb_agg(rest.value order by item.no)
-                else '[]'  -- at most the padding of kl_internal.only_at is left
+                else '[]'  -- nothing is left but nulls, with which kl_internal.only_at pads a list
             end
             from jsonb_array_elements(p_value) with ordinality as item (value, no)
             cross join kl_internal.without_ignored(
@@ -178,7 +179,7 @@ as $$
     union all
     select rule.*
     from kl_internal.drift_rules as rule
-    -- No regular expression: PostgreSQL keeps only 32 of them compiled.
+    -- Use LIKE, because PostgreSQL caches only 32 compiled regular expressions.
     cross join lateral (
         select replace(replace(replace(replace(
             rule.address, '\', '\\'), '_', '\_'), '%', '\%'), '*', '%'
@@ -199,9 +200,10 @@ as $$
     select pg_catalog.regexp_replace(p_address, '\[(-?\d+|"([^"\\]|\\.)*")\]', '', 'g');
 $$;
 
--- The regular expression for an attribute path. tags.a and tags["a"] give the same one. The name
--- in [name="value"] follows chr(2). The elements of a shared collection have no order, so
--- rule[0].days means the days of any rule.
+-- Convert an ignore rule's attribute to a regular expression for the paths of
+-- kl_internal.without_ignored. tags.a and tags["a"] give the same result. A selector [name="value"]
+-- is encoded as chr(2), name, chr(1), value. The elements of a shared collection have no order, so
+-- there rule[0].days matches the field days of any rule.
 create or replace function kl_internal.attribute_pattern(p_attribute text, p_wildcards boolean)
 returns text
 language sql immutable

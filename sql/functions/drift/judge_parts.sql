@@ -4,7 +4,7 @@
 --
 --     the read finds  result
 --     large           a finding: small -> large
---     huge            the same finding, which is announced again: small -> huge. It is accepted.
+--     huge            the same finding, announced again: small -> huge. A user then accepts it.
 --     vast            a new finding: huge -> vast
 --     huge            that finding ends, because huge is accepted
 --     small           the accepted finding is over, too
@@ -26,7 +26,8 @@ set search_path = pg_catalog, pg_temp
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
 declare
-    -- The oldest comes first. All but the last are accepted.
+    -- The part's watched findings, oldest first. Only the last can be open; the others are
+    -- accepted.
     v_watched  constant kl_internal.drift[] := array(
         select finding
         from kl_internal.watched_findings(p_origin.state_id, p_object.path) as finding
@@ -88,7 +89,8 @@ begin
 end;
 $$;
 
--- p_before_id: the object with the intended value, if it is not the stored one.
+-- Insert a new finding. p_before_id: the object with the intended value, or null for the stored
+-- one.
 create or replace function kl_internal.open_finding(
     p_origin      kl_internal.reading_origin,
     p_reading     kl_internal.reading,
@@ -130,8 +132,10 @@ begin
 end;
 $$;
 
--- The object before the other drift of a part's argument, if it has the stored value of the part.
--- The findings may later become one (widen_findings.sql), which must not take drift as intended.
+-- Choose the before_id for a new finding: that of the argument's oldest open finding, if that
+-- object has the same value for this part as the stored object. Otherwise null. The findings may
+-- later be merged (widen_findings.sql), and the merged one must not treat earlier drift as
+-- intended.
 create or replace function kl_internal.object_before(
     p_origin kl_internal.reading_origin,
     p_object kl_internal.objects,
@@ -163,7 +167,8 @@ begin
 end;
 $$;
 
--- Follow a new reading of an open finding. Another value makes the finding recent again, and news.
+-- Update an open finding from a new reading. If the part has drifted to another value, the finding
+-- no longer counts as older, and is announced again.
 create or replace function kl_internal.update_finding(
     p_origin  kl_internal.reading_origin,
     p_reading kl_internal.reading,
@@ -198,7 +203,8 @@ begin
     if v_is_new then
         v_before := kl_internal.drifted_places(v_intended, v_earlier, p_schema, p_ignored);
         v_now := kl_internal.drifted_places(v_intended, v_live, p_schema, p_ignored);
-        -- An apply has stored this value, and the block has turned out to set it (judge_write.sql).
+        -- An apply has stored this value, none of the earlier drift remains, and the block is now
+        -- known to set the argument. So the value comes from the configuration (judge_write.sql).
         if p_part.stored = v_live and p_part.element is null and not v_now && v_before
             and p_part.argument = any (
                 kl_internal.arguments_set_for(p_finding.state_id, p_finding.address)
@@ -209,7 +215,7 @@ begin
         end if;
         v_is_new := v_sorted <> p_finding.kind or not (
             v_now <@ v_before and not v_before <@ v_now  -- a partial repair
-            -- Beside the drift, Terraform has edited the value, or a tolerated field has changed.
+            -- Earlier drift remains, and the new change is Terraform's, or is in a tolerated field.
             or v_now && v_before and (
                 p_part.stored = v_live
                 or kl_internal.is_expected(v_type, p_part.stored, v_live, p_schema, p_ignored)

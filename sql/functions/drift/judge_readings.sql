@@ -2,9 +2,11 @@
 -- intended value, and ends the findings of the parts that do not. A part is a field or an element
 -- (fields.sql).
 --
--- The intended value is the stored one, unless the part has a finding already: a refresh stores
--- what it reads, so only the finding still knows it. judge_parts.sql has those steps.
+-- The intended value is the stored one, unless the part already has a finding. A refresh stores the
+-- drifted value, so afterwards only the finding's before_id has the intended one. judge_parts.sql
+-- makes the decision for each part.
 
+-- Open, update or end the findings of the objects in p_readings.
 -- p_are_unset: a plan has shown that the blocks set none of the readings' arguments.
 create or replace function kl_internal.judge_readings(
     p_origin    kl_internal.reading_origin,
@@ -24,7 +26,8 @@ declare
     v_kind     text[];
     v_schema   jsonb;
     v_shared   jsonb;
-    -- The last refresh has stored the effects of the owners that had ended before it.
+    -- When the last successful refresh of the whole state began. An owner that was removed before
+    -- then explains no difference, because that refresh has already stored the removal's effect.
     v_last_at  constant timestamptz := (
         select run.started_at
         from kl_internal.refresh_runs as run
@@ -48,8 +51,8 @@ begin
             v_state_id, coalesce(reading.live_id, reading.stored_id)
         ) as object
         cross join lateral kl_internal.block_of(v_state_id, object.block) as block
-        -- An unchanged object without findings can only have a part that lacks an owner: an
-        -- element, or a policy that is not empty (parts_to_judge.sql).
+        -- Skip an unchanged object without findings, unless it may have a part that lacks an owner:
+        -- an element of a shared collection, or a non-empty policy (parts_to_judge.sql).
         where block.mode = 'managed' and (
             reading.live_id is distinct from reading.stored_id
             or block.type in (
@@ -84,7 +87,8 @@ begin
 end;
 $$;
 
--- Judge an object that its provider has found.
+-- Judge each part of an object that still exists. If the object has changed, but no finding covers
+-- any of the change, record a harmless change.
 create or replace function kl_internal.judge_object(
     p_origin    kl_internal.reading_origin,
     p_reading   kl_internal.reading,
@@ -161,8 +165,8 @@ begin
 end;
 $$;
 
--- Record a change that is no finding, such as a new schema version, or a rule that has an owner. An
--- object has one such row, for its last change.
+-- Record a change that needs no attention, such as a new schema version, or a security group rule
+-- that another resource manages. An object has at most one such open row, for its last change.
 create or replace function kl_internal.note_harmless_change(
     p_origin  kl_internal.reading_origin,
     p_reading kl_internal.reading,
@@ -206,7 +210,8 @@ as $$
 declare
     v_kept_id constant bigint := case when p_reading.is_kept then p_stored.id end;
 begin
-    -- An earlier refresh that found the object changed had the right place.
+    -- The provider may have searched the wrong account or region. So trust the earlier refresh that
+    -- found the object changed, and record no deletion.
     if p_reading.is_kept and p_reading.is_doubtful and exists (
         select
         from kl_internal.watched_findings(p_origin.state_id, p_stored.path) as finding
@@ -245,8 +250,8 @@ begin
 end;
 $$;
 
--- An accepted finding keeps its time and its reason, but is no longer watched.
--- p_by: what ended them, for the history.
+-- End the findings p_ids, so that they are no longer watched. An accepted finding keeps the time
+-- and the reason of its acceptance. p_by: the value for kl.drift_history.settled_by.
 create or replace function kl_internal.end_findings(
     p_origin kl_internal.reading_origin,
     p_ids    bigint[],

@@ -1,9 +1,11 @@
 -- What kl.commit_refresh does about drift: it turns its arguments into readings, has them judged,
 -- and reports what that has changed.
 
--- p_version_no: the version that the refresh has written. Null: what it has read is still staged.
--- p_read: the stored objects that it has read. p_kept: the gone ones that stay in the state. The
--- other arguments are those of kl.commit_refresh. Returns the origin of the readings.
+-- Judge the objects that a refresh has read, and return the origin of those readings.
+-- p_version_no: the version that the refresh has written. It is null after a failure or in a dry
+-- run, and the live objects are then still in the staging table.
+-- p_read: the stored objects that were read. p_kept: the deleted objects that stay in the state.
+-- The other arguments are those of kl.commit_refresh.
 create or replace function kl_internal.judge_refresh(
     p_run        kl_internal.refresh_runs,
     p_version_no bigint,
@@ -51,7 +53,8 @@ begin
         v_state_id, p_read, v_live_ids, p_gone, p_kept, p_doubtful
     );
 
-    -- A new schema version may rename anything, but the provider has found nothing changed.
+    -- In p_upgraded, only the schema version has changed. An upgrade may rename any attribute, so
+    -- record it as harmless, and then compare the upgraded object with itself.
     for v_upgraded in
         select reading.*
         from unnest(v_readings) as reading
@@ -89,8 +92,9 @@ begin
 end;
 $$;
 
--- Whether no refresh has judged a state or slice yet. Only one that knows the configuration can
--- tell what nothing manages.
+-- Whether no refresh has judged this state or slice yet. With p_has_configuration, only earlier
+-- refreshes that also had the configuration count, because no other can tell which elements need an
+-- owner.
 create or replace function kl_internal.is_first_reading(
     p_state_id          uuid,
     p_slice             text,
@@ -124,7 +128,7 @@ set jit = off
 as $$
     select array(
         select kl_internal.new_reading(
-            -- A mirror's removed object may have returned unchanged.
+            -- On a mirror, a removed object may have been restored unchanged, under a new ID.
             p_stored_id => case when live.digest = stored.digest then live.id else stored.id end,
             p_live_id => case when stored.id not in (select unnest(p_gone)) then
                 coalesce(live.id, stored.id)
@@ -146,8 +150,9 @@ as $$
     );
 $$;
 
--- End the deletions of objects that no block wants. p_gone: the objects that the refresh did not
--- find. They are still in Terraform's state, so the next one would list them anew.
+-- End the findings of deleted objects that were deposed, or whose block has left the configuration.
+-- The exception is p_gone, the objects that this refresh did not find. They are still in
+-- Terraform's state, so the next refresh would report them again.
 create or replace function kl_internal.end_unconfigured_deletions(
     p_origin kl_internal.reading_origin,
     p_paths  kl_internal.paths,
@@ -175,7 +180,8 @@ as $$
     ), 'adopted');
 $$;
 
--- The paths that the root module of a state or a slice declares. A permanent slice has its own.
+-- The paths that the root module of a state or a slice manages. For a whole state, this excludes
+-- the permanent slices, because each has its own root module.
 create or replace function kl_internal.configured_paths(p_state_id uuid, p_slice text)
 returns kl_internal.paths
 language sql stable
@@ -202,7 +208,7 @@ as $$
         select distinct on (finding.path)
             finding.path, finding.address, finding.deposed, judged.is_kept, case
                 when finding.settled_at is null then finding.kind
-                -- An object is settled only once nothing of it is listed.
+                -- Report "settled" only if kl drift lists no other finding of the object.
                 else kl_internal.listed_kind(p_origin.state_id, finding.path)
             end as kind
         from kl_internal.drift as finding
@@ -215,7 +221,7 @@ as $$
                 finding.run_id = p_origin.run_id and finding.settled_at is null
                 or finding.settled_at = p_origin.judged_at or judged.is_kept
             )
-        -- What kl drift lists comes first, also if it has just ended.
+        -- Prefer the kinds that kl drift lists, even if the finding has just ended.
         order by
             finding.path, finding.kind not in ('changed', 'deleted'),
             finding.kind <> 'tolerated', finding.settled_at is not null,

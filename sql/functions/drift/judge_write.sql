@@ -1,5 +1,5 @@
 -- The rule: storing a value does not repair drift. Terraform saves whatever its refresh has read,
--- and an import puts back what the source had. So a write ends a finding only if it
+-- and an import restores the source backend's values. So a write ends an open finding only if it
 --
 -- - removes or replaces the object, unless the finding is its deletion;
 -- - gives a field a value that is neither the drifted one, nor the one in the state that
@@ -8,11 +8,13 @@
 -- - drops an added element that this state had; or
 -- - creates a deleted object again.
 --
--- But Terraform has not written an argument that its block leaves unset, and that no plan touches.
--- A third value there is more drift, or comes from an edit of the block. The next read tells.
+-- There is one exception. If the block does not set an argument, and no plan changes it, Terraform
+-- can only have read its new value. That value is more drift, unless the block has been edited
+-- since kl last read it. So the finding stays open, and the next reading decides.
 --
--- An edit or a rollback says nothing about the real object. The findings that an apply leaves in
--- its scopes become older (left_no), because it may have used -target.
+-- A value from a state edit or a rollback ends no finding, because the real object has not changed.
+-- The remaining findings in an apply's scopes stay open, because the apply may have used -target.
+-- They are marked as older (left_no).
 --
 -- Example, on a mirror whose source has "small", and whose finding is small -> large:
 --
@@ -21,7 +23,7 @@
 --     large                older: Terraform has only stored it
 --     medium               ended by "import"
 
--- Update the drift of a state for a new version, whose predecessors are recorded.
+-- Update a state's drift for a new version. kl_internal.record_predecessors must have run first.
 -- p_scopes: the paths that the client's document or apply covers.
 create or replace function kl_internal.settle_drift(
     p_version kl_internal.state_versions,
@@ -53,7 +55,7 @@ begin
         );
         return;
     end if;
-    -- First, because the plan has read the objects before the apply changed them.
+    -- Judge the drift that the plan found first, because it predates the apply's changes.
     if not kl_internal.judge_announced(v_origin) and not v_has_watched then
         return;
     end if;
@@ -67,7 +69,7 @@ begin
     end if;
     if p_version.operation = 'migrate' then
         perform kl_internal.age_findings(p_version, kl_internal.all_paths());
-    -- Without a lock, an apply cannot be distinguished from other commands.
+    -- Only Terraform's lock names the operation, so an upload without one counts as an apply.
     elsif p_version.source = 'apply'
         or p_version.source = 'http_backend' and p_version.operation is null
     then
@@ -76,7 +78,8 @@ begin
 end;
 $$;
 
--- What a document that is pushed as a refresh says about each object that the state had.
+-- The readings of a state document that is pushed as a refresh. Each object of the previous version
+-- is paired with the pushed object at the same path. A new object is paired with itself.
 create or replace function kl_internal.pushed_readings(
     p_version kl_internal.state_versions,
     p_scopes  kl_internal.paths
@@ -96,7 +99,7 @@ as $$
     );
 $$;
 
--- The objects of a version that are new, and have findings.
+-- The objects that a version has written, and that have watched findings.
 create or replace function kl_internal.written_with_findings(p_version kl_internal.state_versions)
 returns table (state_id uuid, id bigint, path text, address text)
 language plpgsql stable rows 2
@@ -160,7 +163,8 @@ begin
 end;
 $$;
 
--- Whether a write that replaced the object p_read_id by p_written_id ends the finding of a part.
+-- Whether a write ends the finding of a part. p_read_id: the object in the state before the write.
+-- p_written_id: the object after it.
 create or replace function kl_internal.is_rewritten(
     p_finding         kl_internal.drift,
     p_read_id         bigint,
@@ -179,7 +183,8 @@ declare
     v_read    constant jsonb := kl_internal.finding_value(p_finding, p_read_id, p_values);
     v_written constant jsonb := kl_internal.finding_value(p_finding, p_written_id, p_values);
     v_drifted constant jsonb := kl_internal.finding_value(p_finding, p_finding.after_id, p_values);
-    -- A listed finding outlasts a change of the computed or ignored values beside it.
+    -- The kinds of difference that count. For example, a write that changes only computed or
+    -- ignored values does not end a finding of the kind "changed".
     v_counts  constant text[] := array['changed', p_finding.kind];
     v_keeps_drift boolean;
 begin
@@ -190,8 +195,9 @@ begin
     v_keeps_drift := (
         kl_internal.part_change(v_drifted, v_written, p_schema, p_ignored) = any (v_counts)
     ) is not true;
-    -- If the finding is a whole collection, the write may have changed only another part of it.
-    -- An expected change ends regardless, or Terraform's edit beside it would make it unexpected.
+    -- If the finding covers a whole collection, the write may have changed other values in it and
+    -- kept the drift. A finding in tolerated fields skips this check. If it stayed open, it would
+    -- include Terraform's own change, and would no longer be tolerated.
     if not v_keeps_drift and (p_shared ? p_finding.argument) is not true
         and not kl_internal.is_named_once(p_finding)
     then
@@ -201,8 +207,8 @@ begin
         );
     end if;
     if v_keeps_drift then
-        -- Once Terraform has stored an accepted value, that is the intended one. But a policy
-        -- without an owner would be found anew.
+        -- An accepted finding ends once Terraform stores its value, which is then the intended one.
+        -- A policy without an owner stays watched, or the next refresh would report it again.
         return p_finding.settled_at is not null and p_is_by_terraform and (
             kl_internal.is_plain_policy(p_finding.argument, p_shared -> p_finding.argument)
         ) is not true;
@@ -213,7 +219,9 @@ begin
 end;
 $$;
 
--- Whether the object p_written_id has a value for a finding that Terraform can only have read.
+-- Whether Terraform can only have read, and not set, the finding's value in the object
+-- p_written_id, and that value still differs from the intended one. See the exception at the top of
+-- this file.
 create or replace function kl_internal.is_only_stored(
     p_finding    kl_internal.drift,
     p_written_id bigint,
@@ -232,7 +240,8 @@ as $$
                 kl_internal.arguments_set_for(p_finding.state_id, p_finding.address),
                 p_finding.argument, p_shared
             )
-            -- A provider derives a dynamic value, such as a manifest's object, from the block.
+            -- Exclude a dynamic value, such as a Kubernetes manifest's "object". The block does not
+            -- set it, but the provider derives it from the block.
             and (p_values -> p_written_id::text -> p_finding.argument ?& '{type,value}') is not true
             and kl_internal.value_change(
                 kl_internal.intended_value(p_finding, p_values),
@@ -242,7 +251,7 @@ as $$
     );
 $$;
 
--- Make the open findings in some scopes older.
+-- Mark the open findings in p_scopes as older: the apply of p_version has not repaired them.
 create or replace function kl_internal.age_findings(
     p_version kl_internal.state_versions,
     p_scopes  kl_internal.paths
@@ -254,7 +263,7 @@ as $$
 begin
     update kl_internal.drift as aged
     set left_no = p_version.version_no
-    where aged.state_id = p_version.state_id and aged.id = any (array(  -- a join may loop
+    where aged.state_id = p_version.state_id and aged.id = any (array(  -- avoids a nested loop
         select left_alone.id
         from unnest(p_scopes) as scope (range)
         cross join lateral (

@@ -1,9 +1,11 @@
--- The values that findings are about. They are an object's real attributes, with three differences:
+-- Judged values are the form in which objects are compared for drift. They are an object's unmasked
+-- attributes, with three differences:
 --
 -- 1. Tags have their effective value. A provider derives `tags` from the cloud's tags and its own
 --    default tags, so `tags` can change while the cloud does not.
 -- 2. A shared collection is a map from each element's key to the element.
--- 3. A rule for all protocols has no ports. A provider may store any, and then read 0.
+-- 3. A firewall rule for all protocols has no ports. A provider may store any port, and then
+--    return 0 in a refresh.
 --
 -- Example: {"tags": {}, "tags_all": {"a": "b"}, "route": [{"cidr_block": "::/0", "via": "x"}]}
 -- becomes {"tags": {"a": "b"}, "route": {"::/0": {"(key)": "::/0", "via": "x"}}}.
@@ -47,7 +49,8 @@ begin
 end;
 $$;
 
--- The attribute that has the cloud's value of an argument. Inlined.
+-- The name of the attribute with an argument's value in the cloud: tags_all for tags, and
+-- effective_labels or effective_annotations, if present. Otherwise the argument itself. Inlined.
 create or replace function kl_internal.effective_name(p_attributes jsonb, p_argument text)
 returns text
 language sql immutable parallel safe
@@ -78,9 +81,10 @@ as $$
     );
 $$;
 
--- The judged values of the objects that the findings at a path name, and of p_more_ids, by ID. A
--- large collection can have a finding for each element, so they share this result. "ignored" has
--- the object's kl_internal.ignored_pattern.
+-- A map from object ID to judged values, for p_more_ids and for the before_id and after_id of the
+-- watched findings at p_path. A large collection can have a finding for each element, so callers
+-- compute this map once for all of them. The extra key "ignored" has the object's
+-- kl_internal.ignored_pattern, if any finding is about a nested field or an element.
 create or replace function kl_internal.watched_values(
     p_state_id uuid,
     p_path     text,
@@ -115,7 +119,8 @@ begin
 end;
 $$;
 
--- A finding's part of the object p_id. p_values: see kl_internal.watched_values. Inlined.
+-- The value of a finding's part in the object p_id. p_values: see kl_internal.watched_values.
+-- Inlined.
 create or replace function kl_internal.finding_value(
     p_finding kl_internal.drift,
     p_id      bigint,
@@ -130,7 +135,7 @@ as $$
     );
 $$;
 
--- The value that a finding's part had, or should have. Inlined.
+-- The value of a finding's part before the drift. It is empty if the part was added. Inlined.
 create or replace function kl_internal.intended_value(p_finding kl_internal.drift, p_values jsonb)
 returns jsonb
 language sql stable
@@ -155,7 +160,7 @@ begin
 end;
 $$;
 
--- The real and the masked attributes of an object.
+-- The pair [unmasked attributes, masked attributes] of an object.
 create or replace function kl_internal.compared_attributes(p_state_id uuid, p_id bigint)
 returns jsonb
 language plpgsql stable
@@ -169,8 +174,8 @@ begin
 end;
 $$;
 
--- What is needed to compare two contents of an object, which now has the address p_address.
--- ignored: see kl_internal.ignored_pattern.
+-- The schema, shared arguments and ignore pattern (kl_internal.ignored_pattern) with which to
+-- compare two versions of an object. p_address: the object's current address.
 create or replace function kl_internal.comparison_for(
     p_state_id  uuid,
     p_id        bigint,

@@ -46,7 +46,8 @@ begin
 end;
 $$;
 
--- The parts of an argument that is not shared. A finding of a collection covers all that is in it.
+-- The changed or watched parts of an argument that is not shared. If a whole collection already has
+-- a finding, changes inside it are not separate parts.
 create or replace function kl_internal.field_parts(
     p_object   kl_internal.compared_object,
     p_argument text
@@ -99,7 +100,9 @@ begin
 end;
 $$;
 
--- A shared argument that is no collection, such as a bucket's policy.
+-- The single part of a shared argument that is not a collection, such as a bucket's policy.
+-- is_unowned: the value should not exist unless it has an owner.
+-- is_delegated: the value does not count as this object's drift. This overrides is_unowned.
 create or replace function kl_internal.shared_value(
     p_object    kl_internal.compared_object,
     p_argument  text,
@@ -110,14 +113,15 @@ language plpgsql immutable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    -- A removed owner leaves a default behind, or its last value. Only a policy is simply gone.
+    -- Destroying an owner usually leaves a default or its last value behind. Only a policy without
+    -- a default disappears, so only such a policy must have an owner.
     v_is_policy    constant boolean :=
         kl_internal.is_plain_policy(p_argument, p_object.shared -> p_argument);
     v_is_unowned   constant boolean := v_is_policy and p_ownership.is_unset
         and (kl_internal.parsed_document(p_object.live -> p_argument) ? 'Statement') is true;
     v_is_delegated constant boolean := case
         when p_ownership.is_owned then true
-        -- The block does not want a value, or a removed owner has taken its own away.
+        -- An empty value is expected if the block sets none, or if its owner was recently removed.
         when kl_internal.is_empty(p_object.live -> p_argument)
             then p_ownership.is_unset or p_ownership.was_owned
         else p_ownership.was_owned and not v_is_policy
@@ -139,7 +143,8 @@ as $$
     select p_argument in ('policy', 'access_policies') and not p_options ? 'has_defaults';
 $$;
 
--- The elements of a shared collection, such as a security group's rules.
+-- The elements to judge in a shared collection, such as a security group's rules. An element that
+-- another resource manages is returned only if it has a finding, which then ends.
 create or replace function kl_internal.shared_elements(
     p_object    kl_internal.compared_object,
     p_argument  text,
@@ -179,7 +184,7 @@ begin
         select case
             when p_ownership.is_owned or id = any (p_ownership.owned) then true
             when present.is_live then false
-            -- It is gone: the block never had it, or a removed owner has taken it away.
+            -- A missing element is expected if the block sets none, or if its owner was removed.
             else p_ownership.is_unset or p_ownership.was_owned or id = any (p_ownership.once_owned)
         end
     ) as judged (is_delegated)
@@ -187,6 +192,7 @@ begin
 end;
 $$;
 
+-- Find the owners of an object's shared argument. kl_internal.new_ownership explains the fields.
 create or replace function kl_internal.ownership_of(
     p_origin   kl_internal.reading_origin,
     p_object   kl_internal.compared_object,
@@ -202,7 +208,8 @@ begin
         with claims as (
             select
                 claim.element, claim.ended_at > p_origin.read_at as is_current,
-                -- An owner that has ended since the object was last read explains what is gone.
+                -- An owner removed or changed since the object's last read explains a missing
+                -- value.
                 claim.ended_at >= greatest(p_object.last_read_at, written.created_at) as is_recent
             from kl_internal.object_of(p_object.state_id, p_object.stored_id) as stored
             cross join lateral kl_internal.version_of(p_object.state_id, stored.opened_no)

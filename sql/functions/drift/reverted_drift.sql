@@ -59,8 +59,9 @@ comment on function kl.reverted_drift(text, jsonb, text) is
 
 p_changes: [{"address", "type", "unrefreshed", "current", "planned", "arguments"}]. address: where
 the state has the object. unrefreshed, current: its attributes before and after the plan''s refresh.
-planned: those that the plan changes, with {"(unknown)": true} for an unknown value. arguments: the
-names that its block sets. The drift is that refresh''s, or an open finding. Nothing is stored.
+planned: the attributes that the plan changes, with {"(unknown)": true} for an unknown value.
+arguments: the names that its block sets. Both the drift that the plan''s refresh has found and the
+open findings are checked. Nothing is stored.
 Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
 
 -- The judged values of planned attributes. A shared collection with unknown keys is unknown.
@@ -77,7 +78,7 @@ as $$
         else judged.value
     end), '{}')
     from jsonb_each(kl_internal.judged_values(
-        -- Where the effective tags are unknown, the block's own tags still tell.
+        -- If the effective tags are unknown, drop them, so that the block's own tags are compared.
         p_planned - array(
             select name
             from unnest('{tags_all,effective_labels,effective_annotations}'::text[]) as name
@@ -87,8 +88,9 @@ as $$
     )) as judged;
 $$;
 
--- Whether p_planned changes a part in which the other two differ. An unknown value counts only if
--- p_is_argument. Otherwise the provider computes it, like an ETag.
+-- Whether p_planned changes a part in which p_current differs from p_origin. An unknown planned
+-- value counts only if the block sets the argument (p_is_argument). Otherwise the provider computes
+-- the value, like an ETag.
 create or replace function kl_internal.overwrites(
     p_origin      jsonb,
     p_current     jsonb,
@@ -169,7 +171,8 @@ declare
     v_length    constant integer := jsonb_array_length(p_current);
 begin
     if v_added = '{}' and v_removed = '{}' then
-        -- Only the order has drifted. Without a schema, objects may be a set in a new order.
+        -- Only the order has drifted, so check whether the plan reorders the elements that it
+        -- keeps. Without a schema, a list of objects may be a set, so its order does not count.
         return (p_schema is not null or jsonb_typeof(p_current -> 0) <> 'object') and array(
             select item from jsonb_array_elements(p_current) as item where item <> all (v_to_remove)
         ) <> array(
@@ -178,7 +181,8 @@ begin
     elsif v_removed && v_to_add then
         return true;
     elsif v_added && v_to_remove then
-        -- The plan may edit another argument of a drifted block.
+        -- The plan seems to remove a drifted block, but may only edit another of its arguments. So
+        -- compare the elements by index if all three lists have the same length.
         return v_length <> jsonb_array_length(p_origin) or v_length <> jsonb_array_length(p_planned)
             or exists (
                 select
@@ -196,9 +200,10 @@ begin
 end;
 $$;
 
--- A plain form in one spelling, whether it comes from a state or from a plan: with the content of
--- each JSON document, without the type beside a dynamic value, and with numbers as strings. Outside
--- a document, a number has 15 digits, and the zero of a type counts as unset.
+-- Normalize a result of kl_internal.plain_form, so that a state's and a plan's values compare
+-- equal. JSON strings are parsed, and a dynamic value loses its {type, value} wrapper. Outside JSON
+-- strings, false and 0 count as unset, and other numbers become strings. A number with a fraction
+-- is rounded to 15 significant digits.
 create or replace function kl_internal.overwritten_form(p_value jsonb)
 returns jsonb
 language plpgsql immutable
@@ -231,7 +236,7 @@ begin
 end;
 $$;
 
--- The elements of one array that the other lacks, as often as they are lacking.
+-- The elements of p_one that p_other lacks, counting duplicates: [a, a, b] minus [a] is [a, b].
 create or replace function kl_internal.elements_only_in(p_one jsonb, p_other jsonb)
 returns jsonb[]
 language sql immutable
@@ -242,7 +247,7 @@ as $$
     );
 $$;
 
--- Inlined.
+-- Whether a planned value is known only after the apply. Inlined.
 create or replace function kl_internal.is_unknown(p_value jsonb)
 returns boolean
 language sql immutable parallel safe

@@ -2,11 +2,12 @@
 -- group's ingress lists the rules of all rule resources. This table is all that Kilolock knows of
 -- such pairs. A row has:
 --
--- - the types, and their arguments;
--- - the key that tells the elements apart (element_keys.sql), or '' for a single value;
--- - the owners. Each has a type, its attribute that names the object, and the key of the elements
---   that it claims, or '' for the whole argument. The attribute ".." is the parent of an Azure ID.
---   NAME=VALUE after the attribute is a condition.
+-- - the resource types and their shared arguments, each separated by spaces;
+-- - the pattern of the key that identifies an element (element_keys.sql), or '' for a single value;
+-- - the owners, each as {type, link, key}. link is the owner's attribute that refers to the object;
+--   ".." means the parent of the owner's Azure ID. With NAME=VALUE after the link, only an owner
+--   with that attribute value counts. key is the pattern for the elements that the owner claims, or
+--   '' if it claims the whole argument;
 -- - options:
 --     known_as      the object's attribute that an owner may name, besides id and arn
 --     is_name       owners use a name, which is unique only within an account
@@ -50,7 +51,7 @@ from (
         '{"exempt": "$.rule_no >= 32767"}'
     from unnest('{ingress,egress}'::text[]) as direction
 
-    -- The single values of a bucket that have a type of their own.
+    -- A bucket's settings that a separate resource type can manage, each as a single value.
     union all
     select
         'aws_s3_bucket', bucket.arguments, '',
@@ -67,7 +68,7 @@ from (
         ('website', 'website_configuration')
     ) as bucket (arguments, owner)
 
-    -- The same for queues and storage accounts, whose types are named after the argument.
+    -- The same for queues and storage accounts. The owner's type is named TYPE_ARGUMENT.
     union all
     select object.type, argument, '', array[[object.type || '_' || argument, object.link, '']], '{}'
     from (values
@@ -81,7 +82,7 @@ from (
 
     union all
     values
-    -- Local and endpoint routes are no findings. The provider leaves out propagated routes itself.
+    -- Local and VPC endpoint routes do not count as drift. The provider omits propagated routes.
     ('aws_route_table aws_default_route_table', 'route',
         'cidr_block|ipv6_cidr_block|destination_prefix_list_id',
         array[[
@@ -156,7 +157,8 @@ from (
         {aws_iam_role_policies_exclusive, role_name, policy_names}
     }', '{"is_name": true}'),
 
-    -- The collections of a bucket. If one account alone has full control, it is the owner.
+    -- The collections of a bucket. If only one account has full control, the bucket belongs to that
+    -- account, so its grant is exempt.
     ('aws_s3_bucket', 'grant', 'id|uri', '{{aws_s3_bucket_acl, bucket, ""}}',
         jsonb_build_object('set_by', 'acl', 'exempt', '
             $.id > "" && $.permissions[*] == "FULL_CONTROL" && !exists(
@@ -290,7 +292,8 @@ from (
 cross join string_to_table(shared.types, ' ') as type
 cross join string_to_table(shared.arguments, ' ') as argument;
 
--- One row for each type that owns something of a shared argument, which is given by its name.
+-- One row for each shared argument and resource type that can own it or its elements.
+-- name identifies the argument, such as aws_security_group.ingress.
 create or replace view kl_internal.shared_owners as
 select distinct
     shared.name, shared.owners[no][1] as type, split_part(shared.owners[no][2], ' ', 1) as link,

@@ -1,4 +1,5 @@
--- What the views and the webhook show of some findings of an object, by their IDs:
+-- Format an object's findings of the kinds p_kinds for the views and the webhook. Returns a map
+-- from each finding's ID to these fields:
 --
 --     changes       masked, as in kl.findings
 --     name          the field, without indexes and keys of maps
@@ -34,7 +35,7 @@ begin
 end;
 $$;
 
--- The same for findings that name the same two objects.
+-- kl_internal.shown_findings for findings that have the same before_id and after_id.
 create or replace function kl_internal.show_together(p_findings kl_internal.drift[])
 returns table (id bigint, shown jsonb)
 language plpgsql stable rows 2
@@ -85,7 +86,8 @@ begin
 end;
 $$;
 
--- The findings of one argument that is not shared. p_old, p_new: real and masked attributes.
+-- Format the findings of one argument that is not shared.
+-- p_old, p_new: pairs [unmasked attributes, masked attributes].
 create or replace function kl_internal.show_fields(
     p_findings kl_internal.drift[],
     p_old      jsonb,
@@ -112,7 +114,8 @@ begin
                 when finding.kind = 'tolerated' then '{"tolerated": true}'::jsonb
                 else '{}'
             end), '[]')
-            -- Since the finding was opened, a mask may have made it a part of a larger value.
+            -- Fall back to the whole argument: a value around the field may have been masked since
+            -- the finding was opened, and a masked value is not split into fields.
             from jsonb_array_elements(kl_internal.real_changes(coalesce(
                 part.field -> 'changes',
                 kl_internal.argument_changes(v_argument, p_old, p_new, p_schema)
@@ -146,7 +149,7 @@ declare
     v_any       constant kl_internal.drift := p_findings[1];
     v_entry     constant jsonb := p_shared -> v_any.argument;
     v_schema    constant jsonb := kl_internal.member_schema(p_schema, v_any.argument);
-    -- No plan is made for an argument that the block leaves to its owners.
+    -- Whether no plan shows the drift, because the block leaves the argument to its owners.
     v_is_hidden constant boolean := (
         v_entry ? 'key' and not v_entry ? 'has_defaults' or v_schema @> '{"computed": true}'
     ) and kl_internal.is_unset(
@@ -190,8 +193,8 @@ as $$
     );
 $$;
 
--- The changes of elements of a shared collection, by finding. A key is shown only if the masked
--- element has it, too.
+-- A map from finding ID to the masked changes of its element in a shared collection. The element's
+-- key is shown only if the masked element yields the same key, so that it reveals no secret.
 create or replace function kl_internal.element_changes(
     p_findings kl_internal.drift[],
     p_old      jsonb,
@@ -206,7 +209,8 @@ set plan_cache_mode = force_generic_plan  -- planning would take longer than the
 as $$
 declare
     v_argument constant text := (p_findings[1]).argument;
-    -- The last index of each key on each side, by the side and the key's digest.
+    -- Maps "SIDE DIGEST" to an element's key and index. SIDE is 1 for old and 2 for new, and DIGEST
+    -- is the key's digest. If several elements have the same key, the last one wins.
     v_places   constant jsonb := (
         select jsonb_object_agg(
             side.no || ' ' || kl_internal.text_digest(element.key),
@@ -250,7 +254,8 @@ begin
 end;
 $$;
 
--- The collection may be masked as a whole. Null without an index. Inlined.
+-- The masked element at index p_no, or "(sensitive value)" if the whole collection is masked. Null
+-- if p_no is null. Inlined.
 create or replace function kl_internal.masked_element(p_compared jsonb, p_argument text, p_no text)
 returns jsonb
 language sql immutable

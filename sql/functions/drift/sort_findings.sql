@@ -1,4 +1,5 @@
--- The rule: plans decide what a finding is, and no schema can (about_drift.sql has the table).
+-- The rule: Terraform plans classify ("sort") the findings, because a provider's schema cannot tell
+-- whether an apply would undo a change. about_drift.sql has the table of results.
 --
 -- 1. The first plan starts from the live values. If it would undo the finding, that is "changed".
 -- 2. Otherwise the block may have adopted the live value, or may leave the field alone. A second
@@ -11,8 +12,8 @@
 --     retention = 90   90          30 -> 90     adopted
 --     no retention     90          30           left
 --
--- A finding that is left can be tolerated (tolerated_fields.sql). A deletion and a shared argument
--- never are, so they get only the second plan.
+-- A finding with the verdict "left" can be tolerated (tolerated_fields.sql). A deletion and a
+-- shared argument are never tolerated, so they get only the second plan.
 
 create or replace function kl.sort_findings(p_state text, p_plans jsonb, p_slice text default '')
 returns table (address text, kind text, needs_second_plan boolean)
@@ -33,7 +34,7 @@ begin
     for v_object in
         select object.*
         from kl_internal.objects_to_plan(v_state.id, p_slice) as object
-        -- Another refresh may have read the object since.
+        -- Skip stale plans: another refresh may have read the object since they were made.
         where p_plans -> object.address -> 'reading' = to_jsonb(object.reading)
     loop
         address := v_object.address;
@@ -50,16 +51,21 @@ $$;
 comment on function kl.sort_findings(text, jsonb, text) is
 'Decide from plans whether findings are changed, adopted or tolerated.
 
-p_plans has an entry for some addresses of kl.findings_to_plan. "reading": from that row.
-"from_live", "from_earlier": the attributes that a plan from those values gives, with
-{"(unknown)": true} for an unknown value; null if it removes the object, and for "from_live" also if
-it replaces it. "problem": why a plan cannot be made. "inputs": a digest of all that decides the
-plans, or null. "reads_data": data sources decide them, too. The values are not stored. kind: the
-object''s most serious one, or "settled". needs_second_plan: call again with both plans.
+p_plans maps addresses from kl.findings_to_plan to objects with the following fields. "reading": the
+value from that row. "from_live", "from_earlier": the attributes that Terraform plans when it starts
+from the row''s live or earlier values, with {"(unknown)": true} for an unknown value. Either is
+null if its plan removes the object, and "from_live" also if its plan replaces the object.
+"problem": why a plan cannot be made. "inputs": a digest of the plans'' inputs, or null.
+"reads_data": whether the plans also depend on data sources. The planned values are not stored.
+
+In the result, kind is the most serious kind of the object''s findings, or "settled". If
+needs_second_plan is true, call again with both plans.
 Locks: state row. Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
 
--- Record the verdicts for the findings of one object. p_applied: those that end if they are
--- adopted. p_plans: an entry as for kl.sort_findings. Returns whether it lacks no plan.
+-- Record the verdicts for the findings of one object. Returns false if another plan is needed: a
+-- finding has no verdict, and the client has reported no problem.
+-- p_applied: the findings that an apply has followed. Only these end if they are adopted.
+-- p_plans: the object's entry in the argument of kl.sort_findings.
 create or replace function kl_internal.sort_object(
     p_origin   kl_internal.reading_origin,
     p_findings kl_internal.drift[],
@@ -90,7 +96,7 @@ begin
             else kl_internal.plan_verdict(v_finding, v_values, v_with.schema, v_with.shared)
         end;
         if v_verdict = 'adopted' and v_finding.id = any (p_applied) then
-            perform kl_internal.end_findings(p_origin, array(  -- with the accepted ones before it
+            perform kl_internal.end_findings(p_origin, array(  -- also the part's accepted findings
                 select same.id
                 from kl_internal.watched_findings(v_finding.state_id, v_finding.path) as same
                 where (same.argument, same.field) = (v_finding.argument, v_finding.field)
@@ -117,7 +123,8 @@ begin
 end;
 $$;
 
--- The judged values of the plans that were made, and "earlier", from which the second one starts.
+-- The judged values of the plans "from_live" and "from_earlier", if they were made. The key
+-- "earlier" has the values before the drift, from which the second plan starts.
 create or replace function kl_internal.judged_plans(
     p_findings kl_internal.drift[],
     p_plans    jsonb,
@@ -140,7 +147,7 @@ as $$
     where plan.name = 'earlier' or p_plans ? plan.name;
 $$;
 
--- "undone", "adopted", "left", or null if a plan is missing.
+-- The verdict on one finding: "undone", "adopted", "left", or null if a plan is missing.
 create or replace function kl_internal.plan_verdict(
     p_finding kl_internal.drift,
     p_values  jsonb,
@@ -181,12 +188,12 @@ begin
         when v_is_shared and v_part.is_added and v_part.element is not null
             then kl_internal.has_planned_fields(v_live -> v_argument, v_second -> v_argument)
         when v_is_shared then kl_internal.gives_live_value(v_intended, v_live, v_second, p_schema)
-        -- The block leaves the field as it finds it.
+        -- The second plan keeps the old value, so the block does not set the live one.
         when kl_internal.value_change(
             kl_internal.part_of(p_values -> 'earlier', v_argument, v_part.field, null), v_second,
             p_schema
         ) is distinct from 'changed' then false
-        -- The block sets the collection, and the first plan has found the live one right.
+        -- The block sets the collection, and the first plan has kept its live elements.
         when p_finding.element is not null and v_has_first then true
         else kl_internal.gives_live_value(v_intended, v_live, v_second, p_schema)
     end;
@@ -198,8 +205,8 @@ begin
 end;
 $$;
 
--- A deletion is adopted if the block no longer has that instance. But while Terraform's state has
--- the object, the next refresh would list it anew.
+-- A deletion is adopted if the block no longer has that instance. The verdict stays "undone" while
+-- Terraform's state has the object, because the next refresh would report the deletion again.
 create or replace function kl_internal.deletion_verdict(p_finding kl_internal.drift, p_plans jsonb)
 returns text
 language sql stable
@@ -221,7 +228,8 @@ as $$
     end;
 $$;
 
--- Without a verdict, the finding keeps its kind, and the next refresh tries again.
+-- Store a finding's verdict. If p_verdict is null, the finding keeps its kind. A null plan_inputs
+-- makes the next refresh plan the finding again.
 create or replace function kl_internal.record_verdict(
     p_finding kl_internal.drift,
     p_verdict text,
@@ -239,9 +247,10 @@ as $$
         end,
         plan_problem = case when p_verdict is null then p_plans ->> 'problem' end,
         plan_inputs = case
-            -- It only waits for Terraform's state to lose the object.
+            -- Plan again: the deletion is adopted as soon as the object leaves Terraform's state.
             when finding.kind = 'deleted' and p_plans -> 'from_earlier' = 'null' then null
-            -- A data source can change unseen, and no finding may stay tolerated because of that.
+            -- Plan a tolerated finding again, because the inputs do not cover data sources'
+            -- results.
             when p_verdict = 'left' and finding.is_expected and p_plans -> 'reads_data' = 'true'
                 then null
             when p_verdict is not null then p_plans ->> 'inputs'
@@ -251,7 +260,8 @@ as $$
     where finding.state_id = p_finding.state_id and finding.id = p_finding.id;
 $$;
 
--- The kind of a finding, from that of its change and from its verdict. Inlined.
+-- A finding's kind: p_kind, except that "changed" becomes "tolerated" if the plan leaves the change
+-- and it is expected (tolerated_fields.sql). Inlined.
 create or replace function kl_internal.sorted_kind(
     p_kind        text,
     p_verdict     text,
@@ -266,8 +276,9 @@ as $$
     end;
 $$;
 
--- A finding as it is compared with a plan. An element is known by its content, of which a plan may
--- have only a part. So its whole collection is compared, unless that is shared and has keys.
+-- Widen a finding to the part that can be compared with a plan. An element is identified by its
+-- content, which a plan may know only in part. So its whole collection is compared, unless that is
+-- a shared collection, whose elements have keys. p_is_whole: compare the whole argument.
 create or replace function kl_internal.planned_part(
     p_finding  kl_internal.drift,
     p_shared   jsonb,
@@ -289,7 +300,7 @@ begin
 end;
 $$;
 
--- Whether a planned or written value has all that the live one has instead of the intended one.
+-- Whether p_given keeps every change from p_intended to p_live, and differs from p_intended.
 create or replace function kl_internal.gives_live_value(
     p_intended jsonb,
     p_live     jsonb,
@@ -304,8 +315,8 @@ as $$
         and kl_internal.value_change(p_intended, p_given, p_schema) is not distinct from 'changed';
 $$;
 
--- Whether a plan has an element of a shared collection, given as {key: element}. The provider may
--- fill in the fields that the block leaves out.
+-- Whether a plan has a live element of a shared collection. Both are given as {key: element}. Only
+-- the fields that the plan knows must match, because the provider may fill in the others.
 create or replace function kl_internal.has_planned_fields(p_live jsonb, p_planned jsonb)
 returns boolean
 language sql immutable

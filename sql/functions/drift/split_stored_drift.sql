@@ -64,8 +64,8 @@ begin
 end;
 $$;
 
--- In 0.10, a finding was a whole argument. The installer divides those into fields, once. They stay
--- announced.
+-- In release 0.10, a finding covered a whole argument. The installer splits those findings into
+-- fields, once. The new rows inherit is_announced, so the webhook does not repeat them.
 create or replace function kl_internal.split_stored_arguments()
 returns void
 language plpgsql volatile
@@ -117,9 +117,9 @@ begin
 end;
 $$;
 
--- Whether an acceptance from an earlier release is about the object as it now is. An added element
--- is covered until a refresh finds it gone. The state may have the value before the drift only if
--- an import has put it back.
+-- Whether a finding that was accepted in an earlier release still applies to the current object. An
+-- added element stays accepted until a refresh finds it gone. On a mirror, the state may also have
+-- the value before the drift, because an import restores that value.
 create or replace function kl_internal.still_holds(p_accepted kl_internal.drift)
 returns boolean
 language sql stable

@@ -1,6 +1,7 @@
--- The rule: a plan says whether Terraform will repair a change, and not whether it is harmless. So
--- a finding is tolerated only if the plan leaves it, and it is expected: this table and the ignore
--- rules together cover all that differs.
+-- The rule: a plan shows whether Terraform will undo a change, but not whether the change is
+-- harmless. So a finding is tolerated only if the plan leaves the change in place, and the change
+-- is expected. "Expected" means that this view and the ignore rules together cover every
+-- difference.
 --
 -- A field belongs here if its service changes it by design, or if it only repeats another argument.
 -- One that can be the only sign of a change, such as an etag, does not.
@@ -63,9 +64,9 @@ from (values
 ) as known (types, field, reason);
 
 comment on view kl.tolerated_fields is
-'One row for each field whose change does not count as drift if a plan leaves it.
+'One row for each field whose change does not count as drift if a plan would not undo it.
 
-field is written as in an ignore rule. To set other fields aside, use kl.ignore_drift.';
+field is written as in an ignore rule. To ignore changes of other fields, use kl.ignore_drift.';
 
 -- Whether two values of a part differ only in tolerated fields of the type, and in ignored ones.
 create or replace function kl_internal.is_expected(

@@ -1,8 +1,10 @@
--- A finding names objects, but a failed refresh writes no version that could have them. So such an
--- object is opened and closed at version 0. It belongs to no version and to no history, but it is
--- masked, scrubbed and pruned like any other. Having no Terraform version, it counts as unmarked.
+-- A finding refers to rows of kl_internal.objects, but a failed refresh writes no version that
+-- could contain them. So they are kept as "unstored" objects, whose opened_no and closed_no are 0.
+-- Such an object belongs to no version and to no history, but it is masked, scrubbed and pruned
+-- like any other. It has no Terraform version, so masking assumes that its sensitive marks are
+-- missing.
 
--- Keep the staged objects in this way. Returns their IDs.
+-- Turn the staged objects into unstored objects. Returns their IDs.
 create or replace function kl_internal.keep_staged_unstored(p_state_id uuid)
 returns bigint[]
 language plpgsql volatile
@@ -39,7 +41,8 @@ begin
 end;
 $$;
 
--- Keep the body of another state's object in this way, with the address of p_as. Returns its ID.
+-- Copy another state's object as an unstored object with the state and address of p_as. Returns the
+-- copy's ID.
 create or replace function kl_internal.copy_unstored(
     p_from_id uuid,
     p_id      bigint,
@@ -64,7 +67,7 @@ as $$
     returning copy.id;
 $$;
 
--- Delete those that no finding names any more.
+-- Delete the unstored objects that no finding refers to any more.
 create or replace function kl_internal.forget_unstored(p_state_id uuid)
 returns void
 language sql volatile

@@ -1,6 +1,7 @@
--- The rule: an index or an element names the same thing only while its list keeps its shape. If a
--- read or a write changes that, the findings in the list become one for the whole list. It starts
--- from the oldest of them, so it lasts until all of their drift is gone.
+-- The rule: a finding inside a list is identified by an index or by an element's content. If a
+-- reading or a write changes the list so that this becomes ambiguous, its findings are merged into
+-- one for the whole list. That finding keeps the oldest one's before_id, so it lasts until all of
+-- their drift is gone.
 --
 -- Example, for a set whose stored value is [a]:
 --
@@ -9,7 +10,7 @@
 --     [a, c]          [a] -> [a, c], because c may be an edit of b
 --     [a]             none
 
--- Prepare the findings at a path for its next object, p_id.
+-- Merge the findings at p_path where needed, before they are compared with the new object p_id.
 create or replace function kl_internal.widen_findings(p_state_id uuid, p_path text, p_id bigint)
 returns void
 language plpgsql volatile
@@ -61,8 +62,8 @@ begin
 end;
 $$;
 
--- The fields of the lists in which the object p_id has made some findings uncertain. Those have the
--- same argument and the same after_id.
+-- The field paths of the lists that have changed so much in the object p_id that their findings
+-- must be merged. All of p_findings must have the same argument and the same after_id.
 create or replace function kl_internal.reshaped_lists(p_findings kl_internal.drift[], p_id bigint)
 returns setof uuid[]
 language plpgsql stable rows 1
@@ -79,7 +80,7 @@ begin
         return;
     end if;
     v_with := kl_internal.comparison_for(v_any.state_id, p_id, v_any.address);
-    if v_with.shared ? v_any.argument then  -- its elements have keys
+    if v_with.shared ? v_any.argument then  -- keys identify its elements in any order
         return;
     end if;
     return query
