@@ -1,8 +1,10 @@
--- Which strings of a sensitive value grant access. A secret store also holds account IDs and image
--- tags, and a URL has a host. A search for those would mask half of a plan.
+-- Find the credentials in a sensitive value: the strings that grant access, such as passwords and
+-- tokens. A sensitive value may also hold account IDs, image tags or the host of a URL. If a review
+-- masked every copy of those, it would hide half of the plan.
 
--- What a configuration may hash or copy: each secret, and its fields at any depth. Each element of
--- p_secrets has the form {"name": value}.
+-- The strings and numbers in some secrets, at any depth, as text. A configuration may copy or hash
+-- any of them. Each element of p_secrets has the form {"name": value}. is_field is true for a named
+-- part of a secret, such as the password in a URL.
 create or replace function kl_internal.secret_texts(p_secrets jsonb[])
 returns table (name text, text text, is_field boolean)
 language sql stable
@@ -25,8 +27,8 @@ as $$
         and field.value #>> '{}' <> all (kl_internal.placeholders() || '{""}');
 $$;
 
--- The members of a document, the text in base64, or the credentials in a URL, a connection string
--- or a file.
+-- Split a secret into its direct parts: the fields or elements of a JSON document, the decoded text
+-- of a base64 string, or the credentials in a URL, a connection string or a file's contents.
 create or replace function kl_internal.fields_of_secret(p_value jsonb)
 returns table (name text, value jsonb)
 language plpgsql stable
@@ -35,7 +37,7 @@ as $$
 declare
     v_in_url   constant text := '://[^:/\s]*:([^@/\s]+)@';
     v_text     constant text := p_value #>> '{}';
-    -- A large document has too many fields to hash each.
+    -- A JSON string over 16 kB is not parsed, because hashing all its fields would take too long.
     v_document constant jsonb := case
         when octet_length(v_text) <= 16384 then kl_internal.decoded(p_value)
         else p_value
@@ -60,17 +62,19 @@ begin
 end;
 $$;
 
--- Whether both the name and the text of a masked string suggest a secret.
+-- Whether a masked string is a credential. Either its format shows that (announced_secrets.sql), or
+-- both its name and its text suggest a secret.
 create or replace function kl_internal.is_credential(p_name text, p_text text)
 returns boolean
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    -- A word such as "wordpress" is also the name of an image. The others say where a secret is.
+    -- These values are not credentials: a lower-case word such as "wordpress", which may also name
+    -- an image; and an ARN, a path or a ${...} expression, which only refers to a secret.
     v_plain_value constant text := '^[a-z]+$|^arn:|^[a-z-]+(/[a-z_-]+\d?)+$|^\$\{';
     v_level       constant integer := kl_internal.secrecy(p_name, null);
-    -- This includes identifiers such as token_uri and site_key, if they look like a token.
+    -- Names such as token_uri and site_key pass too, but their value must look like a token.
     v_is_named    constant boolean := v_level >= kl_internal.level('possible')
         or lower(p_name) ~ kl_internal.name_ending('mention')
         or lower(p_name) ~ kl_internal.name_ending('key');
@@ -86,7 +90,8 @@ begin
     elsif p_text ~ '^[[{]"|\s' then
         return false;
     end if;
-    -- Unlike a name, a token mixes both cases with digits, or has a long run with a digit.
+    -- A token differs from a name in that it mixes upper case, lower case and digits, or has a long
+    -- alphanumeric sequence that includes a digit.
     return (p_text ~ '[a-z]' and p_text ~ '[A-Z]' and p_text ~ '\d')
         or (length(p_text) >= 16 and p_text ~ '(?=[A-Za-z]*\d)[A-Za-z0-9]{12}' and (
             p_text !~ '^[a-z0-9-]+(\.[a-z0-9-]+)*\.[a-z]{2,8}($|[:/])'  -- a host or an image

@@ -1,14 +1,22 @@
--- The secrets that a review searches for (traces.sql).
+-- Collect the secrets whose copies and checksums a review must mask. traces.sql does the search.
 --
--- Terraform does not mark the copy of an upstream output, nor that of a secret which comes from an
--- unmarked variable or a file, and which only a provider marks:
+-- Terraform's sensitive marks miss two kinds of copies: those of an upstream state's output, and
+-- those of a secret from an unmarked variable or a file. In the second case, only the attribute
+-- that the provider calls sensitive is masked:
 --
 --     password = var.login            (masked)
---     triggers = sha256(var.login)    (would confirm a guess)
+--     triggers = sha256(var.login)    (visible, so a reader could test guesses of the password)
 
--- The traces for a plan. p_masked is from kl.mask_plans, and p_variables from secret_variables.
--- Only the strong ones count everywhere. The others are for old values that may copy any field
--- of a secret: one that the plan has read, or one that it masks.
+-- The traces (search strings, see traces.sql) of the secrets that a plan may contain. p_masked is
+-- the result of kl.mask_plans, and p_variables the result of secret_variables.
+--
+-- - strong: checksums of all known secrets, and copies of credentials. They do not match by chance,
+--   so a match masks any old or new value.
+-- - read: all traces of the secrets that the plan reads, such as upstream outputs and variables.
+-- - masked: all traces of the values that are masked in the plan itself.
+--
+-- The last two include harmless fields of a secret, such as a host. So mask_changes applies them
+-- only to old values that may have been derived from a secret.
 create or replace function kl_internal.traces_of_plan(
     p_state_id  uuid,
     p_plan      jsonb,
@@ -45,8 +53,9 @@ as $$
         kl_internal.traces_of(array(table own), p_least => 1);
 $$;
 
--- The root variables that are secrets. The client sends those that are named like one. But a value
--- may only say where its secret is, as an ARN does. A job that lacks a secret has an empty value.
+-- The root variables that hold secrets. The client sends every variable that is named like a
+-- secret. This drops those whose strings are all settings or references to a secret, such as an
+-- ARN. An empty variable stays, because a CI job without access to a secret passes an empty value.
 create or replace function kl_internal.secret_variables(p_variables jsonb)
 returns jsonb
 language sql stable
@@ -62,9 +71,10 @@ as $$
     ) is not true;
 $$;
 
--- The masked values of the stored resources, which a scoped plan may lack. A slice gets only its
--- own: a mask would confirm its guess of another slice's secret. After a failed rotation, other
--- objects still have the old secret, so the last 20 versions count.
+-- The masked values of a state's stored resources, each as {"name": value}. A scoped plan may not
+-- include these resources. A slice gets only its own secrets: otherwise its user could plan a guess
+-- of another slice's secret, and see whether it is masked. The last 20 versions are read, because
+-- other objects still hold the old secret after a failed rotation.
 create or replace function kl_internal.stored_secrets(p_state_id uuid, p_slice text)
 returns setof jsonb
 language sql stable strict
@@ -75,7 +85,9 @@ as $$
         from kl_internal.blocks as block
         where block.state_id = p_state_id and block.mode = 'managed'
     ),
-    -- Parse no other objects. Terraform before 1.8 stores no marks of a schema.
+    -- The blocks that may have secrets, so that only their objects are parsed. The type is checked
+    -- too, because Terraform before 1.8 does not store the marks that come from a provider's
+    -- schema.
     marked as materialized (
         select block.config_path, (
             select max(version.version_no) - 20
@@ -103,7 +115,8 @@ as $$
     where instance.path <@ (select (kl_internal.find_slice(p_state_id, p_slice)).writes);
 $$;
 
--- The largest masked values below a field, each with its nearest name other than "value".
+-- The outermost parts of p_clear that are masked in p_shown, each as {"name": value}. The name is
+-- the nearest enclosing key other than "value", or else p_name.
 create or replace function kl_internal.named_secrets(p_name text, p_clear jsonb, p_shown jsonb)
 returns setof jsonb
 language plpgsql stable strict

@@ -1,5 +1,6 @@
--- Steps 2 to 5 of plan_values.sql. This returns each object of a plan with its masked old and new
--- values. p_masked is from kl.mask_plans, and the traces are from traces_of_plan.
+-- Steps 2 to 4 of plan_values.sql. Returns each object of a plan with its masked old and new
+-- values. p_masked is the result of kl.mask_plans. p_strong, p_read and p_own are the results
+-- strong, read and masked of traces_of_plan.
 create or replace function kl_internal.mask_changes(
     p_plan   jsonb,
     p_masked jsonb,
@@ -20,7 +21,7 @@ as $$
             kl_internal.mask_other_parts(
                 change.new, coalesce(nullif(change.object -> 'shown_after', 'null'), 'true')
             ) as new,
-            -- Its earlier configuration may have read a secret.
+            -- was_exposed: the object's earlier configuration may have read a secret.
             change.object @> '{"had_upstream": true}' and p_read <> '{}' as was_exposed,
             change.old <> change.object -> 'before' or change.object -> 'shown_before' <> 'null'
                 as has_secret
@@ -30,8 +31,9 @@ as $$
         select
             row_number() over () as no, change.no as change_no, side.is_new, attribute.key as name,
             attribute.value, change.was_exposed,
-            -- A provider may have computed an old value from a secret of the same object, as a
-            -- checksum or in the response of an API. Such an attribute has no known new value.
+            -- is_computed: the provider may have derived this old value from a secret of the same
+            -- object, as with a checksum or an API response. That is assumed if the attribute's new
+            -- value is null or unknown.
             not side.is_new and change.has_secret
                 and coalesce(change.object -> 'after' ->> attribute.key, '(known after apply)')
                     = '(known after apply)' as is_computed
@@ -55,7 +57,8 @@ as $$
     hidden (change_no, is_new, name) as materialized (
         select found.change_no, found.is_new, found.name from found where found.is_certain
         union
-        -- A field that the new value shows, too, is no secret.
+        -- Mask an old value that contains part of a secret that the plan reads, unless the new
+        -- value shows the same part. In that case the part is not secret.
         select found.change_no, false, found.name
         from found
         where found.is_read
@@ -88,7 +91,8 @@ as $$
     left join masks as mask on mask.change_no = change.no;
 $$;
 
--- Step 2. p_shown is true for a whole value, or names some fields, as in {"spec": {"image": true}}.
+-- Step 2. Mask every part of p_value that p_shown does not list. p_shown is true to show the whole
+-- value, or lists the fields to show, as in {"spec": {"image": true}}.
 create or replace function kl_internal.mask_other_parts(p_value jsonb, p_shown jsonb)
 returns jsonb
 language plpgsql immutable
@@ -110,7 +114,8 @@ begin
 end;
 $$;
 
--- Step 5. Two masks look alike, so the new one says if the value behind it changes.
+-- Step 5. A reviewer cannot compare two masked values, so label one that changes as "(new sensitive
+-- value)". p_shown is the masked new value; p_before and p_after are unmasked.
 create or replace function kl_internal.label_masks(p_shown jsonb, p_before jsonb, p_after jsonb)
 returns jsonb
 language plpgsql immutable

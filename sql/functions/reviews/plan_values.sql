@@ -1,23 +1,24 @@
 -- The values of a plan, as a reviewer sees them. Each object passes through these steps:
 --
--- 1. Mask it as for a policy (mask_plans.sql).
+-- 1. Apply the same masks as for a policy check (mask_plans.sql).
 -- 2. Mask the attributes that may depend on a secret. Only the client has the configuration, so it
---    names the other parts in shown_before and shown_after. Null stands for all.
--- 3. Mask the attributes that contain a known secret (traces.sql). An old value has no
---    configuration any more, so only this search can tell.
--- 4. Mask the old values that cannot be searched.
--- 5. Label the masked values that change, and keep only the attributes that a reviewer needs.
--- 6. For a review file, add digests of the masked values (value_digests.sql). For its apply,
---    compare the real values with the reviewed ones (unreviewed_values.sql).
+--    lists the parts that are safe to show in shown_before and shown_after. Null means all parts.
+-- 3. Mask the attributes that contain a known secret (traces.sql). The configuration that produced
+--    an old value is gone, so only this search can find a secret there.
+-- 4. Mask the old values that may hold a secret but cannot be searched, such as compressed ones.
+-- 5. Label the masked values that change, and drop the attributes that an update leaves unchanged.
+-- 6. When kl writes a review file, add digests of the masked values (value_digests.sql). When it
+--    applies one, compare the unmasked values with the reviewed ones (unreviewed_values.sql).
 --
--- mask_changes.sql has steps 2 to 5. A mask never frees a value, so it can be coarse.
--- An unknown value arrives as the string "(known after apply)".
+-- mask_changes.sql has steps 2 to 5. Masking only hides a value from the reviewer. The apply still
+-- checks it, so masking too much is safe.
+-- The client sends an unknown value as the string "(known after apply)".
 create or replace function kl.plan_values(p_plan text)
 returns text
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 set jit = off
-set enable_memoize = off  -- it would hash each document, and none repeats
+set enable_memoize = off  -- Memoize would hash each document, although none repeats
 as $$
 declare
     v_plan      jsonb;
@@ -55,7 +56,8 @@ begin
             v_plan, v_masked, v_traces.strong, v_traces.read, v_traces.masked
         ) as change
         union all
-        -- A client that sends no review_id expects only objects.
+        -- One more entry names the variables and outputs that hold secrets. It is omitted for a
+        -- client that sends no review_id, because that client expects only objects.
         select null, null, json_build_object('secrets', json_build_object(
             'variables', array(select jsonb_object_keys(v_variables)),
             'outputs', array(
@@ -84,7 +86,7 @@ comment on function kl.plan_values(text) is
 
 Nothing is stored. Raises: KL001, KL101, KL102, KL206, KL310.';
 
--- Each object of a plan, with its values from kl.mask_plans. Inlined.
+-- Each object of a plan, joined to its masked old and new values from kl.mask_plans. Inlined.
 create or replace function kl_internal.masked_changes(p_plan jsonb, p_masked jsonb)
 returns table (object jsonb, old jsonb, new jsonb)
 language sql stable
@@ -97,7 +99,8 @@ as $$
         and concat(masked.deposed_key) = concat(clear.value ->> 'deposed_key');
 $$;
 
--- One object of the result. p_old and p_new are from mask_changes. p_key is null without a review.
+-- Steps 5 and 6: build one object's entry in the result of kl.plan_values. p_old and p_new are the
+-- masked values from mask_changes. p_key is the review's key, or null without a review file.
 create or replace function kl_internal.review_change(
     p_object jsonb,
     p_old    jsonb,
@@ -113,7 +116,8 @@ declare
     v_before     constant jsonb := nullif(p_object -> 'before', 'null');
     v_after      constant jsonb := nullif(p_object -> 'after', 'null');
     v_key        constant bytea := kl_internal.keyed_hash(p_key, p_object ->> 'address');
-    -- Nothing of the old object carries over to a new one, and an import chooses an ID.
+    -- The old attributes that can count as unchanged. A created or replaced object has none. The id
+    -- of an import is excluded, because the configuration chooses it and it needs a review.
     v_carried    constant jsonb := case
         when p_object -> 'actions' ? 'create' then null
         when p_object @> '{"is_import": true}' then v_before - 'id'
@@ -129,7 +133,8 @@ declare
     v_digests    jsonb := '{}';
     v_unreviewed jsonb := '[]';
 begin
-    -- An attribute that a replacement repeats must not look changed.
+    -- If a replacement keeps an attribute's value, mask both sides alike, so that the attribute
+    -- does not look changed.
     select v_old || coalesce(jsonb_object_agg(attribute.key, attribute.value), '{}') into v_old
     from jsonb_each(v_new) as attribute
     where v_before -> attribute.key = v_after -> attribute.key;
@@ -148,7 +153,8 @@ begin
 end;
 $$;
 
--- Step 1. The stored marks that the plan does not repeat, if list indexes are ignored.
+-- For step 1: the stored sensitive paths that the plan does not mark itself. The comparison ignores
+-- list indexes, so a planned mark on one element replaces a stored mark on all elements.
 create or replace function kl_internal.other_marks(p_stored jsonb, p_planned jsonb)
 returns jsonb
 language sql immutable

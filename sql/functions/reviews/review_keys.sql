@@ -1,6 +1,7 @@
--- A review file must detect edits to a root module's files. A plain digest would confirm a guess of
--- any secret in those files, and kl cannot tell which of their values are secret. So it uses a key
--- that the review file lacks. Only a caller who may read the state's secrets gets that key.
+-- A review file has digests of a root module's files, so that the apply can detect edits. With a
+-- plain digest, anyone could test guesses of a secret in those files, and kl cannot tell which
+-- values are secret. So the digests are HMACs, whose key is not in the review file. Only a caller
+-- who may read the state's secrets gets that key.
 --
 -- Each review has its own keys, so a revoked token's holder has none for later reviews.
 create or replace function kl.review_keys(

@@ -29,14 +29,15 @@ begin
         where output.value -> 'sensitive' = 'true'
             or output.key = any (v_traced)
             or (v_read <> '{}' and kl_internal.is_unsearchable(output.value -> 'value'))
-            -- A region beside a password is in every ARN, so only its exact copy counts.
+            -- Any other field of an upstream secret counts only if a value equals it. A substring
+            -- search for a region that is stored beside a password would match every ARN.
             or kl_internal.has_any(output.value -> 'value', jsonb_build_object('values', v_strings))
         union
         select marked.name
         from kl_internal.sensitive_marks as mark
         cross join split_part(kl_internal.path_address(mark.config_path), '.', 2) as marked (name)
         where mark.state_id = v_state.id and mark.config_path ^@ E'output\x02'
-            -- A caller with access to one slice must not learn the other names.
+            -- A caller with access to one slice must not learn the output names of other slices.
             and (p_slice = '' or v_outputs ? marked.name)
         order by 1
     );
@@ -50,7 +51,8 @@ kl plan -values masks the attributes that depend on them. The permission outputs
 Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL205, KL206.';
 
 -- The sensitive outputs that a state may ever have read, each as {"name": value}. Indirect reads
--- count, because a root in between may no longer have the output that passed a secret on.
+-- count too: if A reads B and B reads C, then B may have passed on a secret of C in an output that
+-- no longer exists.
 create or replace function kl_internal.secrets_read_by(p_state_id uuid)
 returns setof jsonb
 language sql stable
@@ -63,7 +65,8 @@ as $$
         from chain
         join kl_internal.readers as reader on reader.reader_id = chain.state_id
     ),
-    -- Another backend does not tell which outputs are sensitive, so their names must.
+    -- The outputs read from states on other backends. Their sensitivity is not recorded, so
+    -- is_credential decides by name and value.
     foreign_outputs (outputs) as (
         select distinct parsed.body #> '{attributes,outputs,value}'
         from (
@@ -94,6 +97,7 @@ as $$
         ))
     ) as output
     where (reader.outputs is null or reader.outputs && array['*', output.name])
-        -- Modules mark the user of a database, who is often named after the product.
+        -- Skip plain user names. Modules mark a database's user as sensitive, but it is often named
+        -- after the product, and would match many harmless values.
         and not (output.name ~ 'user(_?name)?$' and output.value::text ~ '^"[\w-]+"$');
 $$;

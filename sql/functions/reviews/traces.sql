@@ -1,10 +1,11 @@
--- The one search of a review: whether a value contains a whole known secret (known_secrets.sql).
+-- Search the values of a plan for known secrets (known_secrets.sql).
 --
--- A *trace* is a form that Terraform's functions give to a secret: a copy, base64 or a checksum.
--- Values and traces are first reduced to their letters and digits. So neither the escapes of JSON
--- and URLs, nor the indentation of YAML, nor a change of case hides a copy.
+-- A *trace* is a search string for one form in which Terraform's functions can pass on a whole
+-- secret: a plain copy, base64 or a checksum. Values and traces are first reduced to lower-case
+-- letters and digits. So JSON and URL escapes, YAML indentation or a change of case cannot hide a
+-- copy.
 
--- The traces that each value has, with that value's position in p_values.
+-- One row for each trace that occurs in a value. no is the value's position in p_values, from 1.
 create or replace function kl_internal.find_traces(p_values jsonb[], p_traces text[])
 returns table (no bigint, trace text)
 language sql stable
@@ -18,7 +19,8 @@ as $$
             and jsonb_typeof(given.value) not in ('null', 'boolean')
             and given.value #>> '{}' <> all (kl_internal.placeholders())
     )
-    -- Hashing the 8 characters at each position takes the same time for any number of traces.
+    -- A hash join on the 8 characters at each position of a value takes the same time for any
+    -- number of traces. The second branch of the union handles shorter traces and quoted ones.
     select text.no, trace.text
     from (
         select
@@ -38,11 +40,12 @@ as $$
     where length(trace.text) < 8 or trace.text ^@ '"';
 $$;
 
--- The traces of some secrets, as secret_texts takes them, that have at least a strength:
+-- The traces of some secrets, each given as {"name": value}. p_least is the minimum strength, which
+-- says how unlikely an accidental match is:
 --
---   3  a checksum, or the copy of a credential. No value has it by chance.
---   2  the copy of a whole secret, or of a field that is named or looks like one.
---   1  the copy of another long field, such as a host beside a password.
+--   3  a checksum, or a copy of a credential. No value contains these by chance.
+--   2  a copy of a whole secret, or of a field whose name or value suggests a secret.
+--   1  a copy of any other field of 8 or more characters, such as a host beside a password.
 create or replace function kl_internal.traces_of(p_secrets jsonb[], p_least integer)
 returns text[]
 language sql stable
@@ -54,7 +57,7 @@ as $$
     select array(
         select kl_internal.checksum_traces(array(select secret.text from secrets as secret))
         union all
-        select kl_internal.copy_traces(left(secret.text, 1000))  -- that is enough to recognize it
+        select kl_internal.copy_traces(left(secret.text, 1000))  -- a prefix identifies the secret
         from secrets as secret
         where (p_least <= 1 and length(secret.text) >= 8)
             or (p_least <= 2 and not secret.is_field)
@@ -67,8 +70,9 @@ as $$
     );
 $$;
 
--- The traces of a secret's copies: as it is, and in base64 at each of the three alignments. A
--- secret with hardly any letters counts only as a whole string.
+-- The traces of a secret's copies: plain, and in base64 at each of the three possible byte offsets.
+-- A secret with fewer than 4 letters and digits keeps its JSON quotes, so that its plain trace
+-- matches only a whole string.
 create or replace function kl_internal.copy_traces(p_secret text)
 returns setof text
 language plpgsql stable
@@ -80,7 +84,8 @@ declare
     v_length  integer;
 begin
     return next case when length(v_letters) >= 4 then v_letters else to_json(p_secret)::text end;
-    -- Once it is escaped, a secret's own % or backslash no longer looks like an escape.
+    -- letters_and_digits drops the %41 in a secret as an escape. But a URL-encoded copy has %2541,
+    -- of which 41 remains. So add a trace that keeps the characters after a % or a backslash.
     if length(v_letters) >= 4 and p_secret ~ '[%\\]' then
         return next kl_internal.letters_and_digits(to_json(translate(p_secret, '%\', '  '))::text);
     end if;
@@ -126,7 +131,8 @@ begin
 end;
 $$;
 
--- The part of a JSON text that neither a change of case nor the escapes of JSON and URLs alter.
+-- Reduce a JSON text to lower-case letters and digits, without JSON and URL escapes. For example,
+-- both "Ab c" and "ab%20c" become abc.
 create or replace function kl_internal.letters_and_digits(p_text text)
 returns text
 language sql immutable
@@ -136,8 +142,9 @@ as $$
     )) collate "default";
 $$;
 
--- Whether a value has a result of base64gzip or bcrypt, which cannot be searched. The last three
--- patterns are the first one in base64, as in a cloud-init file.
+-- Whether a value contains a result of base64gzip (H4sI) or bcrypt ($2a$), in which no secret can
+-- be found. The last three patterns match base64gzip output that was base64-encoded again, as in a
+-- cloud-init file.
 create or replace function kl_internal.is_unsearchable(p_value jsonb)
 returns boolean
 language sql immutable

@@ -31,12 +31,13 @@ end;
 $$;
 
 comment on function kl.unreviewed_changes(jsonb, jsonb) is
-'Return the positions, from 0, of the planned changes that go beyond the reviewed ones.
+'Return the positions, from 0, of the planned changes that no reviewed change allows.
 
 Both arguments have the form of a root module''s "changes" in a review file. It needs state:read,
 and stores nothing. Raises: KL001, KL101, KL102.';
 
--- A reviewed action covers one invocation, so those of each address are numbered. Inlined.
+-- The changes with their positions, from 0. The invocations of each Terraform action are numbered
+-- too, because one reviewed invocation allows only one planned invocation. Inlined.
 create or replace function kl_internal.numbered_changes(p_changes jsonb)
 returns table (no integer, address text, invocation bigint, change jsonb)
 language sql immutable
@@ -49,9 +50,9 @@ as $$
     from jsonb_array_elements(p_changes) with ordinality as given (change, no);
 $$;
 
--- Whether a reviewed change allows a planned change at the same address. It allows itself, a
--- smaller change, and the remainder after an apply that failed halfway. So a failed apply can be
--- repeated with the same review.
+-- Whether a reviewed change allows a planned change at the same address. It allows the same change,
+-- a smaller one (such as an update instead of a replacement), and the steps that remain after a
+-- partial apply. So a failed apply can be retried with the same review.
 create or replace function kl_internal.covers_change(p_reviewed jsonb, p_planned jsonb)
 returns boolean
 language plpgsql immutable
@@ -80,7 +81,8 @@ begin
     elsif v_reviewed @> '["forget", "create"]' then  -- a replacement with destroy = false
         return v_planned in ('["update"]', '["create"]');
     elsif v_reviewed = any (v_replacements) then
-        -- Creating first is always allowed. Destroying first must have been reviewed as such.
+        -- A replacement may always create the new object first. It may destroy the old one first
+        -- only if the review showed that order.
         return v_planned in ('["update"]', '["create"]', '["create", "delete"]');
     end if;
     -- A creation that has failed leaves a tainted object, which the next plan replaces.

@@ -1,16 +1,21 @@
--- How a review binds values. Each new value must be the one that the apply plans: a shown one by
--- itself, and a masked one by its digest (value_digests.sql). These stay free:
+-- Check that an apply plans the new values that were reviewed. A visible value is compared
+-- directly, and a masked value by its digest (value_digests.sql). These values may differ from the
+-- review:
 --
--- - Unknown values, whose inputs the client binds, and the unbound attributes of .kl.toml.
--- - Values that the apply leaves as they are. The cloud may have changed them, as with
---   ignore_changes, or an earlier attempt has applied them, and the provider has normalized them.
---   But a value is not free to stay at the old one that the review showed it leaving.
+-- - Values that were unknown in the review. The client checks their inputs instead.
+-- - The attributes that unbound_attributes lists in .kl.toml.
+-- - Values that the apply does not change. They may have changed in the cloud, as with
+--   ignore_changes, or the provider may have normalized them in an earlier attempt to apply. But if
+--   the review showed "v1" -> "v2", the value may not stay "v1".
 --
--- The comparison uses the real planned values, and reports the masked ones.
+-- The comparison uses the unmasked planned values, but the result has only their masked forms.
 
--- The differences of one object: [{"path": "tags.Team", "reviewed": ..., "planned": ...}], or
--- [{"path": "password", "is_masked": true}] for another digest. p_reviewed has the review's values
--- of the object, and the list unbound. Files before version 4 have no digests.
+-- The differences between one object's review and its plan, as a JSON array. An element is {"path":
+-- "tags.Team", "reviewed": ..., "planned": ...}, or {"path": "password", "is_masked": true} if a
+-- digest differs.
+-- p_reviewed has the object's values from the review file, and unbound_attributes under the key
+-- "unbound". Review files before format version 4 have no digests. p_before and p_after are the
+-- plan's unmasked values, and p_shown is p_after with masks.
 create or replace function kl_internal.unreviewed_values(
     p_type     text,
     p_reviewed jsonb,
@@ -49,7 +54,9 @@ begin
                 continue;
             end if;
         end if;
-        -- The same for a shown old value, or a new object that an earlier attempt has created.
+        -- Skip a masked attribute that the apply does not change, unless it still has the review's
+        -- old value. This covers the cases without an old digest: the old value was visible, or the
+        -- object was new and an earlier attempt has created it.
         continue when v_planned = p_before -> v_name and p_reviewed -> 'digests' ? v_name
             and not (p_reviewed -> 'before' ? v_name and v_old = v_planned);
 
@@ -66,7 +73,8 @@ begin
 end;
 $$;
 
--- The entries that apply to a type, without that type. A tag or a label includes its copies.
+-- The entries of unbound_attributes as attribute paths, with the prefix p_type removed. A path in
+-- tags or labels also covers the provider's copies, so tags.Team adds tags_all.Team.
 create or replace function kl_internal.unbound_paths(p_type text, p_entries jsonb)
 returns text[]
 language sql immutable
@@ -88,7 +96,9 @@ as $$
     ]) as form (path);
 $$;
 
--- The differences at and below a path, which has no list indexes. SQL null is an absent key.
+-- The differences at and below p_path, a dotted path without list indexes. p_reviewed_old and
+-- p_reviewed are the review's old and new values there, and p_before and p_after are the plan's.
+-- SQL null means that the key is absent.
 create or replace function kl_internal.unreviewed_below(
     p_path         text,
     p_unbound      text[],
@@ -104,15 +114,16 @@ set search_path = pg_catalog, pg_temp
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
 declare
-    v_empty      constant jsonb[] := array['null', '""', '[]', '{}'];  -- providers mix these
+    v_empty      constant jsonb[] := array['null', '""', '[]', '{}'];  -- the same to providers
     v_kind       constant text := jsonb_typeof(p_reviewed);
     v_is_kept    constant boolean := p_after = p_before;
     v_may_be_old constant boolean := p_before = p_reviewed_old
         or strpos(p_reviewed_old::text, '(sensitive value)') > 0;
-    -- Many providers store an unset argument as false or 0.
+    -- Whether the review requires the current value to change. A change from false or 0 to null is
+    -- not required, because many providers store an unset argument as false or 0.
     v_must_leave constant boolean := v_may_be_old
         and (p_reviewed is distinct from 'null' or p_before not in ('false', '0'));
-    -- The differences between their parts. It stays null if the two values have different shapes.
+    -- The differences inside p_reviewed and p_after. Null if they cannot be compared part by part.
     v_inner      jsonb[];
 begin
     if p_after = p_reviewed
@@ -120,7 +131,8 @@ begin
         or p_path = any (p_unbound)
         or (p_after = any (v_empty) and p_reviewed = any (v_empty))
         or (v_is_kept and v_must_leave is not true)
-        -- A preview's unknown output has no type, so it converts no other element of its map.
+        -- Accept "1" for a reviewed 1. Terraform converts the elements of a map to one type, but
+        -- not in a preview where one element is an unknown upstream output, which has no type.
         or (v_kind in ('number', 'boolean') and p_after = to_jsonb(p_reviewed::text))
     then
         return;
@@ -154,7 +166,7 @@ begin
         and kl_internal.matches_as_set(
             p_path, p_unbound, kl_internal.free_spellings(p_reviewed), p_after
         )
-    then  -- its unknown values have turned out to be unchanged
+    then  -- the array is unchanged, and only looked changed because of its unknown values
         return;
     elsif v_kind = 'array' and jsonb_typeof(p_after) = 'array' then
         if jsonb_array_length(p_reviewed) = jsonb_array_length(p_after) then
@@ -171,11 +183,12 @@ begin
         end if;
     end if;
 
-    -- A path into a masked value would show that value's keys.
+    -- Report a masked value as a whole, because the paths inside it would reveal its keys.
     if v_inner = '{}' or (v_inner is not null and jsonb_typeof(p_shown) = v_kind) then
         return query select unnest(v_inner);
     else
-        -- It may have a secret that only the review has recognized.
+        -- If the reviewed value has a mask, mask the planned value too. It may contain a secret
+        -- that was recognized only at the time of the review.
         if p_shown <> 'null' and p_reviewed::text ~ 'sensitive (value|part)\)' then
             p_shown := '"(sensitive value)"';
         end if;
@@ -184,8 +197,9 @@ begin
 end;
 $$;
 
--- If a set has an unknown value, a provider plans all its blocks as they are written: with "tcp"
--- for the stored protocol "6", and without their defaults. Those fields count as unknown, too.
+-- Replace each block's protocol and null fields with "(known after apply)", which matches anything.
+-- If a set contains an unknown value, the provider does not normalize its blocks: it plans "tcp"
+-- for the stored protocol "6", and fills in no defaults.
 create or replace function kl_internal.free_spellings(p_blocks jsonb)
 returns jsonb
 language sql stable
@@ -203,9 +217,10 @@ as $$
     ) as free (fields);
 $$;
 
--- A plan does not tell a list from a set, whose order follows its values. So if an array has a free
--- part, its elements may change places, or turn out to be equal. Each still needs a counterpart,
--- unless the review showed that there may be any number of further blocks.
+-- Whether a planned array matches the reviewed one as a set. A plan does not distinguish a list
+-- from a set, whose order depends on its values. So if the reviewed array has an unknown, masked or
+-- unbound part, its elements may be reordered, or merge as duplicates. Each element must still
+-- match one in the other array, but "(blocks known after apply)" allows any additional blocks.
 create or replace function kl_internal.matches_as_set(
     p_path     text,
     p_unbound  text[],

@@ -1,12 +1,16 @@
--- A review file binds a masked value by a digest. The file lacks the key (review_keys.sql), so it
--- confirms no guess. The apply finds the same parts by the masks in the file, whatever it would
--- mask itself.
+-- A review file stores a digest of each masked value, so that the apply can detect a different
+-- value. The digest's key is not in the file (review_keys.sql), so the file cannot be used to test
+-- guesses of a secret. The apply hashes the parts that are masked in the file, even if its own
+-- masks differ.
 
--- The fields that a review file adds to the values of an object. p_old and p_new are masked.
+-- The digests that a review file stores for one object. p_old and p_new are the object's masked
+-- values, and p_before and p_after the unmasked ones.
 --
--- - digests: of the masked parts of each new attribute. One with an unknown part has none, because
---   the elements of a set may still change places. The client binds its inputs instead.
--- - old_digests: of each whole old attribute with a mask, to recognize an update that is missing.
+-- - digests: for each new attribute, a digest of its masked parts. An attribute with an unknown
+--   part has none, because the elements of a set may still be reordered. The client checks that
+--   attribute's inputs instead.
+-- - old_digests: for each old attribute with a mask, a digest of its whole value. With it, the
+--   apply detects that the old value would stay although the review changes it.
 create or replace function kl_internal.value_digests(
     p_key    bytea,
     p_old    jsonb,
@@ -55,8 +59,9 @@ as $$
     )::text), 'hex');
 $$;
 
--- A value with null in place of the parts that p_shown shows. Those are compared one by one, by
--- rules that allow some differences. Empty values are null, too, because providers mix them.
+-- The parts of p_clear that are masked in p_shown. Visible parts become null, because
+-- unreviewed_below compares them by rules that allow some differences. Empty values become null
+-- too, because providers use null, "", [] and {} interchangeably.
 create or replace function kl_internal.masked_parts(p_shown jsonb, p_clear jsonb)
 returns jsonb
 language plpgsql stable
