@@ -1,12 +1,13 @@
--- A string that announces a secret is masked, whatever its name. The list ends with these three:
--- the PEM header of a private key, Bearer before a literal token, and the fixed prefixes of the
--- tokens of GitHub, GitLab and Slack. kl_internal.has_stem must know a part of each.
+-- Whether a string "announces" a secret: it contains a credential in a recognizable format, and so
+-- is masked under any name. Only three formats count: the PEM header of a private key, Bearer
+-- before a literal token, and the token prefixes of GitHub, GitLab and Slack. The prefilter
+-- kl_internal.has_stem must match each format, or masking skips the string.
 create or replace function kl_internal.announces_secret(p_text text)
 returns boolean
 language plpgsql immutable parallel safe
 as $$
 declare
-    -- A name can have such a prefix, too, as in xapp-prod-logs. A token goes on at random.
+    -- A name such as xapp-prod-logs has a token's prefix too, so the rest must look random.
     v_prefixed constant text := '(?x) (?:' || kl_internal.token_prefixes() || ')' || $pattern$
         (?= [\w.-]{20} ) (?! [a-z]{4,}[_-][A-Za-z0-9]{2} )
         [\w.-]{0,19} (?: [A-Z] | [a-z0-9]{14} | \d{9} )
@@ -18,7 +19,7 @@ begin
 end;
 $$;
 
--- As an expanded regular expression.
+-- The prefixes of GitHub, GitLab and Slack tokens, as a regular expression in expanded syntax (?x).
 create or replace function kl_internal.token_prefixes()
 returns text
 language sql immutable parallel safe
@@ -29,7 +30,7 @@ as $$
         | xox[abcdeoprs]- | xapp- | xwfp-';
 $$;
 
--- What counts as a literal token depends on the place:
+-- Whether a string has a literal token after "Bearer". What counts as one depends on the context:
 --
 --     Bearer sunshine                  the whole string: anything but a placeholder
 --     Authorization: Bearer sunshine   a header in a text: likewise
@@ -39,7 +40,7 @@ returns boolean
 language plpgsql immutable parallel safe
 as $$
 declare
-    -- The space may be escaped. An expression, such as $TOKEN or <token>, is no literal.
+    -- The space may be escaped. A variable, such as $TOKEN or <token>, does not match.
     v_bearer      constant text := 'bearer(?:\\?[ \t]+|%20|\+)(\w[^\s"''\\,;]*)';
     v_header      constant text := 'authorization[]\\"'' ]*(?:[:=,]|=>)[\s\\"'']*';
     v_placeholder constant text := '(?x) ^(?:

@@ -1,29 +1,36 @@
--- Masking starts here. Views, diffs, drift and the web UI read kl_internal.contents. Policies and
--- reviews apply the same steps to a plan (mask_plans.sql). Null and "" are never masked.
+-- An overview of masking. Views, diffs, drift and the web UI read kl_internal.contents, which masks
+-- the values below. Policies and reviews apply the same steps to a plan (mask_plans.sql). Null and
+-- "" are never masked.
 --
--- 1. Marks: the paths that were ever called sensitive (masked_attributes.sql applies them),
---    - by Terraform, at any address that the object has had (keep_marks.sql). A data source also
---      has the marks of its state's resources of the same type;
---    - by a schema: cached (schema_marks.sql), imported or shipped (import_provider_schemas.sql);
---    - for holding another state's sensitive output (upstream_secrets.sql, output_secrets.sql);
---    - because an edit would have uncovered them (edited_masks.sql).
--- 2. The secret of a common resource type, even without its mark (likely_secrets.sql).
--- 3. Values that are named like a secret, also in JSON strings and texts (named_values.sql).
---    One function judges all names (secrecy.sql). Also strings that announce a secret
---    (announced_secrets.sql).
+-- 1. Values with a mark, which records that an attribute path is or was sensitive.
+--    masked_attributes.sql applies the marks. They come from:
+--    - Terraform, at any address that the object has had (keep_marks.sql). A data source also gets
+--      the marks of the resources of the same type in its state;
+--    - a provider schema that a refresh has cached (schema_marks.sql), or that was imported or
+--      ships with Kilolock (import_provider_schemas.sql);
+--    - a copy of another state's sensitive output (upstream_secrets.sql, output_secrets.sql);
+--    - an edit that would otherwise have unmasked the value (edited_masks.sql).
+-- 2. The secret attribute of a common resource type, even without a mark (likely_secrets.sql).
+-- 3. Values that are named like a secret, also inside JSON strings and scripts (named_values.sql);
+--    secrecy.sql classifies the names. Also credentials in a recognizable format, such as a PEM
+--    private key (announced_secrets.sql).
 -- 4. Copies of all these in the same object (masked_attributes.sql, likely_secrets.sql).
--- 5. If the marks are incomplete, as before Terraform 1.8: the strings that no schema knows
---    (unknown_strings.sql). Before 0.15: all strings (untraced_secrets.sql).
+-- 5. If the marks are incomplete, as before Terraform 1.8: the strings whose attribute is in no
+--    known schema (unknown_strings.sql). Before 0.15: all strings (untraced_secrets.sql). The
+--    strings that only this step masks are called *hidden strings*.
 --
--- A terraform_remote_state shows only the location of its state, instead of steps 2 to 5. No step
--- lifts the mask of another. The stored object never changes; reveal.sql shows it.
+-- For a terraform_remote_state, one rule replaces steps 2 to 5: only the location of the other
+-- state stays visible. No step unmasks what another has masked. Masking never changes the stored
+-- object, which kl.reveal returns.
 
--- Every content that an object ever had, with its masked form for analysts. All views, readers and
--- diffs of objects start from here.
--- compared: the real and the masked attributes, only for kl_internal.value_changes.
--- hidden_cause: why strings are masked that are not known to be secrets, or null. It is no_schema
--- (unknown_strings.sql) or old_terraform (untraced_secrets.sql). hidden_paths: those strings.
--- hidden_attributes: the attributes that have them, or null if any may.
+-- Every current and past revision of every object, with its masked attributes for analysts. All
+-- views, functions and diffs that show objects start from here.
+-- - compared: the unmasked and the masked attributes, only for kl_internal.value_changes.
+-- - is_unmarked: the object's marks may be incomplete, so step 5 applies.
+-- - hidden_cause: why the object has hidden strings, or null. It is no_schema (unknown_strings.sql)
+--   or old_terraform (untraced_secrets.sql).
+-- - hidden_paths: the paths of the hidden strings.
+-- - hidden_attributes: the attributes with hidden strings, or null if any attribute may have some.
 create or replace view kl_internal.contents as
 select
     o.state_id, o.id, o.opened_no, o.closed_no, o.digest, o.path, o.address, o.index_key, o.deposed,
@@ -40,18 +47,18 @@ from kl_internal.objects as o
 join kl_internal.blocks as b on b.state_id = o.state_id and b.digest = o.block
 left join kl_internal.state_versions as v on v.state_id = o.state_id and v.version_no = o.opened_no
 cross join lateral (
-    -- Only names for expressions: each is evaluated where it is used.
+    -- The planner flattens this subquery, so each expression is evaluated wherever it is used.
     select
         coalesce(o.provider, b.provider) as provider,
         case b.mode when 'output' then b.name else '' end as output,
         o.unmarked or o.untraced or kl_internal.omits_marks(v.terraform_version) or (
-            -- OpenTofu does not record the schema's marks of a data source.
+            -- For a data source, OpenTofu does not store the marks of the provider's schema.
             b.mode = 'data'
             and coalesce(o.provider, b.provider, '') like '%"registry.opentofu.org/%'
         ) as is_unmarked,
         coalesce(o.abbreviated, kl_internal.projected(o.body)) as document,
-        -- A schema masks a type whichever provider the object has. Data sources often lack the
-        -- flags of their resource type.
+        -- A schema's marks apply by type name, whichever provider the object has. A data source
+        -- also gets the marks of the resource type, because its own schema often lacks them.
         array(
             select stored.marks
             from kl_internal.sensitive_marks as stored
@@ -74,8 +81,9 @@ cross join lateral (
             where own.state_id = o.state_id and own.type = b.type
         ) as marks
 ) as given
--- Each level computes a column once, and only if it is read. Objects without trustworthy marks have
--- columns of their own, so that hidden_cause parses no other objects.
+-- Each "offset 0" keeps a subquery from being flattened, so that a column is computed once, and
+-- only if it is read. The inner levels mask only objects with incomplete marks, so that a query of
+-- hidden_cause parses no other objects.
 cross join lateral (
     select
         unmarked.document,
@@ -118,7 +126,8 @@ cross join lateral (
     offset 0
 ) as shown;
 
--- Forces an index lookup, whatever the row estimates. Inlined.
+-- One row of kl_internal.contents. "offset 0" forces an index lookup, whatever the row estimates.
+-- Inlined.
 create or replace function kl_internal.content_of(p_state_id uuid, p_id bigint)
 returns setof kl_internal.contents
 language sql stable rows 1
@@ -139,7 +148,7 @@ join kl_internal.contents as c on c.state_id = s.id and c.closed_no is null;
 create or replace view kl_internal.clear_states as
 select s.id, s.name, s.environment_id
 from kl_internal.visible_states as s
--- Not an anti-join, which the planner would apply to each object instead of each state.
+-- The CASE prevents an anti-join, which the planner would run for each object, not each state.
 where case when not exists (
     select
     from kl_internal.state_versions as v

@@ -14,7 +14,10 @@ left join kl_internal.masking_causes as known on known.hidden_cause = content.hi
 comment on view kl.hidden_values is
 'One row for each string, current or past, that is masked although it is not known to be a secret.
 
-kl.incomplete_states has the remedy. Select one state or address: this view is not cached.';
-comment on column kl.hidden_values.attribute_path is 'The place in attributes, as #> takes it.';
+kl.incomplete_states says how to make these strings visible. This view is not cached, so filter it
+by state or address.';
+comment on column kl.hidden_values.attribute_path is
+'The path of the string in the object''s attributes, for use with the operator #>.';
 comment on column kl.hidden_values.cause is '"no schema" or "old Terraform".';
-comment on column kl.hidden_values.delete_version_no is 'Null for the object''s latest content.';
+comment on column kl.hidden_values.delete_version_no is
+'The version that changed or removed the object, or null if this row is current.';

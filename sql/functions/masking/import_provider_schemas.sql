@@ -68,7 +68,8 @@ begin
 end;
 $$;
 
--- Store the types of an import or of the catalog, and return the number of new shapes.
+-- Store the types of an imported schema, or of the catalog of schemas that ships with Kilolock.
+-- Returns the number of rows added to type_shapes.
 create or replace function kl_internal.add_shapes(p_types jsonb, p_is_imported boolean)
 returns integer
 language plpgsql volatile
@@ -78,7 +79,7 @@ as $$
 declare
     v_types text[];
 begin
-    -- This waits for the fillers of the cache (fill_state), and for other imports.
+    -- Wait for the transactions that are filling the cache (fill_state), and for other imports.
     lock table kl_internal.resource_schemas in share row exclusive mode;
     insert into kl_internal.attribute_types (type, digest, releases)
     select given.type, kl_internal.text_digest(given.attribute_types::text), given.attribute_types

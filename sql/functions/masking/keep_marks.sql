@@ -1,6 +1,7 @@
--- The marks that a write records for kl_internal.masked_attributes. Terraform's marks are never
--- removed, and neither is the flag unmarked of an object. upstream_secrets.sql and
--- likely_secrets.sql add to them.
+-- Record the marks (sensitive attribute paths) of a write, which kl_internal.masked_attributes
+-- applies. Terraform's marks are never removed. Neither is an object's flag unmarked, which says
+-- that its marks may be incomplete. upstream_secrets.sql adds further marks, and likely_secrets.sql
+-- flags further objects.
 
 -- Store the marks of the staged objects.
 create or replace function kl_internal.keep_marks(p_state_id uuid)
@@ -30,7 +31,8 @@ begin
 end;
 $$;
 
--- Marks also apply to earlier addresses, and may make secrets of stored values.
+-- Propagate the new marks at p_paths: copy them to the objects' other addresses, then mark any
+-- newly sensitive values in the states that read this one (upstream_secrets.sql).
 create or replace function kl_internal.follow_marks(p_state_id uuid, p_paths text[])
 returns void
 language sql volatile
@@ -41,8 +43,8 @@ as $$
     ));
 $$;
 
--- The marks of resources, by type. A data source takes them, because Terraform does not mark the
--- same attribute where a configuration looks such a resource up.
+-- The marks of resources, by type. Data sources of the same type inherit them, because Terraform
+-- does not mark the attribute in a data source that looks up such a resource.
 create or replace view kl_internal.resource_marks as
 select distinct mark.state_id, split_part(mark.config_path, E'\x02', -2) as type, mark.marks
 from kl_internal.sensitive_marks as mark
@@ -56,7 +58,7 @@ as $$
     select p_config_path ~ '^(module\x02[^\x02]+\x02)*data\x02';
 $$;
 
--- These configuration paths, and the data sources that take their marks.
+-- p_paths, plus the paths of the data sources that inherit their marks (see resource_marks).
 create or replace function kl_internal.with_data_sources(p_state_id uuid, p_paths text[])
 returns text[]
 language sql stable
@@ -74,7 +76,8 @@ as $$
     );
 $$;
 
--- The digest of a mark that no document has brought. Inlined.
+-- The digest of a mark that Kilolock adds itself, rather than reading it from a state document.
+-- Inlined.
 create or replace function kl_internal.mark_digest(p_marks jsonb, p_upstream text, p_output text)
 returns uuid
 language sql immutable
@@ -154,7 +157,8 @@ begin
 end;
 $$;
 
--- From now on, each of p_paths shares its marks with the same element of p_other_paths.
+-- Record that p_paths[i] and p_other_paths[i] are two addresses of the same objects, so that they
+-- share their current and future marks.
 create or replace function kl_internal.record_renames(
     p_state_id       uuid,
     p_paths          text[],
@@ -190,8 +194,8 @@ begin
 end;
 $$;
 
--- A client does not report renames or copies, so compare the objects that its version closed and
--- opened.
+-- Carry marks and the flag unmarked over to renamed or rewritten objects. A client does not report
+-- renames or copies, so compare the rows that its version closed (removed) and opened (added).
 create or replace function kl_internal.carry_masks(p_version kl_internal.state_versions)
 returns void
 language plpgsql volatile
@@ -225,7 +229,8 @@ begin
         perform kl_internal.find_renames(p_version.state_id, p_version.version_no, v_renamed);
     end if;
     if v_unmarked is not null and not kl_internal.omits_marks(p_version.terraform_version) then
-        -- terraform state mv and taint rewrite an object without consulting the schema.
+        -- An object with the same attributes and marks keeps the flag. terraform state mv and taint
+        -- rewrite an object without adding the marks of its schema.
         update kl_internal.objects as o
         set unmarked = true
         where o.state_id = p_version.state_id and o.id = any (array(
@@ -242,7 +247,8 @@ begin
 end;
 $$;
 
--- An object was renamed if its id (without one, its whole value) left one address for another.
+-- Record the renames in a version. An object counts as renamed if its id disappeared at one address
+-- and appeared at another. An object without an id is identified by its whole value.
 create or replace function kl_internal.find_renames(
     p_state_id   uuid,
     p_version_no bigint,
@@ -296,7 +302,8 @@ as $$
     cross join lateral kl_internal.block_of(p_state_id, o.block) as b;
 $$;
 
--- The flag unmarked for a copy of an object, from that object's columns. Inlined.
+-- Whether a copy of an object needs the flag unmarked: the original has the flag, or Terraform
+-- before 1.8 saved it. The arguments are the original's columns. Inlined.
 create or replace function kl_internal.unmarked(
     p_state_id  uuid,
     p_opened_no bigint,

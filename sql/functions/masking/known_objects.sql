@@ -4,9 +4,10 @@
 -- If a known object has the same string as a sensitive output that its state does not use, that is
 -- a coincidence, and needs no mark. Any other object may have copied any output.
 
--- The objects that a version opened are known if kl applied them after recording its reads, or if a
--- move, a refresh or a rollback made them from known ones. p_is_native is true if the database made
--- the objects itself, and no client sent them.
+-- Record which of a version's new objects are known. They are known if kl applied them after it
+-- recorded the outputs that the configuration uses, or if a move, a refresh or a rollback derived
+-- them from known objects. p_is_native is true if the database built the objects itself, and false
+-- if a client sent them.
 create or replace function kl_internal.record_known_objects(
     p_version   kl_internal.state_versions,
     p_opened    bigint[],
@@ -51,8 +52,8 @@ begin
 end;
 $$;
 
--- The run of kl apply that wrote a version, or null. Without a lock or a slice of its own, the
--- write may be another Terraform's.
+-- The run of kl apply that wrote a version, or null. A run counts only if it took a lock or has its
+-- own slice. Otherwise another Terraform process may have written the version.
 create or replace function kl_internal.writing_run(p_version kl_internal.state_versions)
 returns kl_internal.apply_runs
 language sql stable
@@ -65,8 +66,9 @@ as $$
         and (run.lane = 'native-slice' or run.who is not null);
 $$;
 
--- A client other than kl apply may use any output in any object that it can write, even in one
--- whose value has not changed. Returns the objects that are no longer known, or null.
+-- After a write by a client other than kl apply, the objects in p_scopes are no longer known. That
+-- client may use any output in any object that it can write, even in an unchanged one. Returns the
+-- IDs of the objects that were known until now, or null.
 create or replace function kl_internal.forget_known_objects(
     p_version kl_internal.state_versions,
     p_scopes  kl_internal.paths

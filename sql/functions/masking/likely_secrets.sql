@@ -1,6 +1,7 @@
--- terraform state pull and init -migrate-state write their own version number into a state of
--- Terraform before 1.8, and add no marks. So the number does not prove that the marks are complete.
--- The objects themselves are the only evidence.
+-- Detect missing marks by checking attributes that are known to be sensitive.
+--
+-- The Terraform version in a state does not prove that its marks are complete. terraform state pull
+-- and init -migrate-state write their own version into a state from before 1.8, but add no marks.
 
 -- Common resource types, each with an attribute that its provider calls sensitive. Inlined.
 create or replace function kl_internal.known_secrets()
@@ -37,9 +38,9 @@ as $$
     }'::jsonb;
 $$;
 
--- If a known secret lacks its mark, no other object that the same version opened can be trusted.
--- Data sources are no evidence: OpenTofu does not record their schema's marks.
--- Returns whether it flagged an object.
+-- If an attribute from known_secrets lacks its mark, other marks may be missing too. So set the
+-- flag unmarked on all objects that the same version wrote. Data sources are not checked, because
+-- OpenTofu does not store the marks of their schemas. Returns whether any object was flagged.
 create or replace function kl_internal.flag_unmarked(
     p_state_id uuid,
     p_from_no  bigint,
@@ -90,7 +91,8 @@ begin
 end;
 $$;
 
--- Common types that repeat inputs in another format, where no search finds the copy. Inlined.
+-- Common types whose provider copies inputs to other attributes in a different format, so that
+-- mask_copies cannot find the copies. Inlined.
 create or replace function kl_internal.reformatted_inputs()
 returns jsonb
 language sql immutable parallel safe
@@ -109,7 +111,8 @@ as $$
     }'::jsonb;
 $$;
 
--- Mask those copies if one of the inputs has a mask. A copy may be the field of a block.
+-- Mask the copies that reformatted_inputs lists, if any part of their inputs is masked. A dotted
+-- name, such as metadata.values, is a field of a nested block.
 create or replace function kl_internal.mask_reformatted(p_clear jsonb, p_shown jsonb, p_type text)
 returns jsonb
 language plpgsql immutable parallel safe

@@ -1,5 +1,5 @@
--- The server's role masks a plan in the database of its state, which has the marks and the secrets.
--- Only the result reaches the query role. pyengine/_policies/messages.py describes a plan.
+-- The server masks a plan in the database that holds the state's marks and secrets. The role that
+-- runs queries sees only the result. pyengine/_policies/messages.py defines the format of a plan.
 create or replace function kl.mask_plans(p_plans text)
 returns text
 language plpgsql stable security definer
@@ -21,7 +21,8 @@ begin
         left join kl_internal.states as s
             on s.environment_id = f.environment_id and s.name = f.name and s.deleted_at is null
     ),
-    -- A preview does not show which plan it has read, so a reader gets the secrets of all others.
+    -- The secrets that each plan's outputs may pass on. A plan does not say whose planned outputs
+    -- it has read, so a plan that reads any state is searched for the secrets of all other plans.
     exported as materialized (
         select p.no, s.secret
         from plans as p
@@ -69,10 +70,10 @@ Raises: KL001, KL101, KL102, KL206, KL310.';
 -- The rows of kl_internal.plan_objects for one plan. As in a state, a mark applies to all instances
 -- of a resource, and to their values before and after the change.
 --
--- A reviewer must see what changes, so with is_review a mask covers no more than Terraform's
--- does: only the marked element of a list, and only the marked part of a dynamic value. And
--- an upstream secret that was once in an attribute masks only its old value, since the client tells
--- whether the new one depends on a secret.
+-- A reviewer must see what changes, so is_review narrows the masks in two ways:
+-- - As in Terraform, a mark covers only the marked element of a list, or part of a dynamic value.
+-- - If an attribute once held an upstream secret, only its old value is masked for that reason. The
+--   client reports whether the new value depends on a secret.
 create or replace function kl_internal.mask_plan(
     p_state_id   uuid,
     p_state_name text,
@@ -82,7 +83,7 @@ create or replace function kl_internal.mask_plan(
 returns setof jsonb
 language sql stable
 set search_path = pg_catalog, pg_temp
-set enable_memoize = off  -- it would hash each document, and none repeats
+set enable_memoize = off  -- Memoize would hash each document, although none repeats
 as $$
     with objects as materialized (
         select o.*, kl_internal.config_path(o.address) as config_path
@@ -112,7 +113,7 @@ as $$
             from kl_internal.state_schemas as r
             where r.state_id = p_state_id and r.type = t.type
         ) as schema_marks,
-        -- The marks that its data sources take from its resources.
+        -- The marks that data sources of this type inherit from resources of this type.
         case when t.has_data then t.planned_marks || array(
             select stored.marks
             from kl_internal.resource_marks as stored
@@ -201,8 +202,8 @@ as $$
     ) as masked;
 $$;
 
--- One side of a change. Unlike a state, a plan has the marks of the provider's schema from
--- Terraform 1.5 on. Older releases dropped the nested ones.
+-- Mask the old or the new value of a change. A plan has all marks of the provider's schema from
+-- Terraform 1.5 on (a state only from 1.8). Older releases dropped the nested marks.
 create or replace function kl_internal.mask_planned(
     p_document          jsonb,
     p_state_id          uuid,
@@ -267,8 +268,8 @@ as $$
     );
 $$;
 
--- The long strings of planned outputs that are or were sensitive. Only the apply shows which
--- are secrets (output_secrets.sql), so each counts unless it is already known to be none.
+-- The long strings of planned outputs that are or were sensitive. Only the applied state shows
+-- which are secrets (output_secrets.sql), so all count, except those already stored as non-secret.
 create or replace function kl_internal.planned_secrets(p_state_id uuid, p_outputs jsonb)
 returns text[]
 language sql stable
@@ -312,8 +313,8 @@ begin
 end;
 $$;
 
--- A state wraps the value of an attribute without a fixed type, but a plan does not say which
--- attributes those are. For other resource types than these, some stored objects show it.
+-- The dynamically typed attributes of a resource type. A state stores them as {"type", "value"},
+-- but a plan does not identify them. Two types are listed; for others, sample 20 stored objects.
 create or replace function kl_internal.dynamic_attributes(p_type text)
 returns text[]
 language sql stable
@@ -325,7 +326,7 @@ as $$
         else array(
             select distinct a.key
             from (
-                -- Not the cache, which a recent upload may have left to the server.
+                -- Read the objects, because the cache may not have a recent upload yet.
                 select object.body, object.abbreviated
                 from kl_internal.blocks as block
                 cross join lateral (
@@ -350,7 +351,7 @@ as $$
     end;
 $$;
 
--- Planned attributes as the body of a stored object, so that one expression reads both.
+-- Convert planned attributes to the format of a stored object, so that one expression reads both.
 create or replace function kl_internal.as_stored(p_attributes jsonb, p_dynamic text[])
 returns jsonb
 language plpgsql stable strict
@@ -397,8 +398,8 @@ as $$
     );
 $$;
 
--- Lists of steps as dotted paths. A path into a masked value would show that value's keys, so only
--- the name of its attribute remains.
+-- The paths of unknown values in dotted form: ["tags", "Name"] becomes tags.Name. A path into a
+-- masked value would reveal that value's keys, so it is cut to the attribute's name.
 create or replace function kl_internal.unknown_paths(
     p_unknown jsonb,
     p_masked  jsonb,

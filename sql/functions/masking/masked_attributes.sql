@@ -27,11 +27,11 @@ begin
                 -- Everything is sensitive: the whole output, or each attribute.
                 v_path := case p_type when '' then '[]' else '[{}]' end;
             end if;
-            -- Most sensitive attributes of a schema are unset, or Terraform has marked them too.
+            -- A shortcut: most sensitive attributes of a schema are unset, or already masked.
             continue when v_path #>> '{0,type}' = 'get_attr'
                 and v_value -> (v_path #>> '{0,value}') in ('null', '""', '"(sensitive value)"');
             v_value := case
-                -- A sensitive password must not hide which state is read.
+                -- Mask only the marked field of config, so that the state's location stays visible.
                 when p_type = 'terraform_remote_state' and v_path #>> '{0,value}' = 'config'
                     and jsonb_typeof(v_value #> '{config,value}') = 'object'
                 then jsonb_set(v_value, '{config,value}', kl_internal.mask_path(
@@ -49,8 +49,8 @@ begin
                 'type', 'get_attr', 'value', kl_internal.known_secrets() -> p_type
             )));
         end if;
-        -- The provider calls every parameter sensitive. A plain one, such as "production", must not
-        -- hide its own name and tags as copies.
+        -- The provider marks the value of every SSM parameter as sensitive. Search for copies only
+        -- for a SecureString, or a value such as "production" would mask the name and tags too.
         if p_type = 'aws_ssm_parameter' and v_clear ->> 'type' in ('String', 'StringList')
             and v_clear ->> 'value' <> ''
         then
@@ -76,7 +76,8 @@ begin
 end;
 $$;
 
--- Remove the digests from placeholders: they would confirm a guessed secret. Inlined.
+-- Remove the digests from the placeholders of abbreviated (very large) values. A reader could use a
+-- digest to test guesses of a secret. Inlined.
 create or replace function kl_internal.without_digests(p_value jsonb)
 returns jsonb
 language sql immutable parallel safe
@@ -86,9 +87,9 @@ as $$
     )::jsonb;
 $$;
 
--- Mask the value at a path. Any element of a list counts, since their order changes. Only the
--- marks of a reviewed plan name one, in a step {"element": 0}. Where the value
--- does not have the shape of the path, all of it is masked.
+-- Mask the value at a sensitive path. A list index matches all elements, because their order can
+-- change. Only a step such as {"element": 0}, which the marks of a review use, selects one element.
+-- If a value's structure does not fit the path, the whole value is masked.
 create or replace function kl_internal.mask_path(p_value jsonb, p_path jsonb)
 returns jsonb
 language plpgsql immutable parallel safe
@@ -107,7 +108,7 @@ begin
     elsif v_step is null
         or (v_type = 'array' and v_key is not null)
         or v_type not in ('array', 'object')
-        or kl_internal.is_dynamic(p_value)  -- its paths begin below "value"
+        or kl_internal.is_dynamic(p_value)  -- a mark's path omits the {"type", "value"} wrapper
     then
         return '"(sensitive value)"';
     elsif v_type = 'array' and v_step ? 'element' then
@@ -155,7 +156,7 @@ begin
         v_form := v_secret #>> '{}';
         if cardinality(p_hidden)::bigint * octet_length(v_text) > 200000000
             or v_form like '(abbreviated array:%' or v_form like '(abbreviated object:%'
-        then  -- too many secrets to search for, or unknown ones
+        then  -- the secrets are too many to search for, or abbreviated: mask every attribute
             return kl_internal.mask_path(p_shown, '[{}]');
         elsif jsonb_typeof(v_secret) = 'number'
             or (length(v_form) < 8 and strpos(v_text, v_secret::text) > 0)
@@ -181,7 +182,8 @@ begin
 end;
 $$;
 
--- A string as it is, inside JSON, and inside the JSON of Go and jsonencode. Inlined.
+-- The forms in which a secret can occur in another string: plain, JSON-escaped, and with &, < and >
+-- escaped too, as Go and jsonencode do. Inlined.
 create or replace function kl_internal.secret_forms(p_text text)
 returns text[]
 language sql stable parallel safe
@@ -204,8 +206,8 @@ as $$
     select right(left(to_json(p_text)::text, -1), -1);
 $$;
 
--- Mask all strings, or the strings and numbers in {"values": [...]}. A value that is nested more
--- deeply than providers nest is masked as a whole.
+-- Mask the strings and numbers that p_only lists as {"values": [...]}, or all strings if p_only is
+-- null. A value below p_levels levels, which is deeper than providers nest, is masked as a whole.
 create or replace function kl_internal.mask_values(
     p_value   jsonb,
     p_only    jsonb default null,
@@ -247,7 +249,8 @@ begin
 end;
 $$;
 
--- Whether one of {"values": [...]} is anywhere in a value. Null: any string. Inlined.
+-- Whether p_value contains, at any depth, a value that p_only lists as {"values": [...]}. Always
+-- true if p_only is null. Inlined.
 create or replace function kl_internal.has_any(p_value jsonb, p_only jsonb)
 returns boolean
 language sql immutable parallel safe
@@ -287,7 +290,8 @@ begin
 end;
 $$;
 
--- A value of a dynamic type. Inlined.
+-- Whether a value is the wrapper {"type": ..., "value": ...}, in which a state stores a dynamically
+-- typed attribute. Inlined.
 create or replace function kl_internal.is_dynamic(p_value jsonb)
 returns boolean
 language sql immutable parallel safe
@@ -308,7 +312,7 @@ as $$
             m.value, '{value}', kl_internal.mask_values(m.value -> 'value') || (
                 select coalesce(jsonb_object_agg(c.key, case c.key
                     when 'address' then to_jsonb(substring(
-                        -- The password goes first, because it may have any of / ? #.
+                        -- Remove the credentials before the query: a password may contain / ? or #.
                         regexp_replace(c.value #>> '{}', '//(?:[^/]*|[^/:]*:(?!\d+/)[^@]*)@', '//')
                         from '^[^?#]*'
                     ))

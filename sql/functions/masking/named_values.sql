@@ -1,4 +1,5 @@
--- Mask a value by its name, wherever people write one. secrecy.sql judges the names.
+-- Mask the values whose names suggest a secret; secrecy.sql classifies the names. These are the
+-- recognized forms, and what is masked in each:
 --
 --     {"DB_PASS": "x"}                            the value
 --     {"name": "DB_PASS", "value": "x"}           the value
@@ -6,9 +7,11 @@
 --     DB_PASS=x, db_pass: x, pg://app:x@db        the whole string
 --     Bearer x, under any name                    the whole string (announced_secrets.sql)
 --
--- No schema overrules that: none flags the key of a map, or a field of a computed block.
+-- This applies even if the provider's schema does not call the value sensitive, because no schema
+-- flags a single key of a map, or a field of a computed block.
 
--- Mask those values, and their copies. p_name: the name of an output, or '' for attributes.
+-- Mask the values that are named like a secret, and their copies. p_name is the name of an output,
+-- or '' for the attributes of a resource.
 create or replace function kl_internal.mask_named(p_value jsonb, p_type text, p_name text)
 returns jsonb
 language plpgsql immutable parallel safe
@@ -37,8 +40,8 @@ begin
 end;
 $$;
 
--- False if a JSON text has no name of a secret, no URL with a password, and nothing that announces
--- a secret. So most objects, and most fields of the others, are not taken apart. Inlined.
+-- A prefilter that avoids traversing most objects and fields. It is false if a JSON text has no
+-- name that suggests a secret, no URL with a password, and no recognizable credential. Inlined.
 create or replace function kl_internal.may_name_secret(p_text text)
 returns boolean
 language sql immutable parallel safe
@@ -48,15 +51,16 @@ as $$
         '"key": ', 'x'), 'http_tokens', 'x'  -- frequent, and never the name of a secret
     ) ~ (
         '(?x)' || kl_internal.hinted_name()
-        -- The name ends, and is no JSON key with null, a Boolean or an empty value.
+        -- The name must end here. Skip a JSON key whose value is null, a Boolean or empty.
         || '(?: [^a-z_"] | "[^:] | ":[^\ ] | ":\ (?: [^"[nft] | "[^"] | \[[^]] ) )'
         || '| :\\*/\\*/ [^/:\s"]* : [^@\s"]+ @'
         || '| bearer[\ \\%+] | private\ key |' || lower(kl_internal.token_prefixes())
     );
 $$;
 
--- A coarser test of the same, which is much faster. One pattern reads an object only once, unlike
--- a list for LIKE. Inlined.
+-- A coarser and much faster prefilter than may_name_secret, which looks only for fragments of
+-- words. One regular expression scans the text once, whereas LIKE ANY scans it for each pattern.
+-- Inlined.
 create or replace function kl_internal.has_stem(p_text text)
 returns boolean
 language sql immutable parallel safe
@@ -67,7 +71,7 @@ as $$
     );
 $$;
 
--- The endings of the names that are worth judging, as an expanded regular expression.
+-- A regular expression, in expanded syntax, for the name endings that may indicate a secret.
 create or replace function kl_internal.hinted_name()
 returns text
 language sql immutable parallel safe
@@ -76,10 +80,11 @@ as $$
         || '(?:' || kl_internal.name_pattern('variant') || ')?';
 $$;
 
--- One value with its name. secrets: the masked values whose copies must be masked too.
--- p_is_attribute: the name is the value's own key, outside outputs and JSON strings.
--- It runs for every field that may have a secret, where starting a query or setting search_path
--- would take longer than the work. Hence the loops. mask_named has set search_path.
+-- The recursive step of mask_named, for one value and its name. Returns the masked value in shown,
+-- and the values whose copies must be masked too in secrets.
+-- p_is_attribute is true if p_name is the value's own key, outside outputs and JSON strings.
+-- This runs for every field that may hold a secret, so it uses loops and inherits the search_path
+-- of mask_named. Starting a query or setting search_path would take longer than the work.
 create or replace function kl_internal.mask_named_part(
     p_value        jsonb,
     p_name         text,
@@ -130,7 +135,8 @@ begin
         for v_no in 0 .. jsonb_array_length(p_value) - 1 loop
             v_element := p_value -> v_no;
             if kl_internal.has_stem(p_name || v_element::text) then
-                -- The strings of a list have its name. Its objects are blocks, which do not.
+                -- A string inherits the name of its list. An object is a nested block, and does
+                -- not.
                 v_part := kl_internal.mask_named_part(
                     v_element, case jsonb_typeof(v_element) when 'object' then '' else p_name end,
                     p_is_attribute and jsonb_typeof(v_element) <> 'string',
@@ -146,7 +152,8 @@ begin
         shown := to_jsonb(v_elements);
     elsif kl_internal.is_named_secret(p_name, p_value, p_is_attribute) then
         shown := '"(sensitive value)"';
-        -- Neither the password "postgres" nor the name of a secret may hide an image or an ARN.
+        -- Do not search for copies of a short or word-like value, such as "postgres", which would
+        -- mask images and ARNs. The exception is an attribute with a core name, such as password.
         if length(p_value #>> '{}') >= 8 and not kl_internal.is_like_name(p_value #>> '{}')
             or p_is_attribute and lower(p_name collate "C") ~ kl_internal.name_ending('core')
         then
@@ -160,7 +167,8 @@ begin
 end;
 $$;
 
--- Whether a string or number reaches the threshold of its place. Inlined.
+-- Whether a string or number is masked because of its name. The required level (secrecy.sql) is
+-- lowest for a string attribute, and highest for a number. Inlined.
 create or replace function kl_internal.is_named_secret(
     p_name         text,
     p_value        jsonb,
@@ -172,15 +180,15 @@ as $$
     select jsonb_typeof(p_value) in ('string', 'number') and p_value <> '"(sensitive value)"'
         and kl_internal.has_stem(p_name)
         and kl_internal.secrecy(p_name, p_value #>> '{}') >= case
-            -- Other numbers are limits and lifetimes.
+            -- A number under a name such as "token" is a limit or a lifetime.
             when jsonb_typeof(p_value) = 'number' then kl_internal.level('password')
             when p_is_attribute then kl_internal.level('probable')
             else kl_internal.level('secret')
         end;
 $$;
 
--- Whether an object is a map of secrets, such as passwords = {ann = "x"}. Under a singular, a key
--- that says something shows that it is a structure, such as secret = {secretName = "db"}.
+-- Whether an object is a map of secrets, such as passwords = {ann = "x"}. If its name is singular,
+-- all keys must be neutral (secrecy.sql). So secret = {secretName = "db"} is not such a map.
 create or replace function kl_internal.is_map_of_secrets(p_object jsonb, p_name text)
 returns boolean
 language plpgsql immutable parallel safe
@@ -199,7 +207,8 @@ begin
 end;
 $$;
 
--- The fields of an object that may have a secret, each with the name that it goes by. Inlined.
+-- The fields of an object that may hold a secret, each with the name by which to classify it.
+-- p_is_map is the result of is_map_of_secrets. Inlined.
 create or replace function kl_internal.named_fields(p_object jsonb, p_name text, p_is_map boolean)
 returns table (key text, name text, value jsonb)
 language sql immutable parallel safe
@@ -207,7 +216,8 @@ as $$
     select
         field.key,
         case
-            -- The name beside a value, or else the object's own, as in {"DB_PASS": {"value": "x"}}.
+            -- A field "value" takes its name from a sibling such as "name", or else from its
+            -- parent, as in {"DB_PASS": {"value": "x"}}.
             when field.key in ('value', 'Value') then coalesce(
                 p_object ->> 'name', p_object ->> 'Name', p_object ->> 'key', p_object ->> 'Key',
                 p_object ->> 'variable_name', p_name
@@ -224,8 +234,9 @@ as $$
     );
 $$;
 
--- A string whose own name does not make it a secret. If it is JSON with a secret, it is encoded
--- again, with other white space and another order of keys.
+-- Mask the secrets inside a string whose own name does not suggest one. In JSON, only the secret
+-- fields are masked, which changes the white space and the order of keys. Any other string with a
+-- secret is masked as a whole.
 create or replace function kl_internal.mask_named_string(
     p_text      text,
     p_levels    integer,
@@ -245,7 +256,7 @@ begin
             v_document := kl_internal.whole_jsonb(p_text::json);
         exception
             when data_exception or program_limit_exceeded then
-                null;  -- it is another text
+                null;  -- not valid JSON, so treat it as plain text
         end;
     end if;
     if v_document is null then
@@ -290,8 +301,8 @@ begin
 end;
 $$;
 
--- The values that a script, a YAML document or a connection string gives to names that may be those
--- of secrets. An unquoted value ends with its first word. Inlined.
+-- The assignments, such as DB_PASS=x, whose names may indicate a secret, in a script, a YAML
+-- document or a connection string. An unquoted value ends after its first word. Inlined.
 create or replace function kl_internal.assignments(p_text text)
 returns table (name text, value text)
 language sql immutable parallel safe

@@ -1,11 +1,13 @@
--- Step 2 of the rule in upstream_secrets.sql: learn the secrets of a state. Other strings of marked
--- outputs are stored as candidates, since the mark that makes one a secret may come later.
+-- Step 2 of the rule in upstream_secrets.sql: store ("learn") the secrets in a state's marked
+-- outputs. The other strings of those outputs are stored as *candidates*, because a later mark may
+-- show that they are secrets too.
 --
--- terraform_remote_state drops an output's sensitivity, so these strings are how its readers get
--- masked. A mark is the record that a value is sensitive.
+-- terraform_remote_state drops an output's sensitivity, so Kilolock searches the reading states for
+-- these strings. A mark is the record that a value is sensitive.
 
--- Learn from these objects. Returns the strings that are new or have become secrets, as one text.
--- mark_secrets starts another round only if some state returns any.
+-- Store the secrets and candidates that the objects p_ids reveal. Returns the strings that are new
+-- or have become secrets, joined by newlines. mark_secrets starts another round only if there are
+-- any.
 create or replace function kl_internal.learn_secrets(p_state_id uuid, p_ids bigint[])
 returns text
 language plpgsql volatile
@@ -60,8 +62,8 @@ begin
 end;
 $$;
 
--- Those objects that are outputs with a mark, and the outputs that slices keep for themselves, if
--- they are sensitive or have the secret of an upstream. Inlined.
+-- The marked outputs among the objects p_ids. Also the outputs that are private to a slice, if they
+-- are sensitive or contain a secret of an upstream state. Inlined.
 create or replace function kl_internal.marked_outputs(p_state_id uuid, p_ids bigint[])
 returns table (name text, value jsonb, opened_no bigint)
 language sql stable
@@ -77,8 +79,8 @@ as $$
         offset 0
     )
     union all
-    -- A slice keeps an output for itself if another slice owns the name. Such an output is no
-    -- object, so it is searched here.
+    -- An output is private to a slice if another slice owns its name. It has no row in
+    -- kl_internal.objects, so mark_objects misses it, and it is searched here.
     select output.name, parsed.document -> 'value', coalesce(slice.serial_no, 0)
     from kl_internal.slices as slice
     cross join unnest(slice.clashing, slice.clashing_bodies) as output (name, body)
@@ -93,9 +95,9 @@ as $$
     ));
 $$;
 
--- The strings of a sensitive value that are long enough to search for, including those in nested
--- JSON, trimmed if they stay long enough. A string is a secret if it is the whole value, or is
--- named like a secret.
+-- The strings of a sensitive value that are long enough to search for (8 characters), including
+-- those inside JSON strings. Surrounding white space is trimmed if 8 characters remain. is_secret
+-- is true if the string is the whole value, or is named like a secret.
 create or replace function kl_internal.long_strings(p_name text, p_value jsonb)
 returns table (value text, is_secret boolean)
 language sql stable
@@ -113,7 +115,8 @@ as $$
                 then child.is_named
             -- Under a plural such as "passwords", every string is a secret, whatever its key.
             when lower(field.name) ~ kl_internal.name_ending('plural') then true
-            -- Under a singular, a neutral name counts unless a sibling is named like a secret.
+            -- Under a singular such as "secret", a string with a neutral key is a secret, unless a
+            -- sibling is named like a secret.
             else coalesce(child.is_named, child.has_named is not true)
         end
         from fields as field
@@ -160,8 +163,9 @@ exception
 end;
 $$;
 
--- A candidate becomes a secret if it contains a value that these objects mask, or another secret.
--- A region beside a password does not, or it would hide every ARN.
+-- Promote a candidate to a secret if it contains another secret, or a value that is masked in the
+-- objects p_ids. Returns the promoted strings. Sharing an output with a password is not enough: a
+-- region that became a secret would mask every ARN.
 create or replace function kl_internal.confirm_candidates(p_state_id uuid, p_ids bigint[])
 returns text
 language plpgsql volatile
@@ -226,7 +230,7 @@ as $$
         select content.id
         from unnest(p_ids) as given (id)
         cross join lateral kl_internal.content_of(p_state_id, given.id) as content
-        -- A resource with complete marks can hide a value only by a mark or as a known secret.
+        -- Only objects with marks, with incomplete marks, or of a type in known_secrets are read.
         where content.type not in ('', 'terraform_remote_state')
             and (
                 content.is_unmarked
@@ -252,8 +256,8 @@ as $$
     where string.is_secret;
 $$;
 
--- The attributes of an object without the types of its dynamic values. Views mask such a value as a
--- whole, but in a search for secrets only its marked part counts. Inlined.
+-- The attributes of an object, without the {"type", "value"} wrappers of dynamic values. Views mask
+-- a dynamic value as a whole, but only its marked part is a secret to search for. Inlined.
 create or replace function kl_internal.untyped_attributes(p_document jsonb)
 returns setof jsonb
 language sql stable
@@ -282,7 +286,8 @@ as $$
     ) as attribute (name);
 $$;
 
--- The objects, in all versions, at paths with new marks. Resources matter only for candidates.
+-- The objects, in all versions, that learn_secrets must read after p_paths got new marks. Resources
+-- can only confirm candidates, so they are skipped if the state has none.
 create or replace function kl_internal.objects_to_learn(p_state_id uuid, p_paths text[])
 returns bigint[]
 language sql stable

@@ -1,6 +1,6 @@
--- The schemas that refreshes have cached also count as shapes (unknown_strings.sql). They are
--- converted when needed, and only as deep as a value goes: converting a whole cloud provider
--- would slow down its first refresh, and the catalog usually leaves nothing to look up.
+-- Convert the provider schemas that refreshes have cached to shapes (see unknown_strings.sql). This
+-- happens on demand, and only for the nested blocks that a value has. Converting a whole cloud
+-- provider would slow down its first refresh, and the shipped schemas usually cover every string.
 
 -- The part of a value with the strings that no cached schema knows, or null if there are none.
 create or replace function kl_internal.unknown_to_plugins(
@@ -40,8 +40,8 @@ begin
 end;
 $$;
 
--- The shape of a block, with only those nested blocks that p_values has at some depth. Sensitive
--- attributes are not told apart, because their marks have masked them.
+-- The shape of a schema block. A nested block is expanded only if its name occurs in p_values, at
+-- any depth. The shape does not flag sensitive attributes, because marks have already masked them.
 create or replace function kl_internal.block_shape(p_block jsonb, p_values jsonb)
 returns jsonb
 language plpgsql immutable parallel safe

@@ -12,7 +12,7 @@ begin
     v_state := kl_internal.find_state(p_state, case
         when pg_has_role(session_user, 'kl_secrets', 'member') then 'state:read' else 'admin'
     end);
-    perform kl_internal.keep_environment(v_state.environment_id);  -- for the event
+    perform kl_internal.keep_environment(v_state.environment_id);  -- needed for the audit event
     perform kl_internal.find_clear_version(v_state, 'current');
     v_path := kl_internal.find_path(v_state, p_address)
         || coalesce(E'\x01' || nullif(p_deposed_key, ''), '');

@@ -1,14 +1,15 @@
--- The one judge of names. It returns a level, and each caller chooses a threshold:
+-- Classify how strongly a name and its value suggest a secret. All masking by name uses this
+-- function, and each caller chooses a minimum level. The levels, from lowest to highest:
 --
---   identifier                                    secret_arn, username
---   neutral     the name does not tell            LOG_LEVEL
---   possible    it may be a secret                token_lifetime, creation_token, TOKEN = "$VAR"
---               Enough inside a value that is known to be sensitive.
---   probable    named as providers name secrets,  api_key = "$VAR"
---               but the value may be a reference. Enough for an attribute, or a key of its map.
---   secret      Enough everywhere.                JWT_SECRET = "k3Jd9"
---   password    People choose those, so they      DB_PASS = "sunshine"
---               need not look random.
+--   identifier  The name denotes an identifier: secret_arn, username.
+--   neutral     The name gives no indication: LOG_LEVEL.
+--   possible    It may be a secret: token_lifetime, creation_token, TOKEN = "$VAR".
+--               It counts as one only inside a value that is known to be sensitive.
+--   probable    Providers use this name for secrets (a "core" name), but the value may be a
+--               reference: api_key = "$VAR". It is masked as an attribute, or in an attribute's
+--               map.
+--   secret      A string is masked wherever it occurs: JWT_SECRET = "k3Jd9".
+--   password    A secret that a person chooses, so it need not look random: DB_PASS = "sunshine".
 --
 -- With a null value, only the name counts.
 create or replace function kl_internal.secrecy(p_name text, p_value text)
@@ -28,14 +29,14 @@ begin
     elsif v_is_core or v_name ~ kl_internal.name_ending('secret', p_has_variants => true) then
         v_level := kl_internal.level('secret');
     elsif v_name ~ kl_internal.name_ending('address') then
-        -- Only a URL or USER:PASSWORD grants access.
+        -- Under a name such as webhook or dsn, only a URL or USER:PASSWORD is a secret.
         return case
             when p_value ~ '^(?!arn:)[\w.+-]+:\S' then kl_internal.level('secret')
             else kl_internal.level('possible')
         end;
     elsif v_name ~ kl_internal.name_ending('identifier') then
         return kl_internal.level('identifier');
-    elsif p_name ~ '_KEY$' and p_value ~ '^\S{16}' then  -- as in an environment: STRIPE_KEY
+    elsif p_name ~ '_KEY$' and p_value ~ '^\S{16}' then  -- a variable such as STRIPE_KEY
         v_level := kl_internal.level('secret');
     elsif v_name ~ kl_internal.name_ending('mention') then
         return kl_internal.level('possible');
@@ -61,7 +62,7 @@ begin
 end;
 $$;
 
--- The number of a level, as pyengine/_secret_names.py has it, too. Inlined.
+-- The number of a level. pyengine/_secret_names.py must use the same numbers. Inlined.
 create or replace function kl_internal.level(p_name kl_internal.secrecy_level)
 returns integer
 language sql immutable parallel safe
@@ -108,7 +109,8 @@ as $$
         when 'identifier' then '
             (?:arn|id|name|version|type|url|uri|endpoint|path|file) s? | ^user | ^region
             | (?:public|kms|s3|object|hash|range|sort|partition|cache|tag|site) [_-]?keys?'
-        -- Identifiers, unless the name mentions a secret: a password_digest confirms a guess.
+        -- These are identifiers, unless the name also mentions a secret. A password_digest, for
+        -- example, could be used to test guesses of the password.
         when 'label' then '
             (?:tag|digest|host) s? | namespace | prefix'
         when 'mention' then '
@@ -117,18 +119,18 @@ as $$
             | (?:shared|signing) .?key .*'
         when 'key' then '
             keys?'
-        -- The name of each probable secret ends like this. A search for the full patterns
-        -- would take ten times as long. kl_internal.has_stem must know each word.
+        -- For prefilters: every name of level probable or higher has one of these endings. The full
+        -- patterns would take ten times as long. kl_internal.has_stem must match each word.
         when 'hint' then '
             pass (?:words?|wd|phrase)? | pwd? | secrets? | tokens? | string | binary | credentials?
             | key (?:s|_base|_pem|_openssh|_pem_pkcs8)? | sig (?:nature)? | hook (?:.?ur[il])?
             | dsn'
-        -- Results that seldom follow from a secret argument. Unlike a URL or a digest, no locator
-        -- has room for one.
+        -- Attributes that say where an object is, and are seldom derived from a secret argument.
+        -- URLs and digests are not listed, because they can contain or reveal a secret.
         when 'locator' then '
             (?:^|_) (?:id|arn|name|address|endpoint|host|hostname|fqdn|port|region|self_link
             | version) s?'
-        -- Settings whose words, such as "production", are all over an estate.
+        -- Settings whose values, such as "production", occur in many unrelated objects.
         when 'setting' then '
             (?:^|_) (?:id|arn|(?:host|user)?name|host|user|region|location|zone
             | database|schema|role|owner|namespace|project|environment|engine|type) s?'
@@ -140,7 +142,8 @@ as $$
     end;
 $$;
 
--- The regular expression for a kind. p_has_variants: as in API_KEY_2 or DB_PASSWORD_PROD.
+-- The regular expression that matches the names of a kind by their ending. p_has_variants allows a
+-- suffix, as in API_KEY_2 or DB_PASSWORD_PROD.
 create or replace function kl_internal.name_ending(
     p_kind         text,
     p_has_variants boolean default false
@@ -154,8 +157,9 @@ as $$
     end;
 $$;
 
--- Whether a string is no secret, whatever its name: REQUIRE_API_KEY = "true", or a DB_PASSWORD that
--- says where the password is. A mask would also hide every equal value of its object. Inlined.
+-- Whether a string is a setting or a reference, and so not a secret under any name. Examples are
+-- REQUIRE_API_KEY = "true", and a DB_PASSWORD that holds the ARN of the password. Masking such a
+-- string would also mask every equal value in its object. Inlined.
 create or replace function kl_internal.is_setting_or_reference(p_text text)
 returns boolean
 language sql immutable parallel safe
@@ -172,7 +176,8 @@ as $$
         )$';
 $$;
 
--- The less certain settings and references, which a password could look like by chance. Inlined.
+-- Whether a string looks like a setting or a reference, such as "none" or "$VAR". This is less
+-- certain than is_setting_or_reference, because a real password could have such a form. Inlined.
 create or replace function kl_internal.may_be_reference(p_text text)
 returns boolean
 language sql immutable parallel safe
@@ -205,8 +210,9 @@ as $$
     );
 $$;
 
--- Whether a text is lower-case words, such as "postgres" or "orders-prod". Even as a secret, that
--- is often just a name, and the same words elsewhere are no copy of it. Inlined.
+-- Whether a string consists of lower-case words, such as "postgres" or "orders-prod". Even under a
+-- secret's name, such a string is often just a name, so other occurrences do not count as copies.
+-- Inlined.
 create or replace function kl_internal.is_like_name(p_text text)
 returns boolean
 language sql immutable parallel safe

@@ -33,8 +33,8 @@ begin
 end;
 $$;
 
--- Lock and return the readers of these states. Writes that pass secrets on in opposite orders can
--- deadlock; the server then repeats one.
+-- Lock the secrets of these states exclusively, then lock and return their readers. Two writes that
+-- propagate secrets in opposite orders can deadlock; the server then retries one of them.
 create or replace function kl_internal.lock_readers(p_state_ids uuid[])
 returns uuid[]
 language sql volatile
@@ -52,7 +52,8 @@ as $$
     ) as known_as (is_location, key)
     where state.id = any (p_state_ids)
     order by state.id, known_as.is_location, known_as.key;
-    -- Two upstreams of one reader take turns: one may store a secret, the other a string with it.
+    -- The row locks serialize writes to two upstreams of the same reader. One may store a secret
+    -- while the other stores a string that contains it, and the later write must see both.
     select coalesce(array_agg(distinct locked.state_id), '{}')
     from (
         select upstream.state_id
@@ -67,13 +68,15 @@ as $$
     ) as locked;
 $$;
 
--- States share 1,024 locks, so that a transaction over all states cannot fill the lock table.
--- With the name alone, all readers that are named like their upstream would deadlock.
+-- The advisory lock key for a state's secrets. All states share 1,024 keys, so that a transaction
+-- over all states cannot fill the lock table. The key includes the environment. Otherwise, readers
+-- that have the same name as their upstream in another environment would deadlock.
 create or replace function kl_internal.secrets_key(p_environment text, p_name text)
 returns bigint
 language sql immutable
 as $$
-    -- Without the scheme, a file that may be a copy from any backend needs a third of the locks.
+    -- The URL scheme is ignored. An imported file that may be a copy from any backend has a
+    -- location for each scheme, and so needs only a third as many locks.
     select hashtextextended(
         'kl_internal.output_secrets',
         hashtext(p_environment || regexp_replace(p_name, '^\w+://', '/')) & 1023

@@ -11,9 +11,10 @@ cross join jsonb_array_elements(m.marks) as p (path);
 comment on view kl.sensitive_marks is
 'The attributes and outputs that are marked as sensitive, and where each mark came from.
 
-attribute: its path, in which * is any element; empty for the whole value. upstream, output: the
-output of another state whose secret was found there. Both are null for a mark of Terraform, and
-empty if an earlier release did not record them. The marks of provider schemas are not listed.';
+attribute is the marked path, in which * stands for any element. It is empty if the whole value is
+marked. upstream and output name the other state and its output, if that output''s secret was found
+in the attribute. Both are null for other marks, such as Terraform''s own, and empty if an earlier
+Kilolock release did not record them. The marks of provider schemas are not listed.';
 
 create or replace function kl.remove_marks(
     p_state     text,

@@ -1,12 +1,13 @@
--- In an object without trustworthy marks, a string shows only if a schema knows its attribute, and
--- no schema calls it sensitive. masked_attributes.sql applies the second half. This is the first.
+-- If an object's marks may be incomplete, a string is visible only if a provider schema has its
+-- attribute, and no schema calls it sensitive. This file checks the first condition, and
+-- masked_attributes.sql the second. A string that fails the first is an *unknown string*.
 --
--- A shape is a schema reduced to names and nesting; kl.import_provider_schemas has its grammar.
--- Each shape of the object's provider and type takes away the part of the value that it knows, and
--- the strings that remain are masked. So the schemas of different releases need not agree.
+-- A *shape* is a schema reduced to names and nesting; kl.import_provider_schemas has its grammar.
+-- Each shape for the object's provider and type is subtracted from the value in turn, and the
+-- remaining strings are masked. So the schemas of different provider releases need not agree.
 
--- Mask the unknown strings of attributes whose secrets are masked already.
--- p_untraced: no schema counts (untraced_secrets.sql).
+-- Mask the unknown strings in p_value, which is a result of masked_attributes. With p_untraced,
+-- ignore the schemas and mask all strings (untraced_secrets.sql).
 create or replace function kl_internal.mask_unknown(
     p_value    jsonb,
     p_state_id uuid,
@@ -35,7 +36,7 @@ begin
         return kl_internal.mask_values(p_value);
     end if;
     for v_shapes in
-        select known.shapes || '[]'  -- decompresses it only once
+        select known.shapes || '[]'  -- the concatenation detoasts the value once, before the loop
         from kl_internal.type_shapes as known
         where known.type = p_type and known.mode = p_mode and known.source = any (v_sources)
     loop
@@ -53,8 +54,8 @@ begin
         return kl_internal.mask_values(p_value);
     end if;
     p_value := kl_internal.mask_part(p_value, v_unknown);
-    -- An unknown string may be a secret, and have copies. Short ones would match by chance, and a
-    -- part of the object's own resource path, such as its resource group, is no secret.
+    -- An unknown string may be a secret, so mask its copies too. Skip short strings, which would
+    -- match by chance, and parts of the object's own ID or ARN, such as its resource group.
     return kl_internal.mask_copies(p_value, array(
         select string.value
         from jsonb_path_query(v_unknown, 'strict $.** ? (@.type() == "string")') as string (value)
@@ -69,10 +70,10 @@ begin
 end;
 $$;
 
--- The part of a value with the strings that a shape does not know, or null if there are none.
--- Arrays keep their length, with null for a known element.
--- It runs for every nested block, where starting a query or setting search_path would take longer
--- than the work. Hence the loops and shortcuts. Its callers have set search_path.
+-- The part of a value that holds the strings whose attributes a shape lacks, or null if there are
+-- none. Arrays keep their length, with null in place of an element without such strings.
+-- This runs for every nested block, so it uses loops and shortcuts, and inherits its caller's
+-- search_path. Starting a query or setting search_path would take longer than the work.
 create or replace function kl_internal.unknown_part(p_value jsonb, p_shape jsonb)
 returns jsonb
 language plpgsql immutable parallel safe
@@ -87,7 +88,7 @@ declare
 begin
     if v_kind = 'object' and jsonb_typeof(p_shape) = 'object' then
         v_element := p_shape -> '*';
-        -- A map of strings, such as tags, or a block of strings without an unknown name.
+        -- A shortcut for a flat map, such as tags, or a flat block whose keys are all in the shape.
         if not p_value @? 'strict $.**{2}'
             and not p_shape @? 'strict $.* ? (@.type() != "boolean" || @ == true)'
             and (v_element is not null or p_value || p_shape = p_shape)
@@ -183,8 +184,8 @@ as $$
     where part.shown = '"(sensitive value)"';
 $$;
 
--- The names of the attributes with such strings, as an array. The columns account, region and tags
--- of kl.inventory count as attributes.
+-- The names of the attributes in which mask_unknown has masked a string, as a JSON array. It also
+-- lists account, region or tags if the masks change that column of kl.inventory.
 create or replace function kl_internal.hidden_attributes(
     p_mode   text,
     p_type   text,
@@ -226,7 +227,8 @@ begin
 end;
 $$;
 
--- HOST/NAMESPACE/TYPE of a provider's address in a state, under one registry's name. Inlined.
+-- The source HOST/NAMESPACE/TYPE in a state's provider address, with the registry's host normalized
+-- by common_name. Inlined.
 create or replace function kl_internal.provider_source(p_provider text)
 returns text
 language sql immutable parallel safe
@@ -234,7 +236,7 @@ as $$
     select kl_internal.common_name(split_part(split_part(p_provider, 'provider["', -1), '"', 1));
 $$;
 
--- The sources under which the catalog may have the types of a provider. Inlined.
+-- The provider sources under which type_shapes may list the types of a provider. Inlined.
 create or replace function kl_internal.catalog_sources(p_provider text)
 returns text[]
 language sql immutable parallel safe

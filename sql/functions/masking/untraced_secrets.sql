@@ -1,8 +1,10 @@
--- Terraform before 0.15 did not trace a provider's secret into the resources that use it. Any
--- string that it saved may be such a copy, and no schema can tell. Its objects have the flag
--- untraced, which masks all their strings, until a later release has applied and saved them.
+-- Terraform before 0.15 did not propagate sensitivity from a provider's secret to the resources
+-- that use it. So any string that it saved may be a copy of a secret, which no schema can detect.
+-- Its objects get the flag untraced, which masks all their strings until a later release has
+-- applied and saved them.
 
--- Set and clear the flag for a new version. p_scopes: where the client could write.
+-- Set or clear the flag untraced for a new version. p_scopes: the paths that the client could
+-- write.
 create or replace function kl_internal.flag_untraced(
     p_version kl_internal.state_versions,
     p_scopes  kl_internal.paths
@@ -16,12 +18,14 @@ set jit = off
 as $$
 declare
     v_is_copy constant boolean := p_version.source in ('move', 'remove', 'rollback');
-    -- A document without a version may be from any release. A delta need not repeat the version.
+    -- An uploaded or imported state without a Terraform version may be from any release, so it
+    -- counts as old. A delta commit may omit the version, and does not count as old.
     v_is_old  constant boolean := coalesce(
         kl_internal.omits_copies(p_version.terraform_version),
         p_version.source in ('http_backend', 'import')
     );
-    -- Commands such as state mv and import (OperationTypeInvalid) evaluate nothing.
+    -- Commands such as state mv and import (OperationTypeInvalid) do not evaluate the
+    -- configuration, so they add no marks.
     v_is_applied constant boolean := p_version.source not in ('refresh', 'edit')
         and not p_version.encrypted
         and coalesce(p_version.operation, '') !~ '^(state-|migration |(un)?taint$|.*Invalid$)';
@@ -53,9 +57,10 @@ begin
 end;
 $$;
 
--- Clear the flag of the objects that a later release has saved. Nothing tells whether it evaluated
--- them: the apply may be targeted or unfinished, and an import has no lock. So first mark the
--- strings that contain a secret of a resource that their object depends on.
+-- Clear the flag untraced on the objects that Terraform 0.15 or later has saved. It may not have
+-- evaluated them all: an apply may be targeted or unfinished, and an import has no lock that names
+-- the operation. So first mark each string that contains a secret of one of its object's
+-- dependencies.
 create or replace function kl_internal.trace_secrets(
     p_version kl_internal.state_versions,
     p_scopes  kl_internal.paths
@@ -129,8 +134,9 @@ as $$
     ) as resource;
 $$;
 
--- Flag the history of an earlier release, by replaying its versions. Their scopes were not
--- recorded, so only a document of a state without slices clears a flag.
+-- Set the flag untraced in the history that an earlier Kilolock release stored, by replaying the
+-- versions. Their scopes were not recorded, so a flag is cleared only by the upload or import of a
+-- whole state that has no slices.
 create or replace function kl_internal.flag_stored_untraced()
 returns void
 language plpgsql volatile
@@ -169,7 +175,8 @@ begin
 end;
 $$;
 
--- Whether a version is anything but 0.15 or later. Inlined.
+-- Whether a Terraform version is older than 0.15 or unrecognized, so that copies of secrets may
+-- lack marks. Null if the version is null. Inlined.
 create or replace function kl_internal.omits_copies(p_terraform_version text)
 returns boolean
 language sql immutable parallel safe

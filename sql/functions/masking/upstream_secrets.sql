@@ -1,10 +1,10 @@
 -- Terraform drops the mark of a sensitive output in terraform_remote_state. One rule restores it:
 --
--- 1. Mark. Where a reader has a secret of a state that it reads (an upstream), it gets a mark,
---    unless kl knows that the reader uses no output that contains the secret.
--- 2. Learn (output_secrets.sql). The strings of a marked output are stored. One is a secret if it
---    is the whole value, is named like a secret, or contains a value that its state masks.
--- 3. Repeat in the readers of each state that has learned something.
+-- 1. Mark. If a state (the reader) contains a secret of a state that it reads (an upstream), mark
+--    that attribute, unless kl knows that the reader uses no output that contains the secret.
+-- 2. Learn (output_secrets.sql). Store the strings of each marked output. A string is a secret if
+--    it is the whole value, is named like a secret, or contains a value that its state masks.
+-- 3. Repeat both steps in the readers of each state that has learned a new string or secret.
 --
 -- A mark is a path that the views mask; the stored state stays as it is. The rule runs when a state
 -- is written, or its recorded reads change. So it does not matter which state is stored first, and
@@ -14,8 +14,9 @@
 -- secret, and the stored outputs have only finitely many.
 --
 -- Example: db has the sensitive output login = {user = "postgres", password = P}. app reads it, and
--- has the output url = "pg://postgres:P@db". Round 1, in db, learns that P is a secret; "postgres"
--- is none. Round 2, in app, marks url and learns its value. Round 3 finds that in no reader of app.
+-- has the output url = "pg://postgres:P@db". Round 1, in db, learns that P is a secret and
+-- "postgres" is not. Round 2, in app, marks url and learns its value. Round 3 searches the readers
+-- of app for that value, finds nothing, and ends the loop.
 
 -- Apply the rule to objects that are new or have new marks, or to all versions if p_ids is null.
 create or replace function kl_internal.mark_secrets(p_state_id uuid, p_ids bigint[] default null)
@@ -45,7 +46,8 @@ begin
         -- Step 3: the next round searches the whole history of their readers.
         v_states := kl_internal.lock_readers(v_learners);
         v_ids := null;
-        -- A reader can take the secret of any of its upstreams out of the new strings.
+        -- Search for each secret that the new strings may contain. It can belong to any upstream of
+        -- the readers, because a reader may extract it from a longer string.
         v_secrets := array(
             select secret.value
             from kl_internal.upstream_secrets as secret
@@ -68,7 +70,7 @@ returns bigint[]
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 set jit = off
-set enable_memoize = off  -- it would hash each document, and none repeats
+set enable_memoize = off  -- Memoize would hash each document, although none repeats
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
 declare
@@ -151,8 +153,9 @@ as $$
     );
 $$;
 
--- Whether a text has the longest part of a secret that YAML, JSON and URLs leave as it is, or has
--- the secret in base64, at any of the three alignments.
+-- Whether a text may contain a secret, even an escaped or encoded one. This looks for the longest
+-- part of the secret that YAML, JSON and URLs never escape, and for the secret in base64 at each of
+-- the three possible byte offsets.
 create or replace function kl_internal.may_contain(p_text text, p_secret text)
 returns boolean
 language sql stable
@@ -168,7 +171,7 @@ as $$
                     secret.bytes, shift.start,
                     least((length(secret.bytes) - shift.start + 1) / 3 * 3, 54)
                 ),
-                'base64'  -- 54 bytes fit into its first line
+                'base64'  -- at most 54 bytes, so that encode adds no line break
             )) > 0
         )
     );
@@ -186,9 +189,10 @@ as $$
     limit 1;
 $$;
 
--- Where objects have the secrets of upstreams, as marks. A null argument stands for all objects or
--- all secrets. The digest identifies a match in removed_marks. It covers the address and the value,
--- so a moved block or a new value brings a removed mark back. Inlined.
+-- Search a state's objects for the secrets of its upstreams, and return a mark for each match. A
+-- null argument means all objects or all secrets. digest identifies the match in removed_marks. It
+-- covers the address and the secret, so a removed mark returns if the block moves or the secret
+-- changes. Inlined.
 create or replace function kl_internal.find_secrets(
     p_state_id uuid,
     p_ids      bigint[],
@@ -250,8 +254,9 @@ as $$
     ) as secret;
 $$;
 
--- The strings that may match a pattern, with their paths as Terraform writes sensitive ones. Fields
--- without a match are not entered. Inlined.
+-- The strings in a value that may match one of the LIKE patterns, with their paths in the format of
+-- Terraform's sensitive paths. The search skips a field whose JSON text matches no pattern.
+-- Inlined.
 create or replace function kl_internal.strings_like(p_patterns text[], p_value jsonb)
 returns table (path jsonb, value text)
 language sql stable
@@ -267,7 +272,8 @@ as $$
             unwrapped.value
         from fields as field
         cross join lateral kl_internal.members(field.value) as child
-        -- Paths leave out the wrapper of a dynamic value. A map may only look like one.
+        -- Paths omit the {"type", "value"} wrapper of a dynamic value. "type" is searched too,
+        -- because an ordinary map may have the same two keys.
         cross join lateral unnest(case
             when kl_internal.is_dynamic(child.value)
                 then array[child.value -> 'value', child.value -> 'type']
@@ -280,8 +286,8 @@ as $$
     where jsonb_typeof(field.value) = 'string';
 $$;
 
--- Apply the rule to the history of an earlier release, whose marks all stay. Returns whether it
--- found objects with incomplete marks.
+-- Apply the rule at the top of this file to the history that an earlier Kilolock release stored. No
+-- mark is removed. Returns whether it found objects with incomplete marks.
 create or replace function kl_internal.review_stored_secrets()
 returns boolean
 language plpgsql volatile
@@ -300,7 +306,7 @@ begin
         perform kl_internal.find_upstreams(v_state.id, v_ids);
         perform kl_internal.learn_secrets(v_state.id, v_ids);
     end loop;
-    -- Rows without the name of their output give way to those with one.
+    -- Earlier releases stored no output name. Delete such a row if a named row now replaces it.
     delete from kl_internal.output_secrets as unnamed
     using kl_internal.output_secrets as named
     where (named.state_id, named.value) = (unnamed.state_id, btrim(unnamed.value, E' \t\r\n'))

@@ -50,7 +50,7 @@ begin
     select p_state_id, left(qualified.name, -length(unqualified.name)), unqualified.name
     from unnest(p_names) as qualified (name)
     cross join lateral kl.unqualified_name(qualified.name) as unqualified (name)
-    -- No state has an empty name or a longer one.
+    -- Skip names that no state can have: empty ones, and those over 2,500 bytes.
     where unqualified.name <> '' and octet_length(qualified.name) <= 2500
     on conflict do nothing;
     -- Any stored version may have the secrets of a new upstream.

@@ -1,7 +1,8 @@
 -- Which outputs of its upstreams a state uses. The list only grows, since old versions keep what an
 -- old configuration has read. It applies only to known objects (known_objects.sql).
 --
--- An unused output masks only its copy in the data source. These count as used, too:
+-- If a sensitive output is unused, only its copy in the terraform_remote_state data source is
+-- masked. Besides the outputs that the configuration refers to, these count as used:
 -- - a secret inside a used sensitive output of any state, also in YAML, a URL or base64;
 -- - every output, after a write by plain Terraform, by kl apply with Terraform's plan file, or by a
 --   full apply without a lock;
@@ -10,10 +11,10 @@
 --
 -- The secret of an unused output stays visible if it reaches the reader in one of these ways:
 -- - It is compressed, encrypted or encoded twice in another output.
--- - It arrived before the output became sensitive, and stays through ignore_changes, or comes from
---   a colleague's apply between kl's plan and its record.
--- - The same user's plain Terraform wrote it within two minutes after kl was killed, just before
---   the apply of an unscoped plan took the lock.
+-- - The reader copied it before the output became sensitive, and either ignore_changes keeps the
+--   copy, or a colleague applied it after kl planned but before kl recorded the used outputs.
+-- - kl was killed just before the apply of an unscoped plan took the lock, and within two minutes
+--   the same user wrote the secret with plain Terraform.
 
 -- Add the outputs that a configuration uses, and record which objects or which run they apply to.
 -- The arguments are those of kl.record_state_reads, with the paths of its slice.
