@@ -1,19 +1,21 @@
--- Follow a path, {"steps": [...], "is_lax": ...}, through an object's attributes or through a shape
--- (kl.import_provider_schemas). An index stands for all elements of its list.
--- depth: the number of steps taken. block: the last block in which a key was sought. outcome:
+-- Follow an attribute path, {"steps": [...], "is_lax": ...}, through an object's attributes or
+-- through a shape (a reduced schema, see kl.import_provider_schemas). An index stands for all
+-- elements of its list. With is_lax, a list needs no index, as in a lax jsonpath.
+-- depth is the number of steps that succeeded, and block is the last block in which a key was
+-- looked up. outcome is one of:
 --
 --   found         the path exists
---   masked        it exists, and its value has a mask
---   masked above  a mask stands in the way
---   unset         a null or an empty list stands in the way
+--   masked        the path exists, and all or part of its value is masked
+--   masked above  a parent of the value is masked
+--   unset         a parent of the value is null, an empty string or an empty list
 --   open          the key belongs to a map or a dynamic value, where any key may be missing
 --   lacking       a block lacks the key
 --   list          the step is a key, but the value is a list
---   single        the value is a string, a number or a boolean
+--   single        a step remains, but the value is a string, a number or a boolean
 --
--- In attributes, the object itself and the elements of its lists are blocks. Any other JSON object
--- may be a map. It runs for every group of objects, so it starts no query, and relies on the
--- search_path of its callers.
+-- Without a schema, the object itself and the elements of its lists count as blocks, which have
+-- fixed keys. Any other JSON object may be a map. This function runs for every group of objects, so
+-- for speed it starts no query, and inherits its caller's search_path.
 create or replace function kl_internal.follow_path(
     p_value    jsonb,
     p_path     jsonb,
@@ -49,7 +51,7 @@ begin
         elsif jsonb_typeof(v_value) = 'array' then
             outcome := case
                 when jsonb_typeof(v_steps -> v_no) = 'number' then null
-                -- The operator ? also finds a string in a list of strings.
+                -- A key is not a mistake here if the operator ? tests for it in a list of strings.
                 when p_path @> '{"is_optional": true}' and not v_values @? '$[*][*].*' then 'unset'
                 else 'list'
             end;

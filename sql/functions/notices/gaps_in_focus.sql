@@ -1,9 +1,9 @@
--- At least those rows of kl.incomplete_states that a result may depend on. The first arguments are
--- those of kl_internal.describe_gaps. p_has_past: it depends on past versions. p_has_strings: it
--- may depend on hidden strings.
+-- The rows of kl.incomplete_states ("gaps") that may affect a query's result, and possibly more.
+-- The first four arguments are as for kl_internal.describe_gaps. p_has_past: the result depends on
+-- past versions. p_has_strings: it may depend on hidden strings (masking/contents.sql).
 --
--- Planning the whole view takes longer than most queries, and each runs in a new session. So this
--- reads only the parts that matter and may have rows.
+-- Planning the whole view takes longer than most queries, and no plan is cached, because each query
+-- runs in a new session. So this reads only the parts of the view that matter and may have rows.
 create or replace function kl_internal.gaps_in_focus(
     p_environment text,
     p_states      text[],
@@ -18,7 +18,7 @@ returns table (
 )
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_custom_plan  -- also applies kl.local
+set plan_cache_mode = force_custom_plan  -- a cached plan would ignore kl.local
 as $$
 declare
     v_environment text;
@@ -27,7 +27,7 @@ begin
     if p_environment is not null then
         v_environment := (kl_internal.named_environment(p_environment)).public_id;
     end if;
-    -- Only the view has the other databases.
+    -- If some environments are in other databases, read the whole view, which alone includes them.
     if exists (select from kl_internal.placed_environments as placed) then
         return query
         select

@@ -1,8 +1,10 @@
--- The current objects of this database that have hidden strings in some attributes, or in any if
--- that is null. One row for each state and cause; the first of a cause has its total and its types.
+-- Summarize the current objects of this database that have hidden strings (masking/contents.sql) in
+-- p_attributes, or in any attribute if that is null. Returns one row for each state and cause. The
+-- first row of each cause has the number of objects and their types, for all states together.
 --
--- Counting very many objects would take longer than a query by index. So if their types have too
--- many, the total is null, and the states are only examples.
+-- Counting many objects would take longer than the user's query, if that uses an index. So if the
+-- types have too many objects (has_few_objects), the number may be null. The states are then only
+-- examples.
 create or replace function kl_internal.hidden_groups(
     p_environment text,
     p_states      text[],
@@ -61,7 +63,7 @@ begin
 end;
 $$;
 
--- Those groups of kl_internal.object_groups that have hidden strings in some attributes.
+-- The groups of kl_internal.object_groups that may have hidden strings in p_attributes.
 create or replace function kl_internal.groups_that_hide(
     p_types      text[],
     p_state_ids  uuid[],

@@ -62,7 +62,7 @@ as $$
     from kl_internal.describe_gaps(p_subject, p_environment) as gap (words);
 $$;
 
--- Inlined.
+-- Build the full warning from a phrase of describe_gaps. Inlined.
 create or replace function kl_internal.gap_notice(p_words text)
 returns text
 language sql immutable
@@ -71,20 +71,20 @@ as $$
         || '; the view incomplete_states has the remedy';
 $$;
 
--- For each cause of a partial result, its states and their details. p_subject says what the result
--- is made of:
+-- One phrase for each reason why a result may be incomplete, such as "shop, web (no schema, 2
+-- objects of aws_instance)". p_subject says what the query has read:
 --
 --   present  current objects
 --   history  past objects, too
 --   moment   only kl.inventory_at, which has already named the states that it cannot read
---   both     that function, and current objects
+--   both     kl.inventory_at and current objects
 --   names    outputs, checks or dependencies, which need no schema
 --   values   drift, or the result of a function, which itself reports a state that it cannot read
 --
 -- p_attributes: the only attributes that the result depends on, or null for any.
--- p_has_ages: it also depends on when objects or versions began.
--- p_states, p_types: see kl_internal.query_focus. Types narrow only the hidden strings, because an
--- encrypted or unknown version may have any type.
+-- p_has_ages: the result also depends on when objects or versions were created or changed.
+-- p_states, p_types: see kl_internal.query_focus. p_types filters only the warnings about hidden
+-- strings, because an encrypted or unknown version may contain any type.
 create or replace function kl_internal.describe_gaps(
     p_subject     text,
     p_environment text,
@@ -96,7 +96,7 @@ create or replace function kl_internal.describe_gaps(
 returns setof text
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set enable_nestloop = on  -- the query before it may have run without
+set enable_nestloop = on  -- the user's query may have run with nested loops off
 set jit = off
 as $$
 begin
@@ -107,11 +107,11 @@ begin
     with causes as (
         select
             gap.cause, sum(gap.objects) as objects,
-            -- The latest start tells the reader which periods are complete.
+            -- Report the latest start of a known history. After it, all these states are complete.
             max(gap.detail) filter (where gap.cause = 'unknown history') as period,
             string_agg(gap.detail, ', ') filter (where cause.kind = 'masking') as types,
             array_agg(distinct gap.short_name collate "C") as names,
-            -- See kl_internal.hidden_groups.
+            -- Without a count, the states are only examples (see kl_internal.hidden_groups).
             bool_or(cause.kind = 'masking' and gap.objects is null) as has_examples
         from kl_internal.gaps_in_focus(
             p_environment, p_states, p_types, p_attributes,

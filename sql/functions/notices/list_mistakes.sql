@@ -1,6 +1,7 @@
--- The lines of kl.name_notices for statements that read a list in the wrong way.
+-- The warnings of kl.name_notices for statements that read a list in the wrong way.
 
--- The line for a path whose step after p_depth is a key, although the value there is a list.
+-- The warning for a path that lacks a list index after its first p_depth steps, such as
+-- ingress.from_port instead of ingress[0].from_port.
 create or replace function kl_internal.describe_missing_index(
     p_path    jsonb,
     p_depth   integer,
@@ -36,8 +37,9 @@ begin
 end;
 $$;
 
--- The line for "is null" or "is not null", if the path leads to a list. An unset list is null in
--- some objects and [] in others of the same group, so the schemas count besides the examples.
+-- The warning for "is null" or "is not null" on a list. An unset list is null in some objects of a
+-- group and [] in others. So the group's example may not show that it is a list, and the schemas
+-- are checked too.
 create or replace function kl_internal.describe_null_test(
     p_path      jsonb,
     p_objects   kl_internal.object_group[],

@@ -1,6 +1,7 @@
--- The rule: a statement is told of each type or attribute that it names, and that its objects lack
--- or mask. Terraform stores every attribute, even an unset one. So a missing key is a mistake, or
--- comes from another release of the provider. A name that a known schema has is no mistake.
+-- Warn if a SQL statement names a resource type or an attribute that is missing or masked in the
+-- objects that it reads. Terraform stores every attribute, even an unset one. So a missing key
+-- means a mistake in the statement, or a different provider release. A name that is in a known
+-- schema is not reported as a mistake.
 --
 -- pyengine/_statement_names.py finds the names, and the types and states that each one concerns.
 create or replace function kl.name_notices(
@@ -11,7 +12,7 @@ create or replace function kl.name_notices(
 returns setof text
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
-set enable_nestloop = on  -- the query before it may have run without
+set enable_nestloop = on  -- the user's query may have run with nested loops off
 set jit = off
 as $$
 declare
@@ -28,14 +29,14 @@ declare
         resources, resources_at, resource_at, resource_history, resource_changes, diff_versions,
         planned_resources, planned_changes, resource_references, resource_identifiers, hidden_values
     }';
-    -- The search of past objects is not limited to some states.
+    -- The search of past objects ignores p_visible, so it runs only if all states are visible.
     v_may_see_past constant boolean := coalesce('' = any (p_visible), true);
     v_scope   record;
     v_states  uuid[];
     v_objects kl_internal.object_group[];
 begin
     p_reads := kl_internal.as_inventory_reads(p_reads);
-    -- Elsewhere, as in kl.outputs, the column type may mean something else.
+    -- The column "type" is a resource type in the sources of v_typed, but not in kl.outputs, say.
     if p_reads -> 'types' <> '[]' and p_reads -> 'sources' ?| v_typed
         and not p_reads -> 'sources' ? 'outputs'
     then
@@ -64,7 +65,8 @@ begin
         v_states := kl_internal.states_in_focus(p_environment, v_scope.states, p_visible);
         v_objects := array(
             select alike
-            -- Named types are a small part of the index, so counting them is as cheap as skipping.
+            -- Count the objects only if the statement names types. Those are a small part of the
+            -- index, so counting costs no more than finding one example of each group.
             from kl_internal.object_groups(v_scope.types, v_states, v_scope.types is not null)
                 as alike
             where (alike.mode = 'managed' or v_scope.has_data_sources)
@@ -82,10 +84,10 @@ end;
 $$;
 
 comment on function kl.name_notices(jsonb, text, text[]) is
-'List the types and attributes that a statement names, and that its objects lack or mask.
+'Warn of the types and attributes in a SQL statement that do not exist or are masked.
 
-kl.query_notices includes these lines, and has the same first arguments. p_visible: only the states
-whose names have one of these prefixes count.
+kl.query_notices includes these warnings, and describes p_reads and p_environment. p_visible: only
+the states whose names have one of these prefixes count.
 Raises: KL101, KL102, KL206.';
 
 -- A JSON array of strings as an array. Null for anything else.
@@ -102,7 +104,7 @@ begin
 end;
 $$;
 
--- The lines for one path. Its fields are those of NamedPath in pyengine/_statement_names.py.
+-- The warnings for one attribute path. p_path is a NamedPath of pyengine/_statement_names.py.
 create or replace function kl_internal.describe_path(
     p_path             jsonb,
     p_objects          kl_internal.object_group[],
@@ -147,7 +149,8 @@ begin
 end;
 $$;
 
--- The counted groups of those types among p_examples that get a line for a mask or a missing path.
+-- Fetch the groups again with their object counts, which p_examples lacks. Only the types that need
+-- a warning are counted: the path is masked, or exists in only some of their objects.
 create or replace function kl_internal.count_uneven(
     p_path      jsonb,
     p_examples  kl_internal.object_group[],
@@ -180,7 +183,7 @@ begin
 end;
 $$;
 
--- The line for the types in which some objects have an attribute, and others lack it.
+-- The warning for the types in which some objects have an attribute, and others lack it.
 create or replace function kl_internal.describe_lacking(
     p_path    jsonb,
     p_objects kl_internal.object_group[]
@@ -212,7 +215,7 @@ begin
         kl_internal.describe_objects(
             sum(lacking.objects), array_agg(lacking.type), jsonb_agg(lacking.state_ids)
         ),
-        -- A renamed attribute is one that the other objects do not have.
+        -- The attribute may have been renamed, so suggest a name that only these objects have.
         '; there, the nearest name is ' || kl_internal.nearest_name(
             p_path -> 'steps' ->> min(lacking.depth),
             array(
@@ -227,8 +230,9 @@ begin
 end;
 $$;
 
--- Whether a statement compares a mask of some objects, or does not show it. Strings that are hidden
--- for lack of a schema have their line in kl.incomplete_notices. Inlined.
+-- Whether a mask in a group of objects needs a warning: the statement compares a masked value, or
+-- reads a path below one and so gets null. Strings that are hidden for lack of a schema are
+-- excluded, because kl.incomplete_notices reports them. Inlined.
 create or replace function kl_internal.is_blocked_by_mask(
     p_path    jsonb,
     p_objects kl_internal.object_group,
@@ -246,7 +250,8 @@ as $$
         );
 $$;
 
--- The line for an attribute that a mask blocks. It depends on no value.
+-- The warning for a masked attribute (see is_blocked_by_mask). It does not depend on the value
+-- behind the mask.
 create or replace function kl_internal.describe_masked(
     p_path    jsonb,
     p_objects kl_internal.object_group[]
@@ -271,7 +276,7 @@ begin
 end;
 $$;
 
--- "2 objects of aws_instance in shop, web". p_state_ids: an array of arrays.
+-- A phrase such as "2 objects of aws_instance in shop, web". p_state_ids is a JSON array of arrays.
 create or replace function kl_internal.describe_objects(
     p_objects   numeric,
     p_types     text[],
@@ -280,7 +285,7 @@ create or replace function kl_internal.describe_objects(
 returns text
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_custom_plan  -- also applies kl.local
+set plan_cache_mode = force_custom_plan  -- a cached plan would ignore kl.local
 as $$
 declare
     v_state_ids constant uuid[] := array(

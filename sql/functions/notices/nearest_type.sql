@@ -15,12 +15,13 @@ end;
 $$;
 
 comment on function kl.nearest_type(text) is
-'Return the resource type that a name is, or most resembles. Null if no type of its provider does.
+'Return the resource type of the same provider that best matches a name, or null if none is similar.
 
 The types are those of the caller''s objects, and of the shipped and imported schemas.
 Raises: KL101, KL102.';
 
--- Among similar types of the same provider, one that is in use wins.
+-- The type of the same provider that is most similar to p_name, or null. Unless the name matches
+-- exactly, a type that is in use (p_used) is preferred to one that is only in a schema.
 create or replace function kl_internal.suggest_type(p_name text, p_used text[], p_modes text[])
 returns text
 language plpgsql stable
@@ -51,8 +52,8 @@ begin
 end;
 $$;
 
--- The candidate that shares the largest part of its trigrams with a name, if that is at least
--- p_least. Capitals and underscores do not count, so that InstanceType finds instance_type.
+-- The candidate with the highest trigram similarity to p_name, or null if none reaches p_least.
+-- Case and underscores are ignored, so that InstanceType finds instance_type.
 create or replace function kl_internal.nearest_name(
     p_name       text,
     p_candidates text[],
@@ -85,7 +86,7 @@ begin
             offset 0  -- scores each candidate once
         ) as scored
         where scored.score >= p_least
-        -- The same start counts extra: public_ip_address means public_ip, and not
+        -- A common prefix earns a bonus, so that public_ip_address finds public_ip rather than
         -- associate_public_ip_address.
         order by
             scored.score + case when scored.padded ^@ left(v_name, 4) then 0.15 else 0 end desc,

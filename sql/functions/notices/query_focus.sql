@@ -1,7 +1,8 @@
--- The only states and types that a statement's result depends on, or null for any. A view counts as
--- narrowed if its conditions require constants, and if each of its rows comes from just the state
--- and the type that the row names. Every other view or function of kl may read anything.
--- p_has_ages: the statement reads when something began, which kl.states shows, too.
+-- The *focus* of a statement: the states and types that its result can depend on, or null for all.
+-- A condition such as type = 'aws_instance' narrows the focus only on the views listed below, where
+-- each row depends only on the state and type that it names. Any other view or function of schema
+-- kl may read anything.
+-- p_has_ages: the statement reads creation or change times. Only then does kl.states count.
 create or replace function kl_internal.query_focus(
     p_reads    jsonb,
     p_has_ages boolean,
@@ -16,7 +17,7 @@ declare
         inventory, inventory_history, inventory_at, resources, resource_history, resource_changes,
         planned_resources, drift, findings, type_attributes
     }';
-    -- These have no attributes, so they do not widen the types.
+    -- These views show no attributes, so reading them adds no types to the focus.
     v_by_state constant text[] := '{
         states, state_versions, state_sizes, state_sources, state_locks, freshness, outputs,
         check_results, resource_dependencies, apply_runs, failed_applies, refresh_runs,
@@ -29,7 +30,7 @@ begin
     with scans as (
         select
             source.name,
-            -- A view without the column has not supplied it.
+            -- Ignore a condition on a state or type column that this view does not have.
             case when source.name = any (v_by_type || v_by_state)
                 and source.name <> 'type_attributes' then scan.states
             end as states,
@@ -49,7 +50,8 @@ begin
     into states, types
     from scans;
 
-    -- An inferred location comes from objects of other types, and a document has all types.
+    -- An account or region may be inferred from objects of other types, and raw_state has all
+    -- types.
     if p_reads -> 'columns' ?| '{account, region, account_inferred, region_inferred, raw_state}'
     then
         types := null;

@@ -1,10 +1,11 @@
--- The rule: a warning means that this result may be wrong. So each cause counts only if the query
--- has read what it affects, or if that cannot be told.
+-- A warning must mean that this particular result may be wrong. So a cause is reported only if the
+-- query has read data that the cause affects, or if it is unknown what the query has read.
 --
--- Two things tell. A transaction keeps a lock on every view that it has read, also through
--- functions and through the user's own views. And its text names columns and attributes,
--- which pyengine/_statement_reads.py collects. Its constant conditions narrow each cause to some
--- states and types (query_focus.sql).
+-- There are two sources for what a query has read:
+-- - pg_locks. A transaction keeps a lock on every view that it has read, even through functions or
+--   the user's own views.
+-- - The query's text, from which pyengine/_statement_reads.py collects columns and attributes.
+--   Comparisons with constants limit the warnings to some states and types (query_focus.sql).
 create or replace function kl.query_notices(
     p_environment text default null,
     p_reads       jsonb default null
@@ -27,7 +28,7 @@ declare
         else v_sources && '{state_versions, state_history, resource_timeline}'
             or v_columns && '{first_seen_at, changed_at}'
             or 'created_at' = any (v_columns) and v_sources && '{states, resources, outputs}'
-            -- Not v_sources, because a typed view has no times.
+            -- v_sources would count a typed view as inventory, but a typed view has no timestamps.
             or v_has_rows and p_reads -> 'sources' ?| '{states, resources, inventory, inventory_at}'
     end;
     v_has_runs  constant boolean := v_read && '{kl.apply_runs, kl.failed_applies, kl.resource_runs}'
@@ -55,7 +56,7 @@ begin
         end if;
     end if;
 
-    -- A query of those gaps reports them itself.
+    -- A query of kl.incomplete_states already shows these causes, so it needs no warning.
     if (v_subject is not null or v_has_ages) and 'kl_internal.state_gaps' <> all (v_read) then
         return query
         select kl_internal.gap_notice(gap.words)
@@ -92,18 +93,17 @@ end;
 $$;
 
 comment on function kl.query_notices(text, jsonb) is
-'List the reasons why what the current transaction has read so far may be incomplete or wrong.
+'List the reasons why the results of the current transaction''s queries may be incomplete or wrong.
 
-The lines of kl.name_notices, and one for each cause in kl.incomplete_states that matters, for the
-states whose drift or runs are unknown, for outdated mirrors, for the states without a record of
-their root module, for each row of kl.unmanaged_gaps, and for a column of a typed view that hides an
-attribute.
+Returns the warnings of kl.name_notices, and one for each relevant cause in kl.incomplete_states,
+unless the transaction has read that view. It also warns of states whose drift or runs are unknown,
+outdated mirrors, states without a record of their root module, each row of kl.unmanaged_gaps, and a
+column of a typed view that hides an attribute of the same name.
 p_environment: as for kl.incomplete_notices.
-p_reads: what the statement names, as kl query passes it: {"sources", "columns", "attributes",
-"whole_documents", "whole_rows", "scans", "types", "paths", "typed_paths"}. Without it, the
-statement may have read any column, and no name is checked. The causes of kl.incomplete_states are
-left out if the transaction has read that view. Call it once, because its own reads count in a
-further call.
+p_reads: the names in the statement, as kl query passes them: {"sources", "columns", "attributes",
+"whole_documents", "whole_rows", "scans", "types", "paths", "typed_paths"}. If it is null, every
+column counts as read, and no name is checked.
+Call this function once in a transaction: a second call would count the reads of the first.
 Raises: KL101, KL102, KL206.';
 
 create or replace function kl.query_notice(p_environment text default null)
@@ -126,7 +126,7 @@ Raises: KL101, KL102, KL206.';
 
 create or replace function kl_internal.relations_read()
 returns text[]
-language plpgsql stable  -- as SQL, it would be planned after every query
+language plpgsql stable  -- a SQL function would be planned again after every query
 set search_path = pg_catalog, pg_temp
 as $$
 begin
@@ -138,13 +138,13 @@ begin
 end;
 $$;
 
--- See kl_internal.describe_gaps. Inlined.
+-- Derive p_subject of kl_internal.describe_gaps from the relations that a query has read. Inlined.
 create or replace function kl_internal.subject_of_query(p_read text[])
 returns text
 language sql stable
 as $$
     select case
-        when 'kl_internal.state_gaps' = any (p_read) then null  -- the query itself reports them
+        when 'kl_internal.state_gaps' = any (p_read) then null  -- the query already shows the gaps
         when p_read && '{kl.resource_history, kl.resource_changes}' then 'history'
         when current_setting('kl.periods_checked', true) = 'on'
             and 'kl_internal.current_resources' <> all (p_read) then 'moment'
@@ -191,13 +191,14 @@ language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    -- These have attributes only in the columns that this function knows.
+    -- These sources expose attributes only through the columns that this function checks.
     v_showing constant text[] := '{
         inventory, inventory_history, inventory_at, resources, resources_at, resource_at,
         resource_history, resource_changes, diff_versions, drift, drift_history, findings,
         planned_resources
     }';
-    -- These have none. All others, such as kl.resource_references, search any attribute.
+    -- These sources expose no attributes. A source of schema kl that is in neither list, such as
+    -- kl.resource_references, may depend on any attribute.
     v_without constant text[] := '{
         inventory_gaps, resource_dependencies, changed_modules, outputs, check_results,
         remote_state_reads, remote_state_sources, output_consumers, unlinked_reads, states,

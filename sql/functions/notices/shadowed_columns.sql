@@ -1,12 +1,13 @@
--- In a typed view, address is Terraform's address, even if the type has an attribute of that name.
--- A statement that names such a column gets a line if the attribute has a value that the column
--- does not show. So the region and the tags of AWS, which our columns include, cause none.
+-- Warn if a statement reads a standard column of a typed view that hides an attribute of the same
+-- name. For example, address is always Terraform's address, and the attribute is in address_. The
+-- warning appears only if the attribute has a value that the column does not show. So the region
+-- and tags of AWS resources cause none, because the standard columns include their values.
 create or replace function kl_internal.describe_shadowed(p_reads jsonb, p_environment text)
 returns setof text
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_custom_plan  -- to use the index on type; also applies kl.local
-set enable_nestloop = on  -- the query before it may have run without
+set plan_cache_mode = force_custom_plan  -- to use the index on type, and the current kl.local
+set enable_nestloop = on  -- the user's query may have run with nested loops off
 set jit = off
 as $$
 declare

@@ -5,7 +5,7 @@ create or replace function kl_internal.as_inventory_reads(p_reads jsonb)
 returns jsonb
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set enable_nestloop = on  -- the query before it may have run without
+set enable_nestloop = on  -- the user's query may have run with nested loops off
 set jit = off
 as $$
 declare
@@ -19,9 +19,10 @@ begin
         'types', view.included_types,
         'steps', start.steps || ((path -> 'steps') - 0),
         'column_depth', jsonb_array_length(start.steps),
-        -- These columns show a mask as null, which misleads even if the value is only selected.
+        -- A column other than text or jsonb shows a masked value as null. That misleads even if the
+        -- value is only selected, so warn as for a comparison.
         'is_compared', path @> '{"is_compared": true}' or shown.sql_type not in ('text', 'jsonb'),
-        -- The column itself is null for an empty list.
+        -- A null test of the column itself is correct, because it shows an empty list as null.
         'is_null_test', path @> '{"is_null_test": true}' and path #> '{steps,1}' is not null
     )), '[]')
     into v_paths

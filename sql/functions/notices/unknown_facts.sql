@@ -1,4 +1,5 @@
--- The lines of kl.query_notices for what no state document says, and only kl can find out.
+-- The warnings of kl.query_notices about facts that are not in a state file, such as drift, runs
+-- and provider versions. These are known only if a kl command has recorded them.
 -- p_states, p_types: see kl_internal.query_focus.
 
 -- One line for each reason why the drift of states is unknown.
@@ -10,7 +11,7 @@ create or replace function kl_internal.describe_uncovered(
 returns setof text
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set enable_nestloop = on  -- the query before it may have run without
+set enable_nestloop = on  -- the user's query may have run with nested loops off
 set jit = off
 as $$
 declare
@@ -32,12 +33,12 @@ begin
 end;
 $$;
 
--- The line for the mirrored states, because a source records no runs.
+-- The warning that the runs of mirrored states are unknown: their source backend records none.
 create or replace function kl_internal.describe_unknown_runs(p_environment text, p_states text[])
 returns setof text
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set enable_nestloop = on  -- the query before it may have run without
+set enable_nestloop = on  -- the user's query may have run with nested loops off
 set jit = off
 as $$
 begin
@@ -55,7 +56,7 @@ begin
 end;
 $$;
 
--- The lines for the mirrored states that have left their source, or whose mirror has stopped.
+-- The warnings for mirrored states that are gone from their source, or whose mirror has stopped.
 create or replace function kl_internal.describe_outdated(
     p_environment text,
     p_states      text[],
@@ -65,14 +66,15 @@ returns setof text
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 set plan_cache_mode = force_custom_plan  -- to use the index on type
-set enable_nestloop = on  -- the query before it may have run without
+set enable_nestloop = on  -- the user's query may have run with nested loops off
 set jit = off
 as $$
 declare
     v_missing uuid[];
     v_stopped uuid[];
 begin
-    -- This follows every query of objects, and the view is slow to plan.
+    -- Return early if possible: this runs after every query of objects, and kl.state_sources is
+    -- slow to plan.
     if not exists (
         select
         from kl_internal.source_comparisons as comparison
@@ -86,7 +88,8 @@ begin
         array_agg(source.state_id) filter (where source.has_stopped)
     into v_missing, v_stopped
     from kl.state_sources as source;
-    -- Only a source that still has the state can have got objects of further types.
+    -- Filter only the missing states by type. If a mirror has stopped, its source may since have
+    -- gained objects of any type.
     if v_missing is not null and p_types is not null then
         v_missing := kl_internal.states_with_types(v_missing, p_types);
     end if;
@@ -105,7 +108,8 @@ begin
 end;
 $$;
 
--- One line for each of the views in p_read that lacks the record of a root module.
+-- One warning for each view in p_read that is incomplete because kl has not recorded the root
+-- module of some states.
 create or replace function kl_internal.describe_unrecorded(
     p_read         text[],
     p_environment  text,
@@ -115,7 +119,7 @@ create or replace function kl_internal.describe_unrecorded(
 returns setof text
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set enable_nestloop = on  -- the query before it may have run without
+set enable_nestloop = on  -- the user's query may have run with nested loops off
 set jit = off
 as $$
 declare
@@ -160,7 +164,7 @@ begin
 end;
 $$;
 
--- No row without states.
+-- The warning that kl has not recorded p_fact for some states. No row if name_states returns none.
 create or replace function kl_internal.name_unrecorded(
     p_fact        text,
     p_command     text,
@@ -178,7 +182,8 @@ as $$
     from kl_internal.name_states(p_environment, p_states, p_state_ids) as names;
 $$;
 
--- The first names of those among some states that are in focus. No row if there are none.
+-- A short list of names for a warning: the first few states of p_state_ids that match p_environment
+-- and p_states. No row if none matches.
 create or replace function kl_internal.name_states(
     p_environment text,
     p_states      text[],
@@ -206,7 +211,8 @@ begin
 end;
 $$;
 
--- The names for commands of the states in focus. An encrypted state may have any type.
+-- The names, as kl commands accept them, of the states that match all three filters. An encrypted
+-- state may contain any type, so it always matches p_types.
 create or replace function kl_internal.names_in_focus(
     p_environment text,
     p_states      text[],

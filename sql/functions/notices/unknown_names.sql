@@ -1,7 +1,8 @@
--- The lines of kl.name_notices for names that no object and no known schema has.
+-- The warnings of kl.name_notices for names that occur in no object and in no known schema.
 
--- One line for each such type. p_has_past: past objects count, too. p_modes: those in the views
--- that the statement reads. Many plural names, such as aws_iam_roles, are only data sources.
+-- One warning for each unknown type in p_types. p_has_past: past objects count, too. p_modes: the
+-- modes (managed, data) that the statement's views show. They matter because many plural names,
+-- such as aws_iam_roles, exist only as data sources.
 create or replace function kl_internal.describe_types(
     p_types       text[],
     p_environment text,
@@ -12,7 +13,7 @@ create or replace function kl_internal.describe_types(
 returns setof text
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_custom_plan  -- also applies kl.local
+set plan_cache_mode = force_custom_plan  -- a cached plan would ignore kl.local
 as $$
 declare
     v_unknown text[] := array(
@@ -75,10 +76,10 @@ begin
 end;
 $$;
 
--- The line for a path that no current object has, or null if the path may be right.
+-- The warning for a path that no current object has, or null if the path may be right.
 --
--- The path is followed through the objects, the plan and the schemas. Whichever gets furthest
--- decides. So another type that lacks the first step does not make a deeper path wrong.
+-- The path is followed through the objects, the plan and the schemas, and the deepest match
+-- decides. So a path is not reported merely because some other type lacks its first step.
 create or replace function kl_internal.describe_unknown_path(
     p_path             jsonb,
     p_objects          kl_internal.object_group[],
@@ -109,7 +110,8 @@ begin
         select reached.*
         from unnest(p_objects) as alike
         cross join lateral kl_internal.follow_path(alike.attributes, p_path) as reached
-        -- Only a schema tells a single nested block from a map.
+        -- Prefer the schema if there is one: only it distinguishes a single nested block from a
+        -- map.
         where reached.outcome <> 'open' or alike.type not in (select schemas.type from schemas)
         union all
         select reached.*
@@ -148,7 +150,8 @@ begin
 end;
 $$;
 
--- p_depth: the number of steps that were right. p_blocks: the blocks that lack the next one.
+-- Format the warning for a wrong path. p_depth is the number of valid steps, p_outcome is from
+-- follow_path, and p_blocks has the blocks that lack the next step.
 create or replace function kl_internal.describe_mistake(
     p_path    jsonb,
     p_depth   integer,
@@ -195,7 +198,7 @@ create or replace function kl_internal.had_path(p_types text[], p_steps jsonb, p
 returns boolean
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_custom_plan  -- also applies kl.local
+set plan_cache_mode = force_custom_plan  -- a cached plan would ignore kl.local
 as $$
 declare
     v_start constant text[] := (kl_internal.strings_of(p_steps))[:p_depth + 1];
@@ -209,8 +212,8 @@ begin
 end;
 $$;
 
--- The attributes of one object of each type in the plans that are checked. A plan leaves out the
--- unknown ones, so they are added as null.
+-- The attributes of one example object of each type in the setting kl.plan, which holds the plans
+-- being checked. A plan omits attributes with unknown values, so they are added as null.
 create or replace function kl_internal.planned_examples(p_types text[])
 returns setof jsonb
 language plpgsql stable
@@ -285,8 +288,8 @@ begin
 end;
 $$;
 
--- The schemas that refreshes have stored for all states, or for some. p_types: null for all.
--- Inlined.
+-- The provider schemas that refreshes have cached: the shared ones, and those that belong to the
+-- states p_state_ids. A null p_types means all types. Inlined.
 create or replace function kl_internal.cached_blocks(p_types text[], p_state_ids uuid[])
 returns table (type text, block jsonb)
 language sql stable
