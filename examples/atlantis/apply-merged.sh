@@ -19,7 +19,8 @@ if [ -f env/default.tfvars ]; then
 fi
 
 scope=(-changed -skip-reverts -allow-removed)
-scratch=$(mktemp -d)
+scratch=${TMPDIR:-/tmp}/kl-merge-$$-$RANDOM
+mkdir -m 700 "$scratch"
 trap 'rm -rf "$scratch"' EXIT
 
 # A cancelled job signals only this shell. Terraform needs the signal, and time to release its lock.
