@@ -19,7 +19,8 @@ begin
             message = format('apply run %s belongs to another client or state', p_apply_id);
     end if;
 
-    -- Only a name ties the ordinary lock to a run, so a version of the run may lack its ID.
+    -- A fallback run uses Terraform's ordinary lock, which is matched to the run only by its Who
+    -- field. The run's versions may therefore lack its ID, so any newer version counts.
     if v_run.lane is distinct from 'native-slice' then
         return v_state.version_no > v_run.from_no;
     end if;
@@ -46,6 +47,7 @@ $$;
 comment on function kl.apply_has_saved(text, uuid) is
 'Tell whether the server has received a state from the caller''s running kl apply.
 
-Terraform takes any response with status 200 for a successful save, even that of a proxy. False is
-certain. In the fallback lane, any version since the start of the run counts.
+Terraform treats any response with status 200 as a successful save, even one from a proxy. The
+result false proves that no save has arrived. For a run in the lane full-trunk-fallback, the result
+is true if any client has written a version since the run began.
 Raises: KL001, KL101, KL102, KL204, KL206.';

@@ -56,8 +56,8 @@ begin
         ),
         v_slice.unread_keys, v_slice.key_reads
     )
-    on conflict (state_id, id) do nothing;  -- the first response was lost
-    if p_is_saved_plan and p_who is null then  -- otherwise kl.lock_state does this
+    on conflict (state_id, id) do nothing;  -- the client may retry after a lost response
+    if p_is_saved_plan and p_who is null then  -- if Terraform locks, kl.lock_state makes this call
         perform kl_internal.outdate_plan(v_state.id, p_slice);
     end if;
     v_changed := kl_internal.record_run_objects(v_state.id, p_apply_id, p_objects);
@@ -73,13 +73,18 @@ comment on function kl.begin_scoped_apply(
 ) is
 'Record that kl apply is about to start Terraform for a scope.
 
-p_slice: the slice in Terraform''s backend address. p_who: the Who of Terraform''s lock, or null if
-Terraform does not lock. That lock and its versions then belong to this run. p_blocks: the blocks
-that the plan changes. p_objects: their objects, as [{"address", "deposed", "moved_from"}], or null
-if they are unknown. p_source: the client''s description of its branch and its uncommitted edits,
-whose hashes no view shows. p_is_unnamed_job: the run is a CI job without KL_ACTOR. These three are
-for kl.last_runs. p_block_texts: {address: hash} for the changed blocks and the module calls around
-them. With p_is_saved_plan, another text of one makes the plan stale; see kl.stale_causes.
+p_slice: the slice in Terraform''s backend address.
+p_who: the Who field of Terraform''s lock, or null if Terraform does not lock. That lock and its
+versions then belong to this run.
+p_blocks: the blocks that the plan changes.
+p_objects: the changed objects, as [{"address", "deposed", "moved_from"}], or null if unknown.
+p_source: the client''s description of its branch and its uncommitted edits. No view shows the
+hashes of those edits.
+p_is_unnamed_job: the run is a CI job without KL_ACTOR. kl.last_runs uses this value, p_objects and
+p_source.
+p_block_texts: {address: hash of the source code} for the changed blocks and the module calls that
+contain them. With p_is_saved_plan, the plan is stale if a later run has applied different source
+code for one of them; see kl.stale_causes.
 Locks: state row. Raises: KL001, KL101, KL102, KL206, KL309.';
 
 create or replace function kl.continue_scoped_apply(
@@ -134,7 +139,8 @@ begin
     from kl_internal.apply_runs as a
     where a.state_id = v_state.id and a.id = p_apply_id and a.slice is not null;
     if v_run.principal is distinct from (kl_internal.caller()).principal then
-        -- kl recover calls this with a new token.
+        -- Finishing another principal's run needs state:write. It is allowed because kl recover
+        -- calls this function with a new token.
         perform kl_internal.find_place(p_state, 'state:write', coalesce(v_run.slice, v_slice));
     end if;
     update kl_internal.apply_runs as a
@@ -162,7 +168,8 @@ $$;
 comment on function kl.finish_scoped_apply(text, uuid, text, text) is
 'End a scoped apply as committed, failed or aborted. The call is idempotent.
 
-Returns the ID of the ordinary lock, if a fallback apply seems to have left that lock behind.
+Returns the ID of Terraform''s lock if the run is in the lane full-trunk-fallback and that lock is
+still held, which suggests that Terraform left it behind. In all other cases it returns null.
 Locks: state row. Raises: KL001, KL101, KL102, KL206.';
 
 create or replace function kl.last_applies(p_state text, p_blocks text[])
@@ -221,8 +228,10 @@ as $$
     select array(select spelled.address from spelled);
 $$;
 
--- The LockInfo, annotated if the lock belongs to a scoped apply. The fallback lane uses the
--- ordinary address, so its lock is the first one with the announced name.
+-- Link a Terraform lock to the scoped apply that takes it, and return the LockInfo p_info with the
+-- run named in its Info field. If no run matches, p_info is returned unchanged. A fallback run
+-- shares its backend address with plain Terraform, so it gets the first apply lock within 2 minutes
+-- whose Who equals the p_who of kl.begin_scoped_apply.
 create or replace function kl_internal.claim_lock(p_state_id uuid, p_slice text, p_info json)
 returns json
 language plpgsql volatile
@@ -231,7 +240,8 @@ as $$
 declare
     v_run kl_internal.apply_runs%rowtype;
 begin
-    -- The kl of these runs was killed. If it is alive after all, it still finishes its run.
+    -- Expire old runs that hold no lock, because their kl process was probably killed. A process
+    -- that is still alive can finish its expired run as usual.
     update kl_internal.apply_runs as a
     set status = 'expired', finished_at = clock_timestamp()
     where a.state_id = p_state_id and a.slice is not null and a.status = 'running'
@@ -264,7 +274,8 @@ begin
 end;
 $$;
 
--- The run_id of a version that Terraform writes. A scoped apply also sets its actor.
+-- Return the run_id for a version that Terraform uploads: the ID of the matching scoped apply, or
+-- p_lock_id if there is none. A match also sets kl.actor to the run's actor for this transaction.
 create or replace function kl_internal.claim_write(p_state_id uuid, p_slice text, p_lock_id text)
 returns text
 language plpgsql volatile

@@ -1,7 +1,8 @@
--- A review file does not bind the old values of its changes, even with -values. If a colleague
--- changes a reviewed attribute before the review is applied, undoing that change stays within the
--- review, although no reviewer saw it. So the review records the version that it saw, and the apply
--- looks for later changes of its objects. overlapping_changes.sql uses the same comparison.
+-- A review file does not check the values that its changes overwrite, even with -values. If a
+-- colleague changes a reviewed attribute before the review is applied, the apply could undo that
+-- change and still match the review. The review therefore records the state version that it saw,
+-- and the apply looks for later changes of its objects. overlapping_changes.sql uses the same
+-- comparison.
 --
 -- Only kl apply tells the server which blocks its plan changed. In a version from a plain
 -- terraform apply, refreshed values look like changes, so they count as well.
@@ -30,7 +31,8 @@ as $$
 declare
     v_state_id uuid := (kl_internal.find_state(p_state, 'state:read', p_slice)).id;
     v_versions bigint[];
-    -- A state that was created since, or created again, lacks that version: all its versions count.
+    -- If the state was created or recreated after the review, it has no version p_version_id, and
+    -- all its versions count as later than the review.
     v_from_no  bigint := coalesce((
         select seen.version_no
         from kl_internal.state_versions as seen
@@ -122,7 +124,7 @@ begin
         ) as named
         where exists (select from later) and named.paths is not null
     ),
-    -- An apply has stored these changes, but did not make them.
+    -- Drift that these versions only stored. It does not count as a change made by their runs.
     drifted as materialized (
         select drift.found_no, drift.path
         from kl_internal.drift as drift
@@ -185,8 +187,9 @@ as $$
         or p_version.operation is not distinct from 'OperationTypeRefresh';
 $$;
 
--- Whether a run names the blocks that its plan changes. An encrypted saved plan names none, but
--- counts its changes. Inlined.
+-- Whether a run's column blocks lists the blocks that its plan changes. An empty list is trusted
+-- only if resources_planned is 0, because the run of an encrypted saved plan records a count but no
+-- blocks. Inlined.
 create or replace function kl_internal.has_blocks(p_run kl_internal.apply_runs)
 returns boolean
 language sql immutable parallel safe
@@ -254,7 +257,8 @@ as $$
     cross join kl_internal.object_values(p_new) as later (body);
 $$;
 
--- Whether an object at one of these paths was there before a version, and still after it.
+-- Whether one of these paths has an object row that is older than a version and still current after
+-- it, which proves that the version did not write the object.
 create or replace function kl_internal.outlives(
     p_state_id   uuid,
     p_version_no bigint,

@@ -13,8 +13,9 @@ $$;
 comment on function kl.forget_readings(text, text[]) is
 'Make kl plan -changed refresh some blocks again, because a plan has found drift in them.
 
-p_blocks may also have instances; the other instances of their blocks then stay read. The blocks''
-receipts, and those of whole root modules, count only for plans without a refresh.
+p_blocks may also name single instances; the other instances of their blocks then still count as
+refreshed. Afterwards, the receipts (cached results) of these blocks and of whole root modules count
+only for plans without a refresh.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 -- Forget that providers have read some blocks or instances, because the real objects may differ

@@ -1,5 +1,6 @@
--- A plan of a block with instance keys takes no lock, since it cannot yet say which instances it
--- needs. Afterwards it asks whether a lock on those would have had to wait.
+-- A plan of a block with instance keys takes no lock, because the instances that it needs are not
+-- known yet. After the plan, kl calls kl.is_locked to learn whether a lock on those instances would
+-- have had to wait.
 
 create or replace function kl.is_locked(p_state text, p_addresses text[], p_blocks text[])
 returns boolean
@@ -23,7 +24,7 @@ end;
 $$;
 
 comment on function kl.is_locked(text, text[], text[]) is
-'Check whether a write lock covers any object at some addresses, or the whole of one of some blocks.
+'Check whether a write lock covers any object at p_addresses, or an entire block of p_blocks.
 
 A lock on single instances of p_blocks does not count.
 Raises: KL001, KL101, KL102, KL201, KL206.';

@@ -1,7 +1,7 @@
 -- Find the write that last changed an object, for kl.last_runs. changes_since_review.sql defines
 -- when a version has changed an object.
 
--- The last change of each object. run_id is null if it was no run of kl.
+-- The last change of each object in p_objects or p_blocks. run_id is null if no kl run made it.
 create or replace function kl_internal.last_object_changes(
     p_state_id uuid,
     p_slice    text,
@@ -55,8 +55,8 @@ $$;
 -- The last change of the object that is, or was, at one of these paths. p_blocks: its blocks.
 -- p_ignored: the runs that do not count.
 --
--- A run that has succeeded has changed exactly the objects of its plan, so it needs no history. Any
--- other write has changed the object only if the stored versions show that.
+-- A committed run has changed exactly the objects of its plan, so no values need to be compared.
+-- Any other write counts as a change only if the stored versions of the object differ.
 create or replace function kl_internal.last_change(
     p_state_id uuid,
     p_paths    text[],
@@ -107,8 +107,10 @@ begin
 end;
 $$;
 
--- The versions that have written an object, except those that surely did not mean to change it.
--- p_planned_by: the runs whose recorded plans change it. Inlined.
+-- The versions that wrote an object and may have changed it on purpose. This leaves out refreshes,
+-- stored drift and runs whose plans lack the object. A version without a recorded list of objects
+-- must also be comparable with its predecessor. p_planned_by: the runs whose recorded plans change
+-- the object. Inlined.
 create or replace function kl_internal.possible_changes(
     p_state_id   uuid,
     p_paths      text[],
@@ -165,7 +167,9 @@ as $$
         and not kl_internal.is_refresh(version) and run.has_objects is not true;
 $$;
 
--- For an encrypted state, only the blocks of each plan are known, so nothing is certain.
+-- The last run that planned to change each block and saved a version. It replaces
+-- last_object_changes for an encrypted state, whose objects cannot be read, so is_certain is always
+-- false.
 create or replace function kl_internal.last_block_changes(p_state_id uuid, p_blocks text[])
 returns table (address text, paths text[], version_no bigint, run_id uuid, is_certain boolean)
 language sql stable
@@ -181,7 +185,7 @@ as $$
     order by block.address, saved.version_no desc;
 $$;
 
--- Forces an index lookup, whatever the row estimates. Inlined.
+-- Look up one apply run. "offset 0" forces an index lookup, whatever the row estimates. Inlined.
 create or replace function kl_internal.run_of(p_state_id uuid, p_run_id uuid)
 returns setof kl_internal.apply_runs
 language sql stable rows 1

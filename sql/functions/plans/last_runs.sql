@@ -1,9 +1,10 @@
 -- A plan reverts a run if it changes an object which that run changed last, and its checkout lacks
--- that run's edits. This file finds the runs; only the client's git knows the rest.
+-- that run's edits. This file finds the runs. The client then asks git whether it has their edits.
 --
--- For example, Ann applies a new key from her branch, and a refresh then stores the object's drift.
--- Her run is still the last one. It no longer is once plain Terraform changes an argument, and such
--- a write has no commit, so it protects nothing.
+-- For example, Ann applies a new for_each key from her branch, and a refresh then stores the
+-- object's drift. Her run is still the object's last change. If plain Terraform then changes an
+-- argument, that write becomes the last change. It records no git commit, so a revert of it is not
+-- detected.
 
 create or replace function kl.last_runs(
     p_state          text,
@@ -82,7 +83,8 @@ begin
     select
         run.id, kl_internal.author_of_run(run), whose.is_own,
         by_run.is_certain, run.started_at, run.git_commit, (run.info -> 'git_branch')::json,
-        -- A short secret of another slice could be guessed from the hash of its file.
+        -- Hide the hashes of uncommitted files from a caller who is limited to another slice,
+        -- because a short secret could be guessed from the hash of its file.
         case
             when v_reads_all or run.slice = p_slice or run.source -> 'uncommitted' = '[]'
             then run.source
@@ -103,18 +105,23 @@ comment on function kl.last_runs(text, json, text, boolean, text[], text[], uuid
 'Find the runs of kl apply that last changed some objects, each with its commit and those objects.
 
 Creating, moving and destroying an object count as changes. Refreshes, bookkeeping, and drift that a
-run only stored do not. p_objects: [{"address", "deposed", "moved_from"}]. p_blocks: also all
-current objects of these blocks or modules. p_clean_commits: leave out an object that a plan of one
-of these commits has found unchanged since (kl.record_clean_plans). p_ignored_runs: find
-the runs before these. p_work: the caller''s {"pull_request": {"number", "url"}, "job"}, as in the
-field work of a source.
-is_own: the run is from the same pull request or, unless both have one, has the actor p_actor. The
-host does not count, and all CI jobs without KL_ACTOR (p_is_unnamed_job) are one actor. only_warns:
-a revert of the run stops no apply, because the two have one actor or one pull request, or are CI
-jobs of the default branch. is_certain: false if encrypted or pruned versions may hide a later
-change. source: as given to kl.begin_scoped_apply. An encrypted state is searched only for p_blocks.
-If kl runs outside CI and without KL_ACTOR, a signed-in person is the actor. Two such persons are
-compared by their whole names.
+run only stored do not.
+p_objects: [{"address", "deposed", "moved_from"}].
+p_blocks: also search all current objects of these blocks or modules. An encrypted state is searched
+only for p_blocks.
+p_clean_commits: leave out an object if a plan of one of these commits has found it unchanged since
+its last change (kl.record_clean_plans).
+p_ignored_runs: skip these runs, and find the changes before them.
+p_work: the caller''s {"pull_request": {"number", "url"}, "job"}, as in the field "work" of source.
+is_own: the run is the caller''s own work. If both have a pull request, it must be the same one. If
+not, they must have the same actor, but a pull request never matches a CI job of the default branch.
+only_warns: reverting the run does not stop an apply, because the run and the caller have the same
+actor or pull request, or are both CI jobs of the default branch.
+is_certain: false if encrypted or pruned versions may hide a later change.
+source: the p_source of kl.begin_scoped_apply.
+Actors are compared without their @host, and all CI jobs without KL_ACTOR (p_is_unnamed_job) are one
+actor. If kl runs outside CI and without KL_ACTOR, a signed-in person is the actor. Two such persons
+are compared by their whole names.
 Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
 
 create or replace function kl_internal.has_run_with_commit(p_state_id uuid)

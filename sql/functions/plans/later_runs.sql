@@ -1,6 +1,7 @@
--- A branch is often applied several times, and a squash merge keeps only its last files. So git
--- never finds the edits of the earlier runs. But a later run of that branch stands for an earlier
--- one if it has planned everything, and has a version of each file that the earlier one has edited.
+-- A branch is often applied several times, but a squash merge keeps only the final version of its
+-- files, so git never finds the edits of the earlier runs. An earlier run therefore counts as
+-- merged if a later run of the same branch is merged. The later run must have planned everything,
+-- and must have a version of each file that the earlier run edited.
 --
 -- For example, Ann applies the key a, and then the key b of the same file. A checkout that has her
 -- second run's edits also has the first one's.
@@ -37,18 +38,20 @@ begin
             and later.source -> 'is_complete' = 'true'
             and (
                 (later.source -> 'files') @> (earlier.source -> 'files')
-                -- The run of a pull request records all its edits, even unread ones.
+                -- A pull request's run records all its edits, even in files that the plan did not
+                -- read, so the lists of files need not be compared.
                 or later.source #>> '{work,pull_request}' is not null
             )
         order by later.finished_at desc
-        limit 3  -- the branch may have gone on after its merge
+        limit 3  -- the merged run may not be the newest: a branch can be applied after its merge
     ) as newest
     where earlier.source -> 'files' <> '[]';
 end;
 $$;
 
 comment on function kl.later_runs(text, uuid[]) is
-'Find the later runs of the same branch whose merge also counts as the merge of some runs.
+'Find, for each given run, the later runs of the same branch that include its edits.
 
-Returns at most three for each, from the following 30 days. source: as in kl.last_runs.
+If one of the later runs is merged, the given run (earlier_id) counts as merged too. Returns at most
+three for each run, from the following 30 days. source: as in kl.last_runs.
 Raises: KL001, KL101, KL102, KL201, KL206.';

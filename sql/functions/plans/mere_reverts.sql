@@ -43,12 +43,13 @@ end;
 $$;
 
 comment on function kl.mere_reverts(text, json, uuid[], text) is
-'Find the planned changes that would only restore their objects from before some runs.
+'Find the planned changes that would only restore the values that their objects had before the given
+runs.
 
 p_changes: [{"address", "planned"}]. planned has the attributes that the change sets, or is null if
-it destroys the object. The value {"(unknown)": true} must be one that the provider computes, and
-equals any. p_runs: the runs that the checkout lacks. Returns addresses, and no values. It omits an
-object whose earlier version is pruned.
+it destroys the object. The placeholder {"(unknown)": true} matches any stored value, so use it only
+for values that the provider computes. p_runs: the runs whose edits the checkout lacks. Returns
+addresses, and no values. It omits an object whose earlier version is pruned.
 Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
 
 create or replace function kl.outputs_losing_changes(
@@ -100,7 +101,9 @@ p_outputs: [{"address", "planned"}]; planned is the new value, or null for a rem
 addresses, and no values. It includes an output whose earlier version is pruned.
 Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
 
--- The version before the first of the runs that have changed an object since any other write did.
+-- The version just before the runs p_runs began to change an object. Only their versions after the
+-- object's last change by another writer count. For example, if p_runs changed it in v3, v7 and v8,
+-- and another run did in v5, the result is 6.
 create or replace function kl_internal.version_before_runs(
     p_state_id uuid,
     p_address  text,
@@ -133,7 +136,8 @@ as $$
         and version.version_no > (select other_write.version_no from other_write);
 $$;
 
--- One row if the contents of a version are stored. Its body is null if it had no such object.
+-- The body of the object at p_path in a version, or a null body if the object did not exist then.
+-- Returns no row if the version is pruned or encrypted.
 create or replace function kl_internal.body_at(p_state_id uuid, p_version_no bigint, p_path text)
 returns table (is_known boolean, body jsonb)
 language sql stable rows 1
@@ -153,7 +157,8 @@ as $$
 $$;
 
 -- Whether a planned value equals a stored one. Providers store a zero value for an unset argument,
--- so null equals those, except with p_is_exact, which holds inside a value of any type.
+-- so a planned null also equals "", [], {}, false and 0. p_is_exact turns that tolerance off. It is
+-- set inside a dynamically typed value, which is stored as {"value": ..., "type": ...}.
 create or replace function kl_internal.is_restored(
     p_planned  jsonb,
     p_stored   jsonb,

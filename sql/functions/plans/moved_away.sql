@@ -50,8 +50,8 @@ $$;
 comment on function kl.moved_away(text, text[], text, text) is
 'Find the objects that a state mv has taken from some addresses to others in the same state.
 
-only_warns: p_actor made the move, or a release before 0.13 did. Signed-in persons are compared as
-in kl.last_runs.
+only_warns: reverting the move does not stop an apply, because p_actor made the move, or a release
+before 0.13 did. Signed-in persons are compared as in kl.last_runs.
 Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
 
 -- The path of an object after a move and all later ones. Null if it has left the state.

@@ -18,7 +18,8 @@ begin
     if v_slice.narrower is null and (v_slice.writes, v_slice.reads) = (p_writes, p_reads) then
         return false;  -- a repeated request, whose first result is lost
     end if;
-    -- Otherwise a reader could make a colleague's apply drop what it writes.
+    -- This function needs only state:read. Without these checks, a read-only caller could narrow a
+    -- colleague's slice, and so make the colleague's apply drop its changes.
     if v_slice.narrower is distinct from (kl_internal.caller()).principal or exists (
         select from kl_internal.reservations as r
         where r.state_id = v_state.id and r.slice = p_slice and not r.waits
@@ -55,12 +56,13 @@ comment on function kl.narrow_slice(text, text, text[], text[], jsonb) is
 'Narrow the slice of a finished plan, so that it reserves only the plan''s changes and their
 dependencies.
 
-p_writes may have instances of its blocks. p_reads may have a block in one module instance: the
-objects in that instance then need no lock on the rest of the block. With p_edges, as for
-kl.dependency_closure, the lock takes a stored dependency only with its instances in that closure.
-The slice''s other objects stay visible to Terraform. Returns false if the objects that it reserves,
-or did before, have changed since it was created, or if the request is repeated: the plan must then
-be discarded.
+p_writes may name single instances of the slice''s blocks. p_reads may name a block in one module
+instance, such as module.m["a"].x.y: the objects in module.m["a"] then need no lock on x.y in other
+instances of the module. p_edges has the format of kl.dependency_closure. If it is given, the lock
+reserves only those instances of a stored dependency that are in the closure of p_writes. The
+slice''s other objects stay visible to Terraform.
+Returns false if the request is repeated, or if an object that the slice reserves, before or after
+narrowing, has changed since the slice was created. The plan must then be discarded.
 Locks: state row. Raises: KL001, KL101, KL102, KL205, KL206.';
 
 -- The instances that p_writes does not need, in the blocks and modules that it needs only in part.

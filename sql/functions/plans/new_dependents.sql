@@ -35,7 +35,8 @@ declare
     v_state kl_internal.states%rowtype := kl_internal.lock_state_row(p_state, true, 'state:read');
     v_slice kl_internal.slices%rowtype := kl_internal.require_slice(v_state.id, p_slice);
 begin
-    -- Otherwise a reader could remove the protection from a colleague's plan.
+    -- This function needs only state:read. If the list could be replaced, a read-only caller could
+    -- turn off the check for new dependents of a colleague's plan.
     if v_slice.permanent or p_blocks is null or v_slice.destroys <> p_blocks then
         raise exception using
             errcode = 'KL001', detail = json_build_object('slice', p_slice),
@@ -59,11 +60,14 @@ replaced instance by its key, so that an edit does not make them new dependents.
 Locks: state row. Raises: KL001, KL101, KL102, KL205, KL206.';
 
 -- The objects that have begun to depend on something that the plan over a slice destroys, each with
--- the version that did so. Every write since the plan counts, because a later one may hide its run.
+-- the version that added the dependency. Every write since the plan is examined, because an
+-- object's latest write may come from another run than the one that added the dependency.
 --
--- 1. A write never counts if its run is known to have read only other instances of the block.
--- 2. Otherwise it counts if the object is a new dependent of the block, with unknown keys.
--- 3. Any other write counts if the object has begun to read a destroyed instance.
+-- The first rule that matches a write decides:
+-- 1. It does not count if its run is known to have read only instances that are not destroyed.
+-- 2. It counts if the object newly depends on the block, and the keys that it reads are unknown.
+-- 3. It does not count if kl refresh made it.
+-- 4. It counts if the object has begun to read a destroyed instance (has_begun_to_read).
 create or replace function kl_internal.dependents_since_plan(p_state_id uuid, p_slice text)
 returns table (address text, version_no bigint)
 language plpgsql stable
@@ -145,7 +149,8 @@ begin
             p_state_id, run.module_reads, writes.block, v_objects
         ) then false
         when writes.earlier_body is null and not exists (
-            -- A key that could not be evaluated is listed as the whole unit.
+            -- If the client could not evaluate an instance key, dependent.reads lists the resource
+            -- or module without a key, which equals destroyed.unit.
             select
             from destroyed
             where destroyed.block = writes.block
@@ -159,7 +164,9 @@ begin
                 destroyed.identifiers, dependent.before, dependent.after,
                 p_has_key => (dependent.reads -> destroyed.unit) ? destroyed.instance and (
                     writes.earlier_body is null or not writes.is_known_reader and (
-                        -- The reader of a module's output only waits for its other objects.
+                        -- An object that reads a module's output also depends on objects of that
+                        -- module whose values it does not use. An object in a module instance
+                        -- therefore counts only if the run locked it for reading.
                         destroyed.block = kl_internal.address_path(destroyed.unit)
                         or kl_internal.paths_below(run.module_reads) @> destroyed.path
                     )
@@ -190,7 +197,8 @@ declare
 begin
     foreach v_identifier in array p_identifiers loop
         v_earlier := kl_internal.count_identifier(p_before, v_identifier);
-        -- The user "deploy" has that word even before it joins the group "deploy".
+        -- Compare counts, not presence: the attributes of a user named "deploy" contain that word
+        -- even before the user joins the group "deploy".
         if kl_internal.count_identifier(p_after, v_identifier) > v_earlier then
             return true;
         end if;

@@ -1,6 +1,8 @@
--- An import and plain Terraform record no commit. So if a checkout lacks the block of such an
--- object, the runs cannot tell whether its history has removed that block, or has never had it.
--- A clean plan (record_clean_plans.sql) can: a commit without the block would have destroyed it.
+-- When a checkout lacks the block of a stored object, kl must know whether the block was removed in
+-- the checkout's git history, or was never there. Recorded runs cannot tell for an object from an
+-- import or from plain Terraform, because those record no commit. A clean plan
+-- (record_clean_plans.sql) can: if a commit's plan left the object unchanged, that commit had the
+-- block, since the plan would have destroyed the object without it.
 
 create or replace function kl.once_configured(
     p_state     text,
@@ -53,7 +55,7 @@ end;
 $$;
 
 comment on function kl.once_configured(text, text[], text[], text) is
-'List the objects that a plan of one of some commits has found unchanged since their last change.
+'List the objects that a plan of any given commit has found unchanged since their last change.
 
 p_addresses: the resource instances to look for. p_commits: from kl.clean_commits. p_slice: the
 slice that the caller may read; objects outside it are never listed.

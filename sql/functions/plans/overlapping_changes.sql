@@ -26,7 +26,8 @@ declare
     v_began_at timestamptz := now() - p_elapsed;
     v_versions bigint[];
 begin
-    -- A long apply saves several times. All its versions count, even those before the beginning.
+    -- A long apply saves several times. All versions of an overlapping run count, even those that
+    -- it saved before v_began_at.
     with recent as materialized (
         select version.version_no, version.run_id
         from kl_internal.state_versions as version
@@ -35,7 +36,7 @@ begin
     overlapping_runs as (
         select recent.run_id from recent
         union
-        -- A run expires long after it was killed.
+        -- Expired runs are left out: their finished_at is the time of expiry, long after they died.
         select run.id::text
         from kl_internal.apply_runs as run
         where run.state_id = v_state_id and run.finished_at > v_began_at

@@ -16,7 +16,8 @@ end;
 $$;
 
 comment on function kl.pending_moves(text, text) is
-'List the objects that moved into or out of a state, and whose blocks may not have followed yet.
+'List the objects that were moved into or out of a state, while their resource blocks may still be
+in the old configuration.
 
 An unattended kl apply neither destroys an object that has arrived, nor creates one that has left.
 Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
@@ -42,13 +43,15 @@ end;
 $$;
 
 comment on function kl.settle_moves(text, text[], bigint, text) is
-'Record that the blocks of moved objects have followed them, which ends their kl.pending_moves.
+'Remove objects from kl.pending_moves, because the configuration now matches their move.
 
 p_version_no: the version that was planned. Later moves stay pending.
 Locks: state row. Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
 
--- The two states are rows from before the move. They are equal for a move within one state, which
--- an object that has arrived takes along.
+-- Record the pending moves of the objects p_ids to p_addresses. p_from and p_to are the states'
+-- rows from before the move, and are equal for a move within one state. Such a move is recorded
+-- only if the object's arrival from another state is still pending: its new address is then pending
+-- too.
 create or replace function kl_internal.record_moves(
     p_from      kl_internal.states,
     p_to        kl_internal.states,

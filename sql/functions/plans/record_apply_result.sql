@@ -41,8 +41,8 @@ begin
     order by run.started_at desc
     limit 1;
     if not found then
-        -- Terraform never started, so the state must not show a failed apply. A rerun may skip this
-        -- root, and would never clear that mark.
+        -- Terraform never started, so the status is 'aborted' and not 'failed'. A failed apply
+        -- would stay visible on the state, because a rerun may skip this root module.
         insert into kl_internal.apply_runs (
             state_id, from_no, actor, principal, status, info, error_summary, git_commit,
             started_at, finished_at, person
@@ -70,7 +70,7 @@ $$;
 comment on function kl.record_apply_result(text, text, text, text, jsonb, text, text[], text) is
 'Record why kl apply did not finish a root module, and return the stored reason.
 
-p_result is failed, stopped, not run or incomplete. It goes to the caller''s latest run that has the
-"invocation" and the "root" of p_info. A root module without such a run gets a finished one. The
-call is idempotent.
+p_result is failed, stopped, not run or incomplete. It is stored in the caller''s latest run that
+has the "invocation" and the "root" of p_info. If there is no such run, a finished run with the
+status aborted is created. The call is idempotent.
 Locks: state row. Raises: KL001, KL101, KL102, KL206, KL309.';

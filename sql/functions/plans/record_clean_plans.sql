@@ -1,6 +1,7 @@
 -- Git cannot find the edits of a branch that was amended before its merge, or merged with another
--- edit of the same file. But if a plan of a commit finds an object unchanged, that commit agrees
--- with whoever changed the object last. A checkout that contains the commit then reverts nobody.
+-- edit of the same file. But if a plan of a commit finds an object unchanged (a clean plan), the
+-- commit agrees with the object's last change. A checkout that contains the commit can then change
+-- the object without that counting as a revert.
 
 create or replace function kl.record_clean_plans(
     p_states      text[],
@@ -75,7 +76,7 @@ declare
     );
     v_unchanged kl_internal.paths;
 begin
-    -- Otherwise a reader could switch the guard off.
+    -- A clean plan exempts objects from the revert check, so a read-only caller may not record one.
     if not kl_internal.may('state:write', v_state.environment_id, v_state.name, p_slice) then
         return false;
     end if;

@@ -78,8 +78,9 @@ begin
 end;
 $$;
 
--- The blocks for which a later run has another text than the saved plan that is being applied to a
--- slice. A run that holds its lock counts before it has saved: two applies may start at once.
+-- The blocks of the saved plan that is being applied to a slice, for which a later run has
+-- different source code. A run that holds its lock counts even before its first save, because two
+-- applies may start at once.
 create or replace function kl_internal.texts_since_plan(p_state_id uuid, p_slice text)
 returns table (address text, run_id uuid)
 language plpgsql stable

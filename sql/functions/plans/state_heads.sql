@@ -59,8 +59,9 @@ contents. p_outputs: return a digest of each output instead, for which outputs:r
 are null for a state that is encrypted or does not exist.
 Raises: KL001, KL002, KL101, KL102, KL205, KL206.';
 
--- A slice keeps its digest while other slices are written. A deletion that a refresh could not
--- confirm creates no version, but a plan reports it, so there is no digest then.
+-- A digest of the contents that a plan of a state or slice would see. Writes to other slices do not
+-- change a slice's digest. The result is null while a refresh has reported an object as deleted
+-- that is still in the state: that finding creates no version, but a plan would report it.
 create or replace function kl_internal.head_digest(
     p_state_id   uuid,
     p_version_no bigint,

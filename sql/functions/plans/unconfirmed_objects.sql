@@ -6,8 +6,8 @@
 -- if a provider has read each of its objects since that object's last write. Either the receipt's
 -- own plan did that, or kl refresh did.
 
--- The objects that kl refresh has neither stored nor confirmed since their last write. A receipt
--- for one of them counts only if its plan refreshed at version needed_no or later.
+-- The blocks with objects that kl refresh has neither stored nor confirmed since their last write.
+-- A receipt for such a block counts only if its plan refreshed at version needed_no or later.
 create or replace function kl_internal.unconfirmed_objects(
     p_state_id uuid,
     p_paths    kl_internal.paths
@@ -27,7 +27,8 @@ as $$
     group by owner.config_path;
 $$;
 
--- The same for each object. Inlined.
+-- Like unconfirmed_objects, but with one row for each object instead of each block, and without the
+-- filter has_real_objects. Inlined.
 create or replace function kl_internal.unconfirmed_instances(
     p_state_id uuid,
     p_paths    kl_internal.paths
@@ -48,7 +49,7 @@ as $$
     )
     select
         object.address, object.path, object.block,
-        -- No receipt counts for an object that a refresh has looked for in vain.
+        -- If a refresh did not find the object, use the largest bigint, so that no receipt counts.
         case when lookup.is_missing then 9223372036854775807 else object.opened_no end
     from kl_internal.open_objects(p_state_id, p_paths) as object
     cross join lateral (
@@ -62,7 +63,8 @@ as $$
     );
 $$;
 
--- The objects of the built-in provider exist only in the state. Inlined.
+-- Whether a block manages infrastructure that can drift. A terraform_data object exists only in the
+-- state. Inlined.
 create or replace function kl_internal.has_real_objects(p_block kl_internal.blocks)
 returns boolean
 language sql immutable parallel safe

@@ -1,5 +1,6 @@
 -- The server cannot tell a running apply from one whose machine was lost. Either way, the state may
--- lack some of its changes, and its lock can block the next apply. So a plan names it.
+-- lack some of the run's changes, and the run's lock can block the next apply. kl plan therefore
+-- reports all unfinished runs.
 
 create or replace function kl.unfinished_runs(p_states text[], p_slices text[] default '{}')
 returns table (name text, runs json)
@@ -35,9 +36,9 @@ comment on function kl.unfinished_runs(text[], text[]) is
 given order.
 
 The arguments are as for kl.state_heads. runs: [{"actor", "apply_id", "lock_id", "age_seconds",
-"is_routine"}]. apply_id: null for plain Terraform. lock_id: null if the lock was released; such a
-run is listed until the next kl apply, for at most a week. is_routine: the lock is not that of an
-apply, and is less than 10 minutes old.
+"is_routine"}]. apply_id: null for plain Terraform. lock_id: null if the run holds no lock; such a
+run is listed until a later kl apply succeeds, for at most a week. is_routine: the lock does not
+belong to an apply, and is less than 10 minutes old.
 Raises: KL001, KL002, KL101, KL102, KL205, KL206.';
 
 -- p_sees_all: the caller may read the whole state, and so may learn of the locks of other slices.
@@ -55,7 +56,7 @@ as $$
         from kl_internal.reservations as held
         where held.state_id = p_state_id and held.slice is not null and not held.waits
     ),
-    -- A run keeps its slice until kl reports its end.
+    -- The column slice is set to null when kl reports the end of a run.
     open_runs as (
         select run.id, run.actor, run.slice, run.who, run.lock_id, run.started_at
         from kl_internal.apply_runs as run
@@ -74,7 +75,7 @@ as $$
     select run.actor, run.id, null, extract(epoch from now() - run.started_at)::bigint, false
     from open_runs as run
     where p_slice in ('', run.slice) and run.started_at > now() - interval '7 days'
-        -- A run that never got the lock which it announced has changed nothing.
+        -- Skip a run that was going to lock (who is set) but never did: it has changed nothing.
         and (run.lock_id is not null or run.who is null)
         and not exists (select from locks as held where held.holder = run.lock_id)
         and not exists (

@@ -70,7 +70,7 @@ comment on function kl.unmatched_receipts(text, text[], boolean) is
 p_digests: a hash of the inputs of each block. no: its position, from 1. reason: "input" (no receipt
 has these inputs), "state" (its objects changed), or "reads" (an attribute that it reads changed).
 p_refresh: the plan refreshes, so a receipt counts only if its own plan or kl refresh has read the
-block''s objects since their last write. Otherwise the reason is "unread".
+block''s objects since their last write. If neither has, the reason is "unread".
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 create or replace function kl.record_receipts(
@@ -124,7 +124,8 @@ begin
         coalesce(d.own_digest, 0), coalesce(d.read_digest, 0), now() + interval '7 days',
         case when p_refreshed then p_version_no end,
         case
-            -- The plan of a root module rests on the receipts of its blocks.
+            -- A root module's plan relies on the receipts of its blocks, so it inherits their
+            -- drift.
             when p_refreshed and starts_with(g.address, 'root:') then exists (
                 select
                 from kl_internal.receipts as block
@@ -140,7 +141,8 @@ begin
     on conflict (state_id, inputs) do update
     set reads = excluded.reads, own_digest = excluded.own_digest,
         read_digest = excluded.read_digest, expires_at = excluded.expires_at,
-        -- For the same stored values, a plan with a refresh and one without add to each other.
+        -- If the stored values are unchanged, merge the old and the new receipt, so that the result
+        -- counts for each kind of plan (with or without a refresh) that either did.
         refreshed_no = case
             when (old.own_digest, old.read_digest) = (excluded.own_digest, excluded.read_digest)
                 then coalesce(excluded.refreshed_no, old.refreshed_no)
@@ -155,7 +157,8 @@ begin
     end if;
 
     delete from kl_internal.receipts as r where r.state_id = v_state_id and r.expires_at <= now();
-    -- One pass: for a state that the statistics lack, each lookup would read all its receipts.
+    -- Keep the newest 16 receipts of each address. This takes one pass, because a lookup for each
+    -- address would read all receipts of a state that the planner's statistics do not have yet.
     delete from kl_internal.receipts as r
     where r.state_id = v_state_id and r.inputs = any (array(
         select o.inputs
@@ -198,7 +201,8 @@ begin
     where r.state_id = v_state_id
         and (
             r.address in (select unnest(p_addresses)) or starts_with(r.address, 'root:')
-            -- An entry of such a block, or of a module around it.
+            -- Also the receipts of single for_each entries, of a given block or of a module that
+            -- contains it.
             or strpos(r.address, '[') > 0
                 and kl_internal.range_below(kl_internal.config_path(r.address)) && v_paths
         );
@@ -214,7 +218,9 @@ comment on function kl.drop_receipts(text, text[]) is
 The receipts of their instances and of whole root modules (kl.match_root_receipts) are deleted too.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
--- For each number, the digests of its entries (see kl.record_receipts) in the current state.
+-- For each receipt, the current digests of its own objects and of the attributes that it reads. The
+-- arrays are parallel: p_entries[i] is an element of "reads" (see kl.record_receipts) of the
+-- receipt numbered p_numbers[i].
 create or replace function kl_internal.state_digests(
     p_state_id uuid,
     p_key      bytea,
@@ -293,7 +299,8 @@ as $$
         and kl_internal.range_below(p_config_path) @> kl_internal.config_path(object.address);
 $$;
 
--- Inlined. A prefix key is enough, because half a SHA-256 hash allows no length extension.
+-- The first 16 bytes of SHA-256(key || text). HMAC is not needed, because the truncated hash allows
+-- no length extension attack. Inlined.
 create or replace function kl_internal.keyed_hash(p_key bytea, p_text text)
 returns bytea
 language sql stable parallel safe

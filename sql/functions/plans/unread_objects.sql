@@ -1,9 +1,10 @@
--- Any edit of a data file voids the receipt of a block with for_each, and with it the proof that
--- providers have read its objects (unconfirmed_objects.sql). So a plan that refreshes also records
--- a reading of each instance that it leaves unchanged. After one key of 1,000 is applied, the next
--- plan must then read only that one.
+-- Any edit of a data file invalidates the receipt of a block with for_each, and with it the proof
+-- that providers have read its objects (unconfirmed_objects.sql). A plan that refreshes therefore
+-- also stores a "reading" for each unchanged instance: a record that the provider has read it.
+-- After an apply changes one instance of 1,000, the next plan must refresh only that instance.
 --
--- A reading holds for one text of the block. Another text may undo drift that this one ignores.
+-- A reading is valid only for the same source code of the block, because other code may undo drift
+-- that this code ignores.
 
 create or replace function kl.unread_objects(p_state text, p_blocks text[], p_texts text[])
 returns text[]
@@ -46,8 +47,8 @@ $$;
 comment on function kl.unread_objects(text, text[], text[]) is
 'List the objects of some blocks that no provider has read since their last write or failed apply.
 
-kl refresh counts, and so does a plan that kl.record_readings has recorded. p_texts: for each block,
-a hash of its own text.
+An object counts as read after kl refresh, or after a plan that kl.record_readings has recorded.
+p_texts: for each block, a hash of its own source code.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 create or replace function kl.record_readings(p_state text, p_version_no bigint, p_readings json)

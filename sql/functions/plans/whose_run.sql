@@ -1,14 +1,16 @@
 -- Decide whether an earlier run is the caller's own work, for kl.last_runs.
 --
--- One bot may apply all pull requests, and several people may trigger the jobs of one pipeline. So
+-- One bot may apply all pull requests, and several people may trigger the jobs of one pipeline, so
 -- the actor decides only where nothing better is known. For example, Atlantis applies pull requests
--- 1 and 2 under one name: neither is the other's own, and -skip-reverts spares both.
+-- 1 and 2 under one name. Neither counts as the other's own work, so with -skip-reverts neither
+-- reverts the other.
 --
 -- Many people share a system user, such as root. So if both sides have a signed-in person
 -- (access/people.sql), those names decide whether the actor is the same.
 --
--- only_warns concerns an apply without -skip-reverts. A pipeline is meant to overwrite its earlier
--- deployments, as in a rollback to a tag, or on a staging state for all pull requests. Inlined.
+-- only_warns: an apply without -skip-reverts may revert the run, and only prints a warning. A
+-- pipeline is meant to overwrite its earlier deployments, as in a rollback to a tag, or on a
+-- staging state for all pull requests. Inlined.
 create or replace function kl_internal.whose_run(
     p_run            kl_internal.apply_runs,
     p_person         text,
@@ -25,7 +27,8 @@ as $$
             p_run.source #>> '{work,pull_request,url}' as pull_url,
             case
                 when p_run.source ? 'work' then p_run.source #>> '{work,job}'
-                -- A release before 0.13 has recorded only these signs of a job.
+                -- Releases before 0.13 did not record "work". Infer a job of the default branch if
+                -- the run came from CI and its commit equals its base commit.
                 when p_run.source ->> 'base' = p_run.git_commit
                     and (p_run.is_unnamed_job or p_run.info ?| '{job_url,ci_run}')
                 then 'default'
@@ -46,7 +49,8 @@ as $$
             ) as actor,
             earlier.pull_number = caller.pull_number
                 and earlier.pull_url is not distinct from caller.pull_url as pull_request,
-            -- If neither clone knows the default branch, nothing shows that a job is off it.
+            -- 'unknown' means that a job's git clone does not know the default branch. Two such
+            -- jobs count as one pipeline, since nothing shows that either is on another branch.
             earlier.job = caller.job and caller.job in ('default', 'unknown') as pipeline
         from earlier
         cross join caller
@@ -54,7 +58,8 @@ as $$
     select
         case num_nonnulls(earlier.pull_number, caller.pull_number)
             when 2 then same.pull_request
-            -- The branch of a pull request may have the name of the default branch.
+            -- A pull request never matches a job of the default branch, even with the same actor.
+            -- Branch names cannot separate them, because both branches may have the same name.
             when 1 then same.actor and ('default' in (earlier.job, caller.job)) is not true
             else same.actor
         end,
@@ -64,7 +69,9 @@ as $$
     cross join caller;
 $$;
 
--- Each runner of a pipeline has another host, and so may each laptop of one person.
+-- The form in which actors are compared. It drops @host, because the host differs between the
+-- runners of one pipeline and the laptops of one person. All CI jobs without KL_ACTOR share one
+-- key.
 create or replace function kl_internal.actor_key(p_actor text, p_is_unnamed_job boolean)
 returns text
 language sql immutable parallel safe
