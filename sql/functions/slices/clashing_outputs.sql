@@ -1,7 +1,8 @@
 -- Outputs share one namespace. If a permanent slice writes a name that belongs to another slice,
 -- the whole state keeps the owner's value, and the slice keeps its own, without a history.
 
--- Add the staged outputs that belong to other slices to the changes, before they are unstaged.
+-- Copy the uploaded outputs whose names belong to other slices into p_changes.clashing and
+-- clashing_bodies. Call this before those outputs are deleted from staged_objects.
 create or replace function kl_internal.keep_clashing(
     p_slice   kl_internal.slices,
     p_changes kl_internal.document_changes
@@ -51,7 +52,8 @@ as $$
     select c.name, c.body from own as c;
 $$;
 
--- The names that clash now. owner: the slice whose value the whole state has.
+-- The output names that a slice has written although another slice owns them now. owner: the slice
+-- whose value appears in the whole state.
 create or replace function kl_internal.output_clashes(p_state_id uuid)
 returns table (output text, slice text, owner text)
 language sql stable

@@ -69,6 +69,7 @@ state:read is enough to create a temporary slice, but not to write to it. p_hidd
 that a temporary slice lacks, although it has their blocks.
 Locks: state row. Raises: KL001, KL002, KL101, KL102, KL201, KL206, KL303, KL308.';
 
+-- Check that p_writes is not empty, and that all addresses are valid and have no instance keys.
 -- p_others: the addresses that the slice only reads. Raises: KL001.
 create or replace function kl_internal.require_slice_addresses(p_writes text[], p_others text[])
 returns void
@@ -124,7 +125,7 @@ begin
 end;
 $$;
 
--- Whether a slice belongs to a plan that will no longer be applied.
+-- Whether a temporary slice is unlocked and over 30 days old, so that its plan counts as abandoned.
 create or replace function kl_internal.is_forgotten(p_slice kl_internal.slices)
 returns boolean
 language sql stable
@@ -134,8 +135,9 @@ as $$
         and not kl_internal.is_slice_locked(p_slice);
 $$;
 
--- The addresses of "rest" are about to change, which makes its saved plans stale. A running apply
--- has read the old addresses: its next save would fail, and a later one would drop the objects that
+-- Call this before the addresses of the slice "rest" change. It creates "rest", or raises its
+-- serial to make its saved plans stale. It fails while an apply has locked "rest": that apply has
+-- read the old addresses, so its next save would fail, and a later one would drop the objects that
 -- "rest" has gained. Raises: KL303.
 create or replace function kl_internal.change_rest(p_state kl_internal.states)
 returns void

@@ -26,11 +26,12 @@ begin
 
     v_gained := kl_internal.instance_paths(v_state.id, v_added) - v_before;
     if v_gained <> '{}' then
-        -- A running apply of either side would save a document with the wrong objects.
+        -- A running apply of this slice or of "rest" would save a document with the wrong objects.
         perform kl_internal.require_free(v_state.id, v_before + v_gained);
         perform kl_internal.change_rest(v_state);
         perform kl_internal.store_serials(v_state.id, array[p_slice]);
-        -- A saved scoped plan has a temporary slice, and so a serial of its own.
+        -- Make saved plans stale: those of this slice, and scoped plans that write the added
+        -- addresses. Each scoped plan has a temporary slice with a serial of its own.
         update kl_internal.slices as slice
         set serial = slice.serial + 1
         where slice.state_id = v_state.id and case

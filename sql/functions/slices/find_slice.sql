@@ -1,5 +1,6 @@
--- A slice is a subset of a state that Terraform uses as a separate state. The whole state is the
--- slice of everything, so reading, writing and locking exist only once.
+-- A slice is a subset of a state that Terraform uses as a separate state. The whole state is
+-- treated as a slice that covers all paths, so both share the code for reading, writing and
+-- locking.
 
 -- The paths that a slice covers now. The empty name covers everything. Raises: KL002, KL205.
 create or replace function kl_internal.find_slice(p_state_id uuid, p_slice text)
@@ -61,8 +62,9 @@ begin
 end;
 $$;
 
--- The paths that a slice's lock reserves. A slice for one run also reserves the dependencies of its
--- stored objects. The configuration of a permanent slice names nothing outside of it.
+-- The paths that a slice's lock reserves. A temporary slice also reserves the stored dependencies
+-- of its writable objects for reading. A permanent slice does not need to, because its
+-- configuration refers to nothing outside the slice.
 create or replace function kl_internal.lock_paths(p_state_id uuid, p_slice text)
 returns kl_internal.slice_paths
 language plpgsql stable
@@ -78,10 +80,11 @@ begin
         v_needed := kl_internal.config_instances(
             p_state_id, kl_internal.whole_dependencies(p_state_id, v_paths.writes, v_slice.reads)
         );
-        -- kl.narrow_slice has found the unread keys by following the plan's edges.
+        -- Leave out the instances that the plan does not depend on, as kl.narrow_slice found them.
         v_needed := v_needed - coalesce(v_slice.unread_keys, '{}');
         v_paths.reads := v_paths.reads + v_needed - v_paths.writes;
-        -- Outputs are shared. They are written only if their inputs are unchanged.
+        -- Outputs are not locked, because concurrent applies share them. withhold_outputs.sql
+        -- writes an output only if its inputs are unchanged.
         v_paths.writes := v_paths.writes - kl_internal.paths_below('{output}');
     end if;
     return v_paths;
@@ -142,8 +145,9 @@ as $$
     ));
 $$;
 
--- The paths that configuration addresses cover. module.m does not cover module.a["k"].module.m, so
--- this adds the instances that the state has.
+-- The object paths that configuration paths (which have no instance keys) cover. The range of
+-- module.a.module.m does not include module.a["k"].module.m, so this adds a range for each such
+-- module instance in the state.
 create or replace function kl_internal.config_instances(p_state_id uuid, p_config_paths text[])
 returns kl_internal.paths
 language plpgsql stable

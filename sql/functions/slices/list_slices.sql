@@ -67,10 +67,12 @@ comment on function kl.list_slices(text, text) is
 
 p_slice: only this slice.
 outdated: another client has changed an object in writes or reads since the slice''s last write.
-made: addresses outside writes that the slice got by an upload or a repair. skipped: the
-outputs that the last write left out, because they were computed from values that had changed, or
-another client had written them. superseded: the outputs that another client had deleted, or had
-changed while the write did not. If an output is in both lists, seen_changed has the addresses of
-seen whose values have changed since the plan. removed_sensitive: the outputs of writes that no
-longer exist, and were sensitive when they last did.
+made: addresses outside the column writes that the slice has claimed in an upload or a repair.
+skipped: the outputs that the last write left out, because they were computed from values that had
+changed, or because another client had written them.
+superseded: the outputs that another client had deleted, or had changed while the last write left
+them unchanged.
+seen_changed: the addresses in the column seen whose values have changed since the plan. It is null
+unless an output is both skipped and superseded.
+removed_sensitive: the outputs in the column writes that were sensitive and no longer exist.
 Raises: KL001, KL101, KL102, KL201, KL206.';

@@ -4,8 +4,9 @@
 -- (made). An upload claims the blocks that it creates. A claim ends with the block's last object,
 -- so that another slice can import it. Each closed object therefore records its former slice.
 --
--- A repair describes each object that it moves or restores as an arrival, which may want a slice.
--- finish_operation.sql claims the blocks that are free, and names each change of an owner.
+-- A repair (state mv, undo or rollback) describes each object that it moves or restores as an
+-- "arrival": its new address, its last slice, and the slice that should get it (wanted_slice).
+-- finish_operation.sql claims the blocks that are free, and warns of each change of slice.
 --
 -- Example: the slice net has a.vpc, and "rest" has a.db[0].
 --
@@ -65,7 +66,8 @@ as $$
     where exists (select from kl_internal.slice_owners(p_to.id));
 $$;
 
--- If a move takes back an earlier state mv: the slice that had the object before that one.
+-- If this move reverses an earlier state mv, return the slice that had the object before the
+-- earlier move. For any other move, return null.
 create or replace function kl_internal.slice_before_move(
     p_from        kl_internal.states,
     p_source      text,
@@ -89,8 +91,10 @@ as $$
     limit 1;
 $$;
 
--- The configuration path of the outermost module that a move enters. If it enters none: that of
--- the destination's child module, or of its block in the root module.
+-- The container of a move, as a configuration path: the outermost module that contains the
+-- destination but not the source. If there is none, it is the destination's innermost module, or
+-- its block if that is in the root module. free_blocks checks the container for other slices'
+-- objects.
 create or replace function kl_internal.entered_container(p_source text, p_destination text)
 returns text
 language plpgsql immutable
@@ -110,9 +114,9 @@ begin
 end;
 $$;
 
--- The arrivals of an undo or a rollback, which returns objects to the addresses of the contents
--- p_ids. Each wants the slice that last had it at that address. If that is not recorded, as before
--- 0.14 or before the first slice, it wants to keep its last slice.
+-- The arrivals of an undo or a rollback that restores the old object rows p_ids. The wanted slice
+-- of each is the one that last had the object at the restored address. If that is not recorded, as
+-- before release 0.14 or before the first slice, it is the object's last slice at any address.
 create or replace function kl_internal.restored_arrivals(p_state_id uuid, p_ids bigint[])
 returns kl_internal.arrival[]
 language sql stable
@@ -147,7 +151,8 @@ as $$
     from histories as history;
 $$;
 
--- The blocks that each slice can claim for its arrivals.
+-- The blocks that each slice can claim for its arrivals. A block is free if it belongs to "rest",
+-- and the arrival's container (a module or the block) has no object outside the claiming slice.
 create or replace function kl_internal.free_blocks(
     p_state_id uuid,
     p_arrivals kl_internal.arrival[]
@@ -254,9 +259,9 @@ begin
 end;
 $$;
 
--- An object created through a slice joins it: otherwise the next plan would create it again.
--- The first permanent slice to write a new address gets it, regardless of other slices' locks.
--- p_holder: the ID of the upload's lock, or null. Raises: KL301, KL303.
+-- Add the blocks that an upload creates to its slice, so that the slice's next plan does not create
+-- their objects again. The first permanent slice to write a new address gets it, regardless of
+-- other slices' locks. p_holder: the ID of the upload's lock, or null. Raises: KL301, KL303.
 create or replace function kl_internal.claim_for_upload(
     p_state_id uuid,
     p_slice    text,
@@ -285,7 +290,7 @@ begin
 end;
 $$;
 
--- Those of some blocks that have an object.
+-- The blocks of p_blocks that have at least one current object.
 create or replace function kl_internal.occupied_blocks(p_state_id uuid, p_blocks text[])
 returns text[]
 language sql stable

@@ -1,6 +1,6 @@
--- The serial and the lineage that Terraform sees in a slice at a version. The serial makes saved
--- plans stale. It rises when a managed object changed that the slice may write, or the attributes
--- of one that it reads.
+-- The serial and the lineage that Terraform sees in a slice at a version. A higher serial makes
+-- saved plans stale. The serial rises with any change of a managed object that the slice may write,
+-- and with a change of the attributes or status of one that the slice reads.
 create or replace function kl_internal.slice_head(
     p_state_id   uuid,
     p_version_no bigint,

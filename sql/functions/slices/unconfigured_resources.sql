@@ -52,7 +52,7 @@ addresses that the state records for the resource. create_before_destroy: whethe
 with that setting. dependents: the resources that depended on it when they were last written.
 Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';
 
--- The resources whose stored list names another one.
+-- The other resources whose stored dependencies include the resource p_config_path.
 create or replace function kl_internal.list_dependents(p_state_id uuid, p_config_path text)
 returns text[]
 language sql stable

@@ -1,7 +1,8 @@
 -- No lock protects the outputs of a scoped apply, so remove possibly wrong outputs from its write.
--- p_stale: an object that they read has changed. skipped: the client must compute these again.
--- superseded: another client has deleted these, or changed them while the plan does not, probably
--- with a newer configuration. An output can be both.
+-- p_stale: an object that the outputs read has changed. The result names outputs in two lists,
+-- which may overlap. skipped: the client must compute the output again. superseded: another client,
+-- probably with a newer configuration, has deleted the output, or has changed it while this plan
+-- leaves it unchanged.
 create or replace function kl_internal.withhold_outputs(
     p_slice   kl_internal.slices,
     p_run_id  text,
@@ -44,7 +45,7 @@ begin
         from changed as c
         cross join lateral (select kl_internal.address_path(c.address)) as p (path)
         cross join lateral (
-            -- Whether another client was the last to write or delete it, after the base.
+            -- Whether another client last wrote or deleted the output, after version v_base_no.
             select count(*) > 0 as is_foreign
             from kl_internal.state_versions as v
             where v.state_id = p_slice.state_id and v.version_no = coalesce(c.opened_no, (
@@ -66,7 +67,8 @@ begin
         p_changes.skipped || array(
             select substr(w.address, 8) from withheld as w where p_stale or not w.is_superseded
             union
-            -- Also unchanged ones: two applies can change "a && b" although neither sees it.
+            -- Unchanged outputs must be computed again, too. If one apply sets a to true and
+            -- another sets b, "a && b" becomes true although both plans left it false.
             select substr(w.address, 8)
             from unnest(p_slice.writes) as w (address)
             where p_stale and starts_with(w.address, 'output.')
