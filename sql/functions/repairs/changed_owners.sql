@@ -42,6 +42,6 @@ $$;
 comment on function kl.changed_owners(text, bigint) is
 'List the objects that one version has written, and that are now in another slice than before.
 
-former_slice: the slice that last had the object, or else its address. It needs the permission
-state:write for the whole state, as the write did.
+former_slice: the slice that last had the object or, if that is unknown, the slice that last had its
+address. The caller needs the permission state:write for the whole state, as the write did.
 Raises: KL001, KL101, KL102, KL201, KL202, KL206.';

@@ -29,8 +29,9 @@ begin
     ) as kept on true
     where kept.address is distinct from old.address
         and (block.mode = 'managed' or change.new_id is null)
-        -- The write may have ended the slice's claim of the block. Only a permanent slice limits
-        -- a token.
+        -- A slice's token sees only that slice's objects. Test former_slice and not the slice's
+        -- current paths, because the write may have ended its claim of the block. former_slice is
+        -- enough, because a token can be limited only to a permanent slice.
         and (
             old.former_slice = p_slice
             or (select kl_internal.may('state:write', v_state.environment_id, v_state.name))

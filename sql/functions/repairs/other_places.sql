@@ -1,5 +1,6 @@
--- Find where the real object of an old content is now. If a repair gave it a second address, the
--- next apply would destroy it through the address that the configuration lacks.
+-- Before a repair restores an old content (a row of kl_internal.objects), find where the same cloud
+-- object is managed now. If the repair gave the object a second address, the next apply would
+-- destroy it through the address that the configuration lacks.
 
 -- A content and all later ones of the same object (inventory/predecessors.sql).
 create or replace function kl_internal.later_contents(p_state_id uuid, p_id bigint)
@@ -70,8 +71,9 @@ as $$
     cross join lateral unnest(same.ids) as later (id);
 $$;
 
--- The other addresses at which this state has the objects p_restored, apart from p_closed.
--- It compares all that was written since. Older objects are found through the query cache, so that
+-- The other addresses at which this state now manages the cloud objects of the old rows p_restored.
+-- The rows p_closed, which the repair removes, do not count. All current rows written since the
+-- first of p_restored was closed are compared. Older ones are looked up in resource_cache, so that
 -- the cost does not grow with the state.
 create or replace function kl_internal.second_addresses(
     p_state_id uuid,
@@ -89,7 +91,7 @@ as $$
         from kl_internal.identities_of(p_state_id, p_restored) as old
         cross join lateral kl_internal.object_of(p_state_id, old.id) as object
         cross join lateral kl_internal.version_of(p_state_id, object.closed_no) as ending
-        -- An object that is still at its address gets no further one.
+        -- Restoring an object that is still at its old address cannot give it a second address.
         where old.mode = 'managed' and not exists (
             select
             from kl_internal.open_object(p_state_id, old.path) as present
@@ -134,12 +136,13 @@ as $$
         and (other.creation_mark <> restored.creation_mark) is not true
         and coalesce(
             other.unique_id = restored.unique_id, other.arn = restored.arn,
-            -- A mere name may repeat in another account, or among objects that existed together.
+            -- Without a unique ID or an ARN, only the names match. Different objects can share a
+            -- name, so require the same provider configuration, and that the two never coexisted.
             other.provider = restored.provider and other.first_seen_at >= restored.closed_at
         );
 $$;
 
--- Warnings about the objects p_restored that have moved to another state, or that one manages.
+-- Warn of the objects p_restored that were moved to another state, or that another state manages.
 create or replace function kl_internal.warn_of_other_states(p_state_id uuid, p_restored bigint[])
 returns text[]
 language sql stable

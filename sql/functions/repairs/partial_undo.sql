@@ -1,5 +1,6 @@
--- If some objects block an undo, its error has the command that undoes the others. That command is
--- found by trying it, so it passes the same checks as the undo itself.
+-- If some objects block an undo, the error message suggests a command that undoes the other
+-- objects. The suggestion is tested with a dry run, so it passes the same checks as the undo
+-- itself.
 
 -- The end of the error message, or "" if no step is left. The caller must raise that error, which
 -- discards the staged objects. p_blocked: the addresses of the first refusal.
@@ -38,7 +39,8 @@ begin
             v_tried := v_steps;
         end;
     end loop;
-    -- The command names the state, so it cannot itself warn of the objects outside p_slice.
+    -- The suggested command names the whole state and no slice, so it will not warn of objects
+    -- outside p_slice. Add those warnings to this message instead.
     select string_agg('; ' || warning.message, '') into v_foreign
     from unnest(kl_internal.warn_of_owners(
         p_state.id, p_slice, kl_internal.describe_steps(p_state.id, v_steps)
@@ -57,8 +59,9 @@ begin
 end;
 $$;
 
--- The steps that addresses can select without selecting p_addresses. An address selects all steps
--- with an end at or below it, so each step that is left out blocks its other end, too.
+-- The steps that can be undone without touching p_addresses. An address selects every step whose
+-- old or new address is at or below it, so leaving out a step excludes both of its addresses. For
+-- example, with the moves a to b and b to c, excluding a also excludes b, and thus both moves.
 create or replace function kl_internal.steps_apart_from(
     p_steps     kl_internal.undo_step[],
     p_addresses text[]
@@ -80,7 +83,7 @@ begin
         cross join lateral kl_internal.paths_below(
             array_remove(array[step.old_address, step.new_address], null)
         ) as ends (paths)
-        where step.kind <> 'relinked';  -- no address selects it
+        where step.kind <> 'relinked';  -- select_steps never selects this kind by address
     end loop;
     return v_steps;
 end;

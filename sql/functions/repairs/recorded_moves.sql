@@ -1,7 +1,9 @@
--- A state mv changes an address without a commit, so only the table moves can tell a later plan or
--- repair where the object went. Unlike a pending move, such a record is never settled.
+-- A state mv changes an address without a git commit, so only kl_internal.moves can tell a later
+-- plan or repair where the object went. Unlike a row of pending_moves, the record stays after the
+-- configuration has been updated.
 
--- The two states are rows from before the move, and are equal for a move within one state.
+-- Record the old and new address of each moved object, in both states. p_from and p_to are the
+-- states' rows from before the move, and are equal for a move within one state.
 create or replace function kl_internal.record_move_ends(
     p_from      kl_internal.states,
     p_to        kl_internal.states,
@@ -29,7 +31,8 @@ as $$
     cross join sides as side;
 $$;
 
--- terraform state mv sends only a document, so its moves are those that the history has found.
+-- Record the moves of a terraform state mv. That command only uploads a state document, so the
+-- moves come from the links between objects and their predecessors (inventory/predecessors.sql).
 create or replace function kl_internal.record_client_moves(p_version kl_internal.state_versions)
 returns void
 language sql volatile
@@ -55,7 +58,7 @@ as $$
     offset 0;  -- by address, and not by version
 $$;
 
--- The command that takes back a move between states, or null if its ends were not recorded.
+-- The command that reverses a move between states, or null if its addresses were not recorded.
 create or replace function kl_internal.command_to_move_back(
     p_state      kl_internal.states,
     p_version_no bigint

@@ -1,5 +1,6 @@
--- What kl.rollback_state tells about the work that came after its version p_to_no.
--- p_restored and p_closed: the objects that it opens and closes.
+-- The warnings of kl.rollback_state about changes made after the target version p_to_no.
+-- p_restored: the old object rows that the rollback restores. p_closed: the current rows that it
+-- replaces or removes.
 
 create or replace function kl_internal.rollback_warnings(
     p_state    kl_internal.states,
@@ -72,7 +73,8 @@ as $$
     ) as outputs (paths);
 $$;
 
--- With only the new address of a moved object, a rollback leaves that object no address at all.
+-- Warn if a rollback covers the new address of a moved object, but not the old one. The object then
+-- leaves the state.
 create or replace function kl_internal.warn_of_moved_in(
     p_state_id uuid,
     p_to_no    bigint,
@@ -99,8 +101,9 @@ as $$
     );
 $$;
 
--- If several changes have written the objects p_ids, name the safer command and the later changes.
--- p_is_narrowed: the user has given addresses, so that command must not reach other objects either.
+-- Warn if a rollback of the objects p_ids undoes several changes. The warnings suggest -undo for
+-- the first change alone, and list the later ones. p_is_narrowed: the user has given addresses, so
+-- the suggested command must be limited to addresses too.
 create or replace function kl_internal.warn_of_several_changes(
     p_state       kl_internal.states,
     p_to_no       bigint,

@@ -1,4 +1,5 @@
--- What a repair tells about permanent slices. slices/membership.sql has the rules.
+-- The warnings of a repair about permanent slices. slices/membership.sql has the rules, and defines
+-- an arrival: an object that a repair moves or restores.
 
 -- The arrivals whose owner changes, or was unknown. Call it after their blocks are claimed.
 create or replace function kl_internal.warn_of_new_owners(
@@ -34,8 +35,9 @@ as $$
     );
 $$;
 
--- A move that addresses no slice usually hands its objects over. Name those that keep their slice
--- instead, because they return to a former address. p_grown: the result of claim_for_arrivals.
+-- A state mv that names no slice usually gives its objects to the slice that covers the
+-- destination. Warn of the objects that keep their slice instead, because they return to a former
+-- address. p_grown: the result of claim_for_arrivals.
 create or replace function kl_internal.warn_of_kept_owners(
     p_arrivals kl_internal.arrival[],
     p_grown    kl_internal.paths
@@ -57,8 +59,8 @@ as $$
     );
 $$;
 
--- The objects of a preview that are outside p_slice, which the command addresses, and those that
--- leave their slice for another state.
+-- Warn of the objects in a repair's preview that are outside p_slice (the slice that the command
+-- was run for), and of those that leave their slice for another state.
 create or replace function kl_internal.warn_of_owners(
     p_state_id uuid,
     p_slice    text,

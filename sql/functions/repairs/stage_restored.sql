@@ -1,4 +1,5 @@
--- Stage old contents again. p_version names their version in the error. Raises: KL202.
+-- Copy the old object rows p_ids into staged_objects, so that the next version restores them.
+-- p_version is used only in the error message. Raises: KL202 if kl scrub has altered one of them.
 create or replace function kl_internal.stage_restored(
     p_state_id uuid,
     p_ids      bigint[],

@@ -3,9 +3,9 @@
 -- Example: v2 removes a and moves b to c, and v3 adds d. The undo of v2 restores a, moves the
 -- current c back to b, and leaves d. If v3 had edited c, the undo would be refused.
 --
--- undo_steps.sql finds what the change did, and undo_refusals.sql whether that can be taken back.
--- undo_warnings.sql names what the user must still check, and partial_undo.sql what a refusal
--- leaves possible.
+-- undo_steps.sql finds what the change did to each object (a "step"). undo_refusals.sql checks that
+-- the steps can be undone, and undo_warnings.sql lists what the user must still check. After a
+-- refusal, partial_undo.sql finds the steps that can still be undone.
 
 create or replace function kl.undo_change(
     p_state     text,
@@ -89,8 +89,9 @@ comment on function kl.undo_change(text, text, text[], boolean, text) is
 'Undo one change of a state, and keep the changes that came after it. Real infrastructure is not
 changed.
 
-p_change: vN or a version ID, for any save of a row of kl.state_history; or last, for the newest
-change that changed anything. p_addresses: only these instances, resources, modules or outputs.
+p_change: vN or the ID of any version of the change (a row of kl.state_history); or "last", for the
+newest change that changed anything. p_addresses: undo only these instances, resources, modules or
+outputs.
 The result is one new version, as with kl.rollback_state. It fails if a later change has written one
 of the addresses, or if a removed object now has another address. Without p_apply this is a dry run,
 and the permission state:read is enough.
@@ -98,7 +99,7 @@ p_slice: the caller''s slice. A warning names the objects of other slices.
 Locks: state row. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL202, KL203, KL206, KL301,
 KL303, KL307.';
 
--- The numbers of all versions of the change that a reference belongs to. Raises: KL001, KL202.
+-- The numbers of all versions of the change that p_change names. Raises: KL001, KL202.
 create or replace function kl_internal.find_saves(p_state kl_internal.states, p_change text)
 returns int8multirange
 language plpgsql stable
@@ -112,7 +113,8 @@ begin
     elsif p_change ~ '^v\d{1,18}$' or p_change ~* '^(?!\d+$)[0-9a-f]{8}(-[0-9a-f-]{0,27})?$' then
         begin
             v_no := kl_internal.match_version(p_state, p_change);
-        exception when sqlstate 'KL202' then  -- its advice names forms that an undo refuses
+        -- Replace match_version's message, which suggests version formats that an undo refuses.
+        exception when sqlstate 'KL202' then
             raise exception using
                 errcode = 'KL202',
                 detail = json_build_object('state', p_state.name, 'version', p_change),
@@ -137,7 +139,8 @@ begin
 end;
 $$;
 
--- The steps with an end at or below some addresses; all for null. Raises: KL001, KL203.
+-- The steps whose old or new address is at or below one of p_addresses, or all steps if p_addresses
+-- is null. Raises: KL001, KL203.
 create or replace function kl_internal.select_steps(
     p_steps     kl_internal.undo_step[],
     p_addresses text[]
@@ -175,7 +178,9 @@ begin
         select step
         from unnest(p_steps) as step
         where (v_paths @> step.old_path or v_paths @> step.new_path)
-            and step.kind <> 'relinked'  -- its old list may name a move that is not selected
+            -- The old dependencies of a relinked object may name an address whose move is not
+            -- undone.
+            and step.kind <> 'relinked'
     );
 end;
 $$;
@@ -212,8 +217,8 @@ begin
 end;
 $$;
 
--- Stage the moved objects at their old addresses. Returns the dependents that get new lists.
--- p_replaced: the objects that the steps themselves close.
+-- Stage the moved objects at their old addresses. Returns the IDs of their dependents, whose stored
+-- dependencies are rewritten. p_replaced: the objects that the steps themselves close.
 create or replace function kl_internal.stage_moves_back(
     p_state    kl_internal.states,
     p_steps    kl_internal.undo_step[],
@@ -284,7 +289,8 @@ as $$
             as side (id, action)
         where step.kind not in ('moved', 'relinked')
         union all
-        -- Beside a move, these are only its dependents.
+        -- List relinked objects only if no step is a move. With a move, they are merely the
+        -- dependents of the moved objects.
         select step.old_id, 'replace', null
         from unnest(p_steps) as step
         where step.kind = 'relinked'

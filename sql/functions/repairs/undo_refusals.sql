@@ -1,6 +1,7 @@
 -- The reasons for which kl.undo_change writes nothing.
 
--- One side alone would leave the objects in both states, or in neither. Raises: KL001.
+-- Refuse to undo a move between two states, because undoing it in only one would leave the objects
+-- in both states, or in neither. Raises: KL001.
 create or replace function kl_internal.refuse_move_between_states(
     p_state      kl_internal.states,
     p_version_no bigint
@@ -150,7 +151,8 @@ begin
 end;
 $$;
 
--- Whether a version has exchanged the contents of a path only as a refresh or as bookkeeping.
+-- Whether a version replaced or removed the row p_closed_id only because of a refresh or of
+-- Terraform's bookkeeping. Such a write does not block an undo. p_opened_id: the new row, or null.
 create or replace function kl_internal.is_incidental(
     p_version   kl_internal.state_versions,
     p_path      text,
@@ -191,7 +193,8 @@ begin
 end;
 $$;
 
--- Addresses may select only a part of a chain of moves. Raises: KL001.
+-- Refuse to restore an object at an address that another object keeps. This happens if the user
+-- selects only part of a chain of moves, such as b to c without a to b. Raises: KL001.
 create or replace function kl_internal.refuse_occupied(
     p_state_id uuid,
     p_steps    kl_internal.undo_step[],

@@ -98,7 +98,7 @@ begin
         select case
             when link.relation = 'updated' or old_block.type <> new_block.type then true
             when old.body::text = new.body::text then false
-            -- A repair means every value that it writes, even one that only a provider can set.
+            -- An edit or a rollback writes every value on purpose, even a computed attribute.
             when version.source in ('edit', 'rollback') then true
             when link.relation in ('bookkeeping', 'identical') then false
             else kl_internal.object_values(old.body) <> kl_internal.object_values(new.body)

@@ -1,4 +1,4 @@
--- What kl.undo_change tells about an undo that it does not refuse.
+-- The warnings of kl.undo_change for an undo that it accepts.
 
 -- Warnings about the parts of the change that stay.
 create or replace function kl_internal.warn_of_kept(
@@ -24,7 +24,8 @@ as $$
     );
 $$;
 
--- An apply has also changed the cloud, and an undo does not take that back.
+-- An undo changes only the state. Warn that the objects which the change added stay in the cloud,
+-- and that those which an apply removed may no longer exist.
 create or replace function kl_internal.warn_of_cloud(
     p_state_id uuid,
     p_saves    int8multirange,
@@ -48,7 +49,8 @@ as $$
     );
 $$;
 
--- A restored object gets its old address, although its resource or module may have been renamed.
+-- Warn if a later state mv has moved objects of the same resource or module as a restored object.
+-- The object returns to its old address, which the configuration may no longer have.
 create or replace function kl_internal.warn_of_later_moves(
     p_state_id uuid,
     p_saves    int8multirange,
@@ -85,8 +87,9 @@ as $$
     );
 $$;
 
--- The addresses at which the undo puts another real object. Afterwards the state no longer has the
--- ID of the present one, which the user may have to delete.
+-- Warn of each address at which the undo replaces one cloud object with another. The warning shows
+-- the replaced object's ID, because the state loses it, and the user may have to delete that
+-- object.
 create or replace function kl_internal.warn_of_exchanges(
     p_state_id uuid,
     p_steps    kl_internal.undo_step[]
@@ -120,7 +123,7 @@ as $$
             coalesce(old.attributes ->> exchange.attribute, '(sensitive)')
         )
         from exchanges as exchange
-        -- These attributes are masked.
+        -- content_of masks the attributes, so the warning cannot reveal a sensitive ID.
         cross join lateral kl_internal.content_of(p_state_id, exchange.old_id) as old
         cross join lateral kl_internal.content_of(p_state_id, exchange.present_id) as present
         order by old.path
