@@ -26,7 +26,8 @@ begin
     if jsonb_typeof(p_new) is distinct from jsonb_typeof(p_old) then
         perform kl_internal.refuse_value('attributes', 'must stay an object');
     end if;
-    -- The stored names count, because the schema may be of another version of the provider.
+    -- Check attribute names against the stored object and not the schema, because the schema may
+    -- come from another version of the provider.
     for v_name in select kl_internal.member_names(p_old, p_new) order by 1 loop
         if not p_old ? v_name then
             perform kl_internal.refuse_value(v_name, 'is an unknown attribute');
@@ -61,7 +62,7 @@ begin
     if p_new = p_old or p_new = 'null' then
         return '{}';
     end if;
-    -- The stored value also decides if it contradicts the schema.
+    -- If there is no schema type, or the stored value contradicts it, use the stored value's type.
     if p_old <> 'null' and not kl_internal.has_kind(p_old, v_type) then
         v_type := kl_internal.inferred_type(p_old, p_is_element => p_path like '%]');
     end if;
@@ -88,7 +89,7 @@ begin
 end;
 $$;
 
--- Check the fields or elements of a value whose own kind is right.
+-- Check the fields or elements of p_new. The caller has checked its outermost JSON type.
 create or replace function kl_internal.check_members(
     p_path text,
     p_old  jsonb,
@@ -146,8 +147,9 @@ begin
 end;
 $$;
 
--- The outermost level of a stored value's type. An object counts as a map, which takes new keys,
--- unless its fields are of several kinds, or it is an element of a list, as nested blocks are.
+-- Infer the outermost level of a Terraform type from a stored value. A JSON object is normally a
+-- map, which accepts new keys. It is an object with fixed attributes if its fields have different
+-- JSON types, or if it is a list element (p_is_element), as nested blocks are.
 create or replace function kl_internal.inferred_type(p_value jsonb, p_is_element boolean)
 returns jsonb
 language sql stable

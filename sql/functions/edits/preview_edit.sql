@@ -1,6 +1,7 @@
 -- The rule: an edit is a delta (commit_delta.sql) that a user has written by hand. It may change
 -- the attribute values of existing instances, and nothing else. No provider has seen those values,
--- so its version has the source "edit", and covers no scope as an apply does.
+-- so its version has the source "edit" and, unlike an apply, covers no scope (see p_scopes in
+-- write_version.sql).
 --
 -- Example: {"size": 1} may become {"size": 2} or {"size": null}, but neither {"size": "2"} nor
 -- {"sise": 2} (edited_values.sql). What was masked stays masked (edited_masks.sql), and open drift
@@ -27,7 +28,8 @@ begin
     perform kl_internal.require_instances(v_state.id, array[p_address]);
     v_unchecked := kl_internal.check_edit(v_state.id, v_closed);
 
-    -- Only a written version gets all of its masks, such as those for the secrets of other states.
+    -- Write the version and roll it back, because only a written version is fully masked. For
+    -- example, the secrets of other states are not masked before that.
     begin
         v_version := kl_internal.write_edit(v_state.id, v_closed);
         select kl_internal.value_changes(
@@ -127,8 +129,9 @@ begin
 end;
 $$;
 
--- An attribute that agrees with the object's identity must stay, because a provider fails a plan if
--- it reads another identity than the stored one. id may repeat a field of any name. Raises: KL001.
+-- Refuse to change an attribute that repeats a field of the stored resource identity, because a
+-- plan fails if the provider reads a different identity. An attribute repeats a field if it has the
+-- same name and value. For the attribute id, the same value is enough. Raises: KL001.
 create or replace function kl_internal.check_identity(p_old jsonb, p_new jsonb, p_identity jsonb)
 returns void
 language plpgsql stable
