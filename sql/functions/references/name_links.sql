@@ -8,10 +8,13 @@
 --     dimensions.QueueName  jobs     aws_sqs_queue.jobs         a reference
 --     name                  api      aws_lambda_function.api    none: the name only repeats
 --
--- If several types fit, those count that share most words with the argument, and then with its own
--- type. An object's own name, such as a cluster's cluster_name, is no reference. Nor is a name that
--- different objects of one type have. Names repeat across accounts, so no guard uses these links.
--- An ID that is an identifier (resource_identifiers.sql) has its links already.
+-- If objects of several types match, the types that share the most words with the argument's name
+-- win. A tie is decided by the words shared with the referring object's type. An object's own name,
+-- such as a cluster's cluster_name, is not a reference. Nor is a name that different objects of one
+-- type share. An ID that is an identifier (resource_identifiers.sql) is left to object_links.
+--
+-- Names repeat across accounts, so kl.object_users, whose result can stop an apply, does not use
+-- these links.
 create or replace function kl_internal.name_links()
 returns table (
     state_id uuid, state_name text, address text, attribute text,
@@ -53,12 +56,13 @@ begin
         select
             object.state_id, object.provider, object.resource_id, object.address, object.type,
             object.value, string_to_array(object.type, '_') as words,
-            rtrim(split_part(object.type, '_', -1), 'y') as stem  -- also of "policies"
+            -- The type's last word without a final "y", so that "policy" also matches "policies".
+            rtrim(split_part(object.type, '_', -1), 'y') as stem
         from names as object
         where object.value not in ('', '(sensitive value)')
     ),
-    -- Taking an object apart is slow. So this first finds those that have another object's name
-    -- anywhere, and the last word of its type.
+    -- find_arguments is slow, so first select the objects whose attributes contain both another
+    -- object's name and the last word of that object's type.
     candidates as materialized (
         select
             object.state_id, object.state_name, object.provider, object.address, object.mode,
@@ -98,7 +102,8 @@ begin
             named.address as used_address, named.type as used_type, named.value,
             min(named.resource_id) over namesakes <> max(named.resource_id) over namesakes
                 as is_ambiguous,
-            -- The object itself, or a second record of it.
+            -- The match is the referring object itself, or the same cloud object at another
+            -- address.
             (argument.mode, argument.type, argument.resource_id)
                 is not distinct from ('managed', named.type, named.resource_id) as is_itself,
             rank() over (
@@ -124,8 +129,9 @@ begin
 end;
 $$;
 
--- Whether an argument names its own object: name, or else the end of the type with _name or
--- _identifier. Inlined.
+-- Whether an argument holds its own object's name. That argument is "name" or, if the object has
+-- none, the end of its type plus _name or _identifier: function_name for aws_lambda_function.
+-- Inlined.
 create or replace function kl_internal.is_own_name(p_type text, p_path text, p_has_name boolean)
 returns boolean
 language sql immutable parallel safe
@@ -137,9 +143,10 @@ as $$
         );
 $$;
 
--- The arguments of an object that have one of some names, at any depth. Tags only describe an
--- object, and use the same words. path: as in kl_internal.find_identifiers. name: the last key,
--- in lower case, with an underscore where a capital has begun a word.
+-- The arguments of an object, at any depth, whose value is one of the strings p_names. Tags,
+-- labels, annotations and selectors are skipped: they use the same words, but only describe the
+-- object. path: as in kl_internal.find_identifiers. name: the last key in snake case, such as
+-- queue_name for QueueName.
 create or replace function kl_internal.find_arguments(
     p_type       text,
     p_attributes jsonb,

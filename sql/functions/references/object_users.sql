@@ -6,7 +6,7 @@ create or replace function kl.object_users(
 returns table (used_address text, relation text, state_name text, address text, attribute text)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_custom_plan  -- also applies kl.local
+set plan_cache_mode = force_custom_plan  -- a cached plan would ignore the setting kl.local
 set jit = off
 as $$
 declare
@@ -18,7 +18,8 @@ begin
     select s.state_id into v_state_id
     from kl.states as s
     where s.state_name = kl.unqualified_name(p_state) and p_state in (s.state, s.short_name);
-    v_state_id := coalesce(v_state_id, kl.state_id(p_state));  -- raises the reason
+    -- If the state was not found, kl.state_id raises an error that says why.
+    v_state_id := coalesce(v_state_id, kl.state_id(p_state));
     v_identifiers := array(
         select distinct i.identifier
         from kl.resource_identifiers as i
@@ -43,8 +44,9 @@ comment on function kl.object_users(text, text[], boolean) is
 
 p_addresses: instance addresses; null for all. p_same_state: also list users in this state.
 relation: "uses" as in kl.resource_references, or "manages" as in kl.duplicate_resources, where
-attribute is null. The guards rely on this, so bare names and aws_default_* objects do not count.
-state_name: the name for commands. kl.unsearched_states lists what is left out.
+attribute is null. The result can stop an apply, so matches by name alone and the users of
+aws_default_* objects do not count. state_name: the name that kl commands accept.
+kl.unsearched_states lists the states that could not be searched.
 Raises: KL001, KL101, KL102, KL201, KL206, KL310.';
 
 create or replace function kl.unsearched_states(p_state text)
@@ -61,7 +63,8 @@ begin
         select
         from kl_internal.environments as e
         where e.is_guest or e.database is not null and to_regclass(
-            format('kl_internal.%I', e.public_id || '_resource_identifiers')  -- connect_databases
+            -- connect_databases creates this foreign table for each environment that it connects.
+            format('kl_internal.%I', e.public_id || '_resource_identifiers')
         ) is null
     ) then
         return query select null, 'in a database that cannot be reached';
@@ -99,7 +102,8 @@ in one row with a null state_name, "not visible to this caller" or "in a databas
 reached". The list can include p_state itself: then its own identifiers are unknown.
 Raises: KL101, KL102.';
 
--- If another database is down, set kl.local for the transaction and return true.
+-- If the database of another environment is down, return true and turn on kl.local for the
+-- transaction, which limits the views to this database.
 create or replace function kl_internal.skip_unreachable_databases()
 returns boolean
 language plpgsql stable

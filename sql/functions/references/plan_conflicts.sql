@@ -9,7 +9,8 @@
 -- kl.object_users no longer finds the destroyed objects. This function therefore reads no objects,
 -- and works for a slice's token, and for other states in any database or on any server.
 --
--- The result has positions, so that the addresses of an encrypted state need not be sent.
+-- The result identifies objects by their positions in the input arrays, so that the client need not
+-- send the addresses of an encrypted state.
 
 create or replace function kl.plan_conflicts(
     p_state     text,
@@ -51,7 +52,8 @@ begin
                     -- A forgotten object is no longer managed, but still uses what it did.
                     when 'forget' then stored.relation = 'manages'
                     when 'read' then stored.relation = 'uses'
-                    -- This is null, and so ends nothing, for an attribute that does not change.
+                    -- If the attribute does not change, "mentions" lacks it. The test is then null,
+                    -- and the object remains a user.
                     when 'update' then stored.relation = 'uses'
                         and not (change.mentions -> stored.top_attribute) ? stored.used_address
                 end

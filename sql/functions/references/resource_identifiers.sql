@@ -1,6 +1,6 @@
--- An identifier is a string that is the same in no two accounts, such as an ARN, a generated AWS
+-- An identifier is a string that is unique across cloud accounts, such as an ARN, a generated AWS
 -- ID, an Azure resource ID, a Google path or a UUID. Bare names, email addresses and most ARNs
--- without an account repeat, so they would link unrelated objects.
+-- without an account are not identifiers: they repeat, so they would link unrelated objects.
 --
 -- A string can also refer to a larger object: the ARN of an S3 object to its bucket, a version to
 -- its secret, key or function, and an Azure ID to the parents with which it begins.
@@ -28,8 +28,9 @@ from (
     select c.state_id, c.state_name, c.address, c.mode, c.type, c.deposed, c.attributes
     from kl_internal.uncached_resources as c
 ) as c
--- These objects are not indexed yet, and taking one apart is slow. A search for links says
--- what it searches for, in a setting, because a view has no parameters.
+-- These objects are not indexed yet, and extracting their identifiers is slow. A view has no
+-- parameters, so identifier_occurrences passes the wanted identifiers in the setting kl.searched,
+-- and objects that contain none of them are skipped.
 cross join lateral (
     select f.identifier, f.attribute, f.role
     from kl_internal.find_identifiers(c.mode, c.type, c.deposed, c.attributes) as f
@@ -40,7 +41,8 @@ cross join lateral (
 ) as f;
 
 comment on view kl.resource_identifiers is
-'One row for each ID, ARN or resource path in the attributes of a resource, also of unmanaged ones.
+'One row for each ID, ARN or resource path in the attributes of a resource, even if no state manages
+the object that it identifies.
 
 Masked values, deposed objects and terraform_remote_state are left out.';
 comment on column kl.resource_identifiers.identifier is
@@ -49,8 +51,9 @@ comment on column kl.resource_identifiers.role is
 'own: it identifies this object. policy: this object is the one policy of the identified object.
 mention: any other occurrence, including the parents with which an Azure object''s ID begins.';
 
--- False if an object has none of some identifiers. p_forms: from kl_internal.searched_forms.
--- p_attributes must be masked: otherwise the time of a search would confirm a guessed secret.
+-- A fast prefilter: false if the attributes contain none of p_forms, which come from
+-- kl_internal.searched_forms. p_attributes must be masked, so that the duration of a search cannot
+-- confirm a guessed secret.
 create or replace function kl_internal.may_mention(p_attributes jsonb, p_forms text[])
 returns boolean
 language plpgsql immutable parallel safe
@@ -73,8 +76,8 @@ begin
 end;
 $$;
 
--- Identifiers as they occur in the JSON text of attributes, in lower case. Null for so many that
--- searching an object for each would take longer than taking it apart.
+-- Identifiers as they occur in the JSON text of attributes, in lower case. Null for more than 500,
+-- which turns off may_mention: searching for each would be slower than calling find_identifiers.
 create or replace function kl_internal.searched_forms(p_identifiers text[])
 returns text[]
 language sql stable
@@ -85,7 +88,7 @@ as $$
     where cardinality(p_identifiers) <= 500;
 $$;
 
--- The rows of one object. p_attributes must be masked.
+-- The rows of kl.resource_identifiers for one object. p_attributes must be masked.
 create or replace function kl_internal.find_identifiers(
     p_mode       text,
     p_type       text,
@@ -194,8 +197,8 @@ as $$
         and octet_length(p_id) <= 2500;
 $$;
 
--- The words of a string that are the same in no two accounts. is_whole: the string is nothing else.
--- kl_internal.may_mention relies on each being a substring, except for its case. Inlined.
+-- The identifiers in a string. is_whole: the entire string names the identified object.
+-- kl_internal.may_mention relies on each identifier being a substring, ignoring case. Inlined.
 create or replace function kl_internal.identifiers_in(p_text text)
 returns table (identifier text, is_whole boolean)
 language sql immutable parallel safe
@@ -280,7 +283,9 @@ begin
     elsif p_name = 'object_id' then  -- since azuread 3, an ID has the form /groups/OBJECT_ID
         return case when v_value = substring(p_attributes ->> 'id' from '^/\w+/(.*)')
             then 'own' else 'mention' end;
-    elsif p_type !~ (case  -- other types only borrow such a string, or use it as a name
+    -- Each format of identifier belongs to certain resource types. An object of any other type only
+    -- repeats another object's identifier, or uses the string as a name.
+    elsif p_type !~ (case
         when p_identifier ~ '^arn:[^:]+:s3:::' then '^aws(?:cc)?_s3_'
         when p_identifier ~ '^arn:' then '^aws'
         when p_identifier ~ '^(?:projects|folders)/[^/]+$' then '^google_(?:project|folder)$'
@@ -313,7 +318,8 @@ begin
 end;
 $$;
 
--- The attributes in which a provider lists the users or the parts of an object. Inlined.
+-- The attributes in which a provider lists the users or the parts of an object. They do not count
+-- as references, because the listed objects depend on this one, and not the reverse. Inlined.
 create or replace function kl_internal.backward_attributes(p_type text)
 returns text[]
 language sql immutable parallel safe

@@ -9,7 +9,8 @@ from (
     union all
     select 'uses', named.* from kl_internal.name_links() as named
 ) as link
--- The links include other databases. Reading a view of kl tells kl_internal.state_views so.
+-- The links already include other databases. Reading kl.states keeps this view out of
+-- kl_internal.state_views, the list of views that get the rows of other databases added.
 where exists (select from kl.states as state);
 
 comment on view kl.resource_references is
@@ -21,7 +22,7 @@ can refer to an aws_sqs_queue. Masked values are not matched.';
 comment on column kl.resource_references.state_id is
 'The state of the object that has the attribute.';
 comment on column kl.resource_references.state_name is
-'The name of that state.';
+'The name of the state of the object that has the attribute.';
 comment on column kl.resource_references.address is
 'The object that has the attribute. It can be a data source.';
 comment on column kl.resource_references.attribute is
@@ -45,15 +46,19 @@ select
     link.used_state_id as other_state_id, link.used_state_name as other_state_name,
     link.used_address as other_address
 from kl_internal.object_links(null) as link
-where link.relation = 'manages' and exists (select from kl.states as state);  -- as above
+-- Reading kl.states keeps this view out of kl_internal.state_views, because the links already
+-- include other databases.
+where link.relation = 'manages' and exists (select from kl.states as state);
 
 comment on view kl.duplicate_resources is
 'The objects that several states manage, with the same type and identifier.
 
 Each pair has two rows, one for each direction. Synonyms such as aws_alb and aws_lb are one type.';
 
--- The links through some identifiers; null: through all. They have the names of their states,
--- because the planner cannot estimate a join with them, and would read all states for each link.
+-- The pairs of objects that share one of p_identifiers, or any identifier if that is null. relation
+-- is 'uses' for a reference, and 'manages' for a duplicate. The rows include the state names,
+-- because the planner cannot estimate a join with this result, and would read all states for each
+-- link.
 create or replace function kl_internal.object_links(p_identifiers text[])
 returns table (
     relation text, state_id uuid, state_name text, address text, attribute text,
@@ -72,15 +77,17 @@ begin
             found.attribute, case when adopted.is_default then 'own' else found.role end as role,
             found.kind, found.identifier collate "C", adopted.is_default
         from kl_internal.identifier_occurrences(p_identifiers) as found
-        -- Destroying an aws_default_* only forgets it. So it has users, but no guard needs them,
-        -- and it is no duplicate.
+        -- Destroying an aws_default_* resource only removes it from the state. Its users therefore
+        -- appear in kl.resource_references (p_identifiers is null), but not in kl.object_users,
+        -- whose result can stop an apply. It never counts as a duplicate.
         cross join lateral (
             select p_identifiers is null and found.type ^@ 'aws_default_' and found.mode = 'managed'
                 and found.attribute in ('id', 'arn') and found.role = 'mention'
         ) as adopted (is_default)
     ),
-    -- The ID of an attachment only repeats one of its arguments. But the ID of an Azure child may
-    -- be the only attribute that identifies its parent.
+    -- The id of a managed object does not count as a reference, because an attachment's id only
+    -- repeats one of its arguments. The exception is an Azure child resource whose id is the only
+    -- attribute that names its parent.
     mentions as (
         select f.identifier, f.state_id, f.state_name, f.address, f.mode, f.type, f.attribute
         from found as f
@@ -92,8 +99,9 @@ begin
         group by f.identifier, f.state_id, f.state_name, f.address, f.mode, f.type
         having bool_and(f.attribute = 'id' and f.role = 'mention')
     ),
-    -- If several kinds claim an identifier, the longer ones are attachments. But Google services
-    -- share paths, so there each kind is an owner, and a mention could mean any of them.
+    -- If objects of several kinds (object_kind) claim an identifier, the kind with the shortest
+    -- name owns it, and the others are attachments. But different Google services use the same
+    -- paths, so there each kind is an owner, and a mention could mean any of them (is_ambiguous).
     owner_kinds as (
         select f.identifier, (array_agg(f.kind order by length(f.kind), f.kind))[1] as kind,
             starts_with(f.identifier, 'projects/') and min(f.kind) <> max(f.kind)
@@ -149,7 +157,7 @@ set plan_cache_mode = force_custom_plan
 set enable_nestloop = on  -- a few identifiers are read by index
 as $$
 declare
-    v_project_ids jsonb;  -- of Google projects, by their numbers
+    v_project_ids jsonb;  -- {project number: project ID} for Google projects
     v_searched    text[] := p_identifiers;
 begin
     if p_identifiers is null or exists (
@@ -198,7 +206,7 @@ create or replace function kl_internal.google_project_ids()
 returns jsonb
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_custom_plan  -- also applies kl.local
+set plan_cache_mode = force_custom_plan  -- a cached plan would ignore the setting kl.local
 as $$
 begin
     return (

@@ -1,5 +1,6 @@
--- kl.duplicate_resources compares stored objects. An object that a plan imports is in no state yet,
--- so kl sends its identifying attributes, and the same kinds and identifiers decide here.
+-- kl.duplicate_resources compares stored objects, but an object that a plan imports is in no state
+-- yet. kl therefore sends its identifying attributes, and this function compares them using the
+-- same type synonyms (object_kind) and identifiers as that view.
 
 create or replace function kl.same_objects(
     p_state   text,
@@ -20,7 +21,8 @@ begin
     join kl_internal.identity_keys(p_others) as other on other.key = own.key
     where coalesce(
         kl_internal.object_kind(own.type) = kl_internal.object_kind(other.type),
-        starts_with(own.type, 'az') and starts_with(other.type, 'az')  -- any kind of Azure object
+        -- The kind of azapi_resource is null, because it can manage any Azure object.
+        starts_with(own.type, 'az') and starts_with(other.type, 'az')
     )
     -- A name or a short ID repeats in other accounts, so no other attribute may contradict it.
     and (own.is_unique or own.attributes || other.attributes = other.attributes || own.attributes)
@@ -29,7 +31,7 @@ end;
 $$;
 
 comment on function kl.same_objects(text, jsonb, jsonb, text) is
-'Find the pairs that mean the same object, among some objects of a state and some other objects.
+'Find the pairs of an element of p_objects and one of p_others that describe the same cloud object.
 
 Both lists have the form [{"type", "attributes"}], and the result has positions that start at 1.
 Only the attributes id, arn, self_link and name count. Two elements without "attributes" are a pair
