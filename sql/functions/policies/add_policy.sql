@@ -12,7 +12,7 @@ declare
     v_environment kl_internal.named_environments%rowtype;
     v_replaces    boolean;
 begin
-    -- A statement can read the states of every environment.
+    -- A policy's query can read the states of every environment, so require admin in all of them.
     perform kl_internal.require_permission('admin', p_everywhere => true);
     if coalesce(p_name, '') !~ '^[A-Za-z0-9][A-Za-z0-9_.-]{0,127}$' then
         raise exception using
@@ -93,7 +93,8 @@ declare
         kl_internal.require_permission('state:view', p_any_slice => true);
     v_only   constant uuid := (kl_internal.named_environment(p_environment)).id;
 begin
-    if v_only is not null then  -- "none" would be wrong for an environment that the caller lacks
+    -- Fail if the caller may not view the environment. An empty list would suggest no policies.
+    if v_only is not null then
         perform kl.check_scope(p_environment, p_has_plan => true);
     end if;
     return query

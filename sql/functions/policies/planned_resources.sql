@@ -16,7 +16,8 @@ select
     u.state_id, u.state_name, u.address, u.module, u.mode, u.type, u.name, u.index_key,
     u.deposed_key, u.provider, u.attributes, u.config_address, u.resource_id, u.arn, u.is_planned,
     u.unknown_paths,
-    -- A plan can establish or end an agreement, also for the objects that it does not touch.
+    -- A missing account or region is inferred if the other objects of the provider configuration
+    -- agree on one. A plan can change that result, even for objects that it does not touch.
     case
         when u.lacks_account and (select agreed.locations from agreed) ? u.state_name
             and kl_internal.shares_location(u.type, u.resource_id)
@@ -39,7 +40,8 @@ from (
         r.region, r.region is null or r.region_inferred as lacks_region,
         r.tags, r.tags_status, r.properties
     from kl.inventory as r
-    -- "is not null" keeps these conditions out of the row estimate.
+    -- Leave out the objects that the plan replaces, and those of other environments. The form "case
+    -- ... is not null" keeps these conditions out of the planner's row estimate.
     where case
         when (r.state_id, r.address, coalesce(r.deposed_key, '')) in (
             select o.state_id, o.address, o.deposed_key
@@ -79,7 +81,8 @@ from (
     cross join lateral (
         select case when o.is_planned then o.after else o.before end
     ) as a (attributes)
-    -- One empty value makes the AWS provider leave tags_all unknown, although both parts are known.
+    -- If one tag value is empty, the AWS provider leaves tags_all unknown although tags and
+    -- default_tags are both known. The view then merges those two itself.
     cross join lateral (
         select o.is_planned and o.default_tags is not null and 'tags_all' = any (o.unknown_paths)
     ) as merging (is_needed)
@@ -135,11 +138,13 @@ comment on column kl.planned_changes.attributes is 'Null if the object is destro
 comment on column kl.planned_changes.previous_attributes is
 'The refreshed attributes before the change. Null if the object is created or imported.';
 comment on column kl.planned_changes.unknown_paths is
-'The values that attributes lacks until the apply, such as arn or ingress.0.cidr_blocks.';
+'The paths of the values that are unknown until the apply, and so are missing from attributes, such
+as arn or ingress.0.cidr_blocks.';
 comment on column kl.planned_changes.changed_attributes is
 'The top-level attributes that get another or an unknown value, even if they are masked.';
 
--- An object without actions was only refreshed. Its values are in "before", unless it is gone.
+-- The objects in the setting kl.plan. An object without actions was only refreshed: "before" has
+-- its refreshed values, or is null if the object no longer exists.
 create or replace view kl_internal.plan_objects as
 select
     o.state_id, o.state_name, o.address, o.previous_address, o.deposed_key, o.module, o.type,
@@ -155,17 +160,18 @@ from jsonb_to_recordset(nullif(current_setting('kl.plan', true), '')::jsonb) as 
     changed_attributes text[], default_tags jsonb
 );
 
--- The account and the region on which each provider configuration agrees, in the states that have a
--- plan: {STATE: {PROVIDER: {"account": ..., "region": ...}}}. Null without a plan.
+-- For each provider configuration in the states that have a plan, the account and the region on
+-- which its objects agree: {STATE: {PROVIDER: {"account": ..., "region": ...}}}. Null without a
+-- plan.
 --
--- The objects that a plan destroys still count. Otherwise replacing a state's only object would
--- make its account unknown.
+-- The objects that a plan destroys still count, so that the account stays known when a plan
+-- replaces a state's only object.
 create or replace function kl_internal.planned_locations()
 returns jsonb
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_custom_plan  -- also applies kl.local
-set enable_nestloop = on  -- a check turns it off
+set plan_cache_mode = force_custom_plan  -- a cached plan would ignore the setting kl.local
+set enable_nestloop = on  -- the session of a policy check may have turned it off
 set jit = off
 as $$
 declare
@@ -194,7 +200,9 @@ begin
             from unnest(v_state_ids) as state (id)
             cross join lateral (
                 select object.* from kl.inventory as object where object.state_id = state.id
-                offset 0  -- only an equality keeps the view from inferring for all states
+                -- Prevents a join: without an equality on state_id, kl.inventory would infer the
+                -- locations of all states.
+                offset 0
             ) as stored
             union all
             select

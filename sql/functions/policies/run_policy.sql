@@ -40,7 +40,8 @@ begin
             a.state_name ^@ any (p_visible)
                 and a.state_name not in (select f.state_name from foreign_states as f)
             or (a.state_name, a.address) in (
-                select c.state_name, c.address from kl.planned_changes as c  -- for a slice token
+                -- A slice's token may view no whole state, but sees the objects of its own plan.
+                select c.state_name, c.address from kl.planned_changes as c
             )
         ) as is_visible
         from added as a
@@ -63,7 +64,8 @@ begin
     from violations as v;
     return v_result;
 exception
-    -- A message can quote a value of the plan or of any state. If raised, it would be logged.
+    -- Return the error instead of raising it, which would write it to the PostgreSQL log. Its
+    -- message can quote a value of the plan or of any state.
     when others then
         return json_build_object('error', case
             when v_views_all then left(sqlerrm, 1000)
@@ -73,10 +75,12 @@ end;
 $$;
 
 comment on function kl.run_policy(text, text[], integer) is
-'Return the violations that the transaction''s plan adds, or all without a plan. For servers.
+'Run a policy, and return the violations that the plan in the setting kl.plan adds (called by the
+server).
 
-p_visible has the name prefixes of the states whose violations are listed, up to p_limit. The others
-are only counted. If the statement fails, the result has only the field error.';
+Without a plan, it returns all violations. p_visible has the name prefixes of the states whose
+violations are listed, up to p_limit. The others are only counted. If the statement fails, the
+result has only the field error.';
 
 create or replace function kl.policy_rows(p_statement text, p_stage text)
 returns table (state_name text, address text, message text)
@@ -90,7 +94,8 @@ begin
             errcode = 'KL102', detail = '{}', message = 'policies run only as the query role';
     end if;
     perform set_config('kl.plan_stage', p_stage, true);
-    -- The functions that a statement calls need nested loops, even if it is planned without them.
+    -- The policy may be planned with enable_nestloop off, but the functions that it calls need
+    -- nested loops. The where clause turns the setting on after planning, when execution starts.
     return query execute format(
         $query$
             select
@@ -139,22 +144,23 @@ end;
 $$;
 
 comment on function kl.check_scope(text, boolean) is
-'Check that the caller may run the policies of an environment. For servers.
+'Check that the caller may run the policies of an environment (called by the server).
 
-visible has the name prefixes of the states that the caller may view. A slice token needs a plan.
+visible has the name prefixes of the states that the caller may view. A token that is limited to a
+slice may run policies only on a plan (p_has_plan).
 Raises: KL101, KL102, KL206.';
 
 create or replace function kl.begin_check(p_environment text, p_visible text[])
 returns table (encrypted_states text[], hidden_count bigint)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_custom_plan  -- also applies kl.local
+set plan_cache_mode = force_custom_plan  -- a cached plan would ignore the setting kl.local
 as $$
 declare
     v_environment constant kl_internal.named_environments :=
         kl_internal.named_environment(p_environment);
 begin
-    -- On views that silently lack the environment's states, every policy would pass.
+    -- Fail if the views cannot show the environment's states, because every policy would then pass.
     if not kl_internal.may('state:view', v_environment.id, '') then
         raise exception using
             errcode = 'KL102', detail = '{}',
@@ -192,8 +198,9 @@ end;
 $$;
 
 comment on function kl.begin_check(text, text[]) is
-'Limit kl.planned_resources to one environment, and lay the setting kl.plan over it. For servers.
+'Make kl.planned_resources show one environment, as it will be after the plan in the setting kl.plan
+(called by the server).
 
-Both last until the transaction ends. Returns the encrypted states, which no policy can read. Those
-whose names have no prefix in p_visible are only counted.
+The effect lasts until the transaction ends. Returns the encrypted states, which no policy can read.
+Those whose names have no prefix in p_visible are only counted.
 Raises: KL002, KL102, KL206.';

@@ -1,6 +1,7 @@
--- Every new object has unknown values, so a list of all would be noise. PostgreSQL cannot say which
--- JSON fields a query has read, but a policy has to spell them out in its string literals.
--- The columns account, region and tags count if the policy has those words outside its literals.
+-- Report only the unknown and masked values that a policy appears to read, because every new object
+-- has unknown values. PostgreSQL cannot say which JSON fields a query reads, so this looks for
+-- their names in the policy's string literals. The columns account, region and tags count as read
+-- if those words occur outside the literals.
 create or replace function kl.unchecked_values(p_statement text, p_visible text[], p_limit integer)
 returns json
 language plpgsql stable security definer
@@ -64,7 +65,7 @@ begin
         cross join lateral (
             select u.path, 'unknown'
             from unnest(o.unknown_paths) as u (path)
-            where u.path not in ('id', 'arn')  -- no new object has them
+            where u.path not in ('id', 'arn')  -- these are unknown for every new object
             union all
             select m.path, 'masked'
             from kl_internal.masked_paths(o.attributes, case
@@ -79,7 +80,8 @@ begin
                 v_reads_all or v_reads_nested
                 or coalesce(substring(v.path from '\.\d+\.([a-z]\w*)') = any (v_names), true)
             )
-            -- The column tags may be known although tags_all is not. Its own gaps follow below.
+            -- The column tags may be known although tags_all is not, so skip tags_all here.
+            -- unchecked_columns reports the values that the column lacks.
             and not (v.path = 'tags_all' and (o.state_name, o.address) in (
                 select planned.state_name, planned.address
                 from kl_internal.plan_objects as planned
@@ -107,7 +109,7 @@ end;
 $$;
 
 comment on function kl.unchecked_values(text, text[], integer) is
-'List the unknown and masked values in the attributes that a policy names. For servers.
+'List the unknown and masked values in the attributes that a policy names (called by the server).
 
 The arguments are those of kl.run_policy. The statement is not run.';
 
@@ -132,7 +134,8 @@ begin
     select object.state_name, object.address, gap.path, gap.reason, object.is_planned
     from kl.planned_resources as object
     cross join lateral (
-        -- In the check of a plan, "unknown" promises a value after the apply.
+        -- When a plan is checked, "unknown" means known after the apply, so only planned objects
+        -- are reported for a missing location. A check without a plan (p_is_audit) reports all.
         select (object.is_planned or p_is_audit)
             and object.type ^@ any ('{aws_,awscc_,azurerm_,azapi_,google_}')
     ) as location (is_expected)
@@ -155,7 +158,8 @@ begin
 end;
 $$;
 
--- The words in a statement's keys, arrays and JSON paths, but not in its comments and sentences.
+-- The words in a statement's string literals, such as JSON keys, arrays and JSON paths. Comments
+-- are skipped, and so is prose: a literal that has whitespace but neither "{" nor "$".
 create or replace function kl_internal.quoted_words(p_statement text)
 returns text[]
 language sql immutable

@@ -1,4 +1,5 @@
--- The second check of a plan, after its apply. It finds what unknown values hid from the first.
+-- Prepare the second policy check of a plan, which runs after the apply. It finds violations in
+-- values that were unknown during the first check.
 --
 -- Each applied change in the setting kl.plan gets the attributes that are stored now. A policy's
 -- first run still sees the values before the plan, so the added rows are those of this apply, even
@@ -7,7 +8,7 @@ create or replace function kl_internal.use_applied_values()
 returns void
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_custom_plan  -- also applies kl.local
+set plan_cache_mode = force_custom_plan  -- a cached plan would ignore the setting kl.local
 as $$
 declare
     v_plan      constant jsonb := current_setting('kl.plan');
