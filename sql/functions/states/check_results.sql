@@ -18,7 +18,8 @@ kind: check, resource, output_value or var. status: pass, fail, error or unknown
 status is fail or error. Failure messages are left out, because they can contain secrets. A scoped
 apply evaluates only the check blocks in its scope, so other results can be outdated.';
 
--- One row for each instance, or for the block if it has none.
+-- List the check results in a version's top-level fields (p_rest): one row for each instance of a
+-- checked block, or one for the block if it has no instances.
 create or replace function kl_internal.list_check_results(p_rest json)
 returns table (kind text, address text, config_address text, status text)
 language sql immutable rows 5
@@ -36,7 +37,7 @@ $$;
 
 -- check_results is one list for the whole state. A slice sees the results of its own addresses.
 
--- The check results at some paths: {"check_results": [...]}.
+-- Return only the check results whose addresses are in p_paths, as {"check_results": [...]}.
 create or replace function kl_internal.keep_check_results(p_rest json, p_paths kl_internal.paths)
 returns json
 language plpgsql stable

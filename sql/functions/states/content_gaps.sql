@@ -1,5 +1,6 @@
--- The rows of kl.incomplete_states for states that are stored, but whose content is hidden. Queries
--- are followed by a query of those parts that they need, so each branch has a partial index.
+-- The rows of kl.incomplete_states for states that are stored, but whose content is hidden. After a
+-- user's query, the notices read the branches that concern it. To keep that fast, each branch has a
+-- partial index.
 create or replace view kl_internal.content_gaps as
 select gap.* from kl_internal.encrypted_gaps as gap
 union all
@@ -79,8 +80,8 @@ join kl_internal.states as state on state.id = hidden.state_id
 where object.closed_no is not null or state.deleted_at is not null
 group by state.id, masking.cause, masking.past_remedy;
 
--- The rows for current objects with hidden strings. This reads each of them, so a query's warnings
--- use kl_internal.hidden_groups instead.
+-- The rows of kl.incomplete_states for current objects with hidden strings. This view reads every
+-- such object, which is slow, so the notices of a query use kl_internal.hidden_groups instead.
 create or replace view kl_internal.hidden_gaps as
 select
     state.id as state_id, state.name as state_name, state.environment_id, masking.cause,
@@ -92,7 +93,8 @@ from (
         string_agg(distinct alike.type, ', ' order by alike.type) as types,
         jsonb_agg(distinct alike.hidden_attributes) as lists
     from (
-        -- Each "distinct" above sorts its input, so equal objects are counted first.
+        -- The "distinct" aggregates of the outer query sort their input. Grouping equal rows first
+        -- leaves them fewer rows to sort.
         select
             object.state_id, object.hidden_cause, object.type, object.hidden_attributes,
             count(*) as objects
@@ -105,7 +107,8 @@ from (
 join kl_internal.masking_causes as masking on masking.hidden_cause = hidden.hidden_cause
 join kl_internal.states as state on state.id = hidden.state_id;
 
--- The union of several lists of hidden attributes. Null, which stands for any, if one of them is.
+-- The union of several lists of hidden attributes. A null list means that any attribute may be
+-- hidden, and makes the result null.
 create or replace function kl_internal.all_names(p_lists jsonb)
 returns text[]
 language sql immutable parallel safe
@@ -116,7 +119,7 @@ as $$
     ) end;
 $$;
 
--- The words for each hidden_cause of kl_internal.contents.
+-- The cause and the remedies that users see for each hidden_cause of kl_internal.contents.
 create or replace view kl_internal.masking_causes as
 select known.hidden_cause, known.cause, known.remedy, known.past_remedy
 from (
@@ -148,8 +151,9 @@ values
     ('pruned history', 'unreadable'),
     ('unknown history', 'unreadable');
 
--- The past contents with hidden strings that the caller may read, and some current ones. Versions
--- that are not indexed yet need no comparison here, unlike in kl_internal.unindexed_changes.
+-- The past contents of objects that have hidden strings, in the states that the caller may read.
+-- Some current contents are included, too. The second branch covers the versions that are not yet
+-- in the index of changes. Unlike kl_internal.unindexed_changes, it need not compare them.
 create or replace view kl_internal.hidden_contents as
 select
     indexed.state_id, indexed.new_id as id, indexed.type, indexed.hidden_cause,

@@ -1,5 +1,7 @@
--- Compare a document with a slice of the state, and unstage what the slice may not write.
--- p_digests: null for a document that its client encrypted. Raises: KL001, KL307, KL308.
+-- Compare an uploaded document with the state, or with a slice of it, and return the changes.
+-- Objects that the slice may not write are removed from the staging tables. p_digests has the
+-- digests of the document's objects, or is null if the client encrypted it.
+-- Raises: KL001, KL307, KL308.
 create or replace function kl_internal.find_changes(
     p_state_id   uuid,
     p_slice      kl_internal.slice_paths,
@@ -50,7 +52,8 @@ begin
         perform kl_internal.refuse_takeover(p_state_id, p_slice, v_outside.made);
         v_changes.skipped := v_outside.skipped;
         v_changes := kl_internal.keep_clashing(v_row, v_changes);
-        perform kl_internal.find_upstreams(p_state_id, '{}');  -- including removed data sources
+        -- Record which states the staged data sources read, before some of them are unstaged.
+        perform kl_internal.find_upstreams(p_state_id, '{}');
         delete from kl_internal.staged_objects as s
         where s.xact = pg_current_xact_id()
             and not p_slice.writes @> kl_internal.object_path(s.address, s.deposed)
@@ -62,8 +65,10 @@ begin
             from kl_internal.objects as o
             where o.state_id = p_state_id and o.id = any (v_found.gone) and p_slice.writes @> o.path
         );
-        -- The plan of a narrowed slice stores the drift that its outputs read, and drops the rest.
-        -- Only another client's write can outdate those outputs.
+        -- "stale" means that the document differs from the state in an object that only outputs
+        -- read. After kl.narrow_slice, that does not prove the outputs wrong: the plan stores the
+        -- drift that its outputs read, and drops other drift. Only another client's write can
+        -- outdate those outputs, so check for such a write.
         if v_outside.stale and not v_row.permanent and v_row.narrower is null then
             v_outside.stale := kl_internal.changed_seen(v_row) <> '{}';
         end if;
@@ -79,7 +84,8 @@ begin
 end;
 $$;
 
--- The objects at some paths that a document does not have, and the digests that only it has.
+-- Compare the current objects in p_paths with a document's digests. gone has the IDs of the objects
+-- that the document lacks, and missing has the digests that only the document has.
 create or replace function kl_internal.compare_objects(
     p_state_id  uuid,
     p_paths     kl_internal.paths,
@@ -141,7 +147,7 @@ as $$
             s.digest, o.id, s.config_path, coalesce(s.address, o.address) as address,
             coalesce(s.mode, o.mode) as mode, v.old is distinct from v.new as differs,
             p_slice.seen @> coalesce(s.path, o.path) as seen,
-            -- With another id, it is another object in the cloud.
+            -- An object whose attribute "id" has changed is a different object in the cloud.
             s.digest is not null and (
                 o.id is null
                 or v.old #>> '{attributes,id}' is distinct from v.new #>> '{attributes,id}'
@@ -182,7 +188,8 @@ as $$
     from changes as c;
 $$;
 
--- Raise KL308, since an address can belong to one slice only.
+-- Raise KL308 unless p_addresses is empty. It lists new resources at addresses that another slice
+-- owns, and an address can belong to only one slice.
 create or replace function kl_internal.refuse_taken(p_state_id uuid, p_addresses text[])
 returns void
 language plpgsql stable

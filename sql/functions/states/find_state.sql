@@ -1,6 +1,6 @@
--- Find a state by its name, and check the permission. Every function that takes p_state uses this.
--- A function asks for state:view only if its result has no secret.
--- p_slice: a slice can also belong to a state that is not written yet. Null means any slice.
+-- Find a state by its name, and check that the caller has p_permission for it. A function may pass
+-- state:view only if its result contains no secret. A state that has no version yet is found only
+-- if it has the slice p_slice, or any slice if p_slice is null.
 create or replace function kl_internal.find_state(
     p_state      text,
     p_permission text,
@@ -30,7 +30,7 @@ begin
 end;
 $$;
 
--- The state and the deleted states of its name, newest first.
+-- Return the existing state of this name, if any, and then the deleted ones, newest first.
 create or replace function kl_internal.find_with_deleted(p_state text, p_permission text)
 returns setof kl_internal.states
 language plpgsql stable
@@ -51,7 +51,7 @@ begin
 end;
 $$;
 
--- The state, and its row lock until the end of the transaction. This lock serializes writers.
+-- Find a state and lock its row until the end of the transaction. This lock serializes writers.
 -- p_create: create the state if the name is new. Its version_no is 0 until the first write.
 create or replace function kl_internal.lock_state_row(
     p_state      text,
@@ -78,7 +78,8 @@ begin
         where s.environment_id = v_place.environment_id and s.name = v_place.name
             and s.deleted_at is null and (p_create or s.version_no > 0)
         for update;
-        exit when found or not p_create;  -- otherwise the state was deleted concurrently
+        -- With p_create, a missing row means that the state was deleted concurrently, so retry.
+        exit when found or not p_create;
     end loop;
     if not found then
         raise exception using
@@ -89,9 +90,10 @@ begin
 end;
 $$;
 
--- The environment and the name in it that NAME or ws_.../env_.../NAME stands for. Raises: KL001,
--- KL102, KL206, KL310.
--- slice: null if the caller has the permission for the whole state, else a slice that it may use.
+-- Resolve NAME or ws_.../env_.../NAME to an environment and a name in it, and check that the caller
+-- has p_permission there. The state need not exist. slice is null if the permission covers the
+-- whole state, and otherwise names a slice that the caller may use.
+-- Raises: KL001, KL102, KL206, KL310.
 create or replace function kl_internal.find_place(
     p_state            text,
     p_permission       text,
@@ -123,7 +125,8 @@ begin
     end if;
 
     if name like '%/lock' then
-        -- As a state of its own, it could be locked, and would protect nothing.
+        -- If "prod/lock" were a valid name, a client could lock that separate state by mistake, and
+        -- "prod" would stay unprotected.
         raise exception using
             errcode = 'KL001', detail = json_build_object('state', p_state),
             message = format(
@@ -157,7 +160,8 @@ begin
 end;
 $$;
 
--- The slice of the widest grant that covers a state. Raises: KL102, KL310.
+-- Check that one of the grants covers a state. Return null if a grant covers the whole state, or
+-- else the name of a slice that a grant covers. Raises: KL102, KL310.
 create or replace function kl_internal.require_grant(
     p_grants         kl_internal.access_grant[],
     p_environment_id uuid,
@@ -209,14 +213,15 @@ begin
 end;
 $$;
 
--- The states that the caller may read. All views of the present start from here. version_no is 0
--- for a name that was locked but never written.
+-- The states that the caller may read, without the deleted ones. All views of current data start
+-- from here. version_no is 0 for a name that was locked but never written.
 create or replace view kl_internal.visible_states as
 select state.* from kl_internal.permitted_states as state where state.deleted_at is null;
 
--- The same with the deleted states, for the views of the past. The subqueries run once. The planner
--- assumes that "is not null" keeps nearly all rows; for the bare conditions it would expect one
--- state, and choose nested loops.
+-- The states that the caller may read, including deleted ones, for the history views. The
+-- subqueries run once per query. The conditions are wrapped in "case ... end is not null", which
+-- the planner assumes to keep nearly all rows. For the bare conditions, it would expect one state
+-- and choose nested loops.
 create or replace view kl_internal.permitted_states as
 select s.*
 from kl_internal.states as s
@@ -228,8 +233,9 @@ where exists (select from kl_internal.readable_places() as r) and case
     then true
 end is not null;
 
--- The name prefixes that the caller may read: one row, or none if it may read nothing. prefixes: in
--- every environment. placed_prefixes: each after the ID of its environment.
+-- The prefixes of the state names that the caller may read: one row, or none if it may read
+-- nothing. The entries of prefixes apply in every environment. Each entry of placed_prefixes is the
+-- ID of one environment, followed by a prefix that applies there.
 create or replace function kl_internal.readable_places()
 returns table (prefixes text[], placed_prefixes text[])
 language plpgsql stable rows 1 security definer

@@ -32,8 +32,9 @@ comment on column kl.incomplete_states.attributes is
 'The attributes with hidden strings, and any of the columns account, region and tags that they
 affect. Null if anything may be hidden.';
 
--- One branch for each cause. A branch shows only what the caller may view. Its flags are constants,
--- so that a notice about the present does not run the branches about the past.
+-- The rows of kl.incomplete_states, as a union with one branch for each cause. A branch shows only
+-- what the caller may view. Its affects_present and affects_history are constants, so the planner
+-- can skip the branches about history when a notice concerns only current objects.
 create or replace view kl_internal.state_gaps as
 select
     gap.state_id, gap.state_name, gap.environment_id, gap.cause, gap.objects, gap.remedy,

@@ -22,19 +22,21 @@ declare
     v_written record;
 begin
     perform kl_internal.lock_for_import(p_state, p_origin, p_revision, p_after);
-    -- Before the write, which masks this state's secrets in the states that read its origin.
+    -- Record the origin, the state's location in the other backend, before the write. The write
+    -- needs it to mask this state's secrets in the states that read that location.
     if v_state.origin is distinct from p_origin then
         update kl_internal.states as s set origin = p_origin where s.id = v_state.id;
         perform kl_internal.record_locations(v_state.id, p_origin);
     end if;
-    -- Forced, because the origin's history may contain a forced push.
+    -- Force the write, because the imported history may itself contain a forced push.
     select w.* into v_written
     from kl.write_state(
         p_state, p_serial, p_lineage, p_terraform_version, p_rest, p_digests, 'import',
         p_lock_id => v_lock_id, p_force => true
     ) as w;
     if v_written.outcome = 'unchanged' and v_before.is_mirror_refresh then
-        -- A refresh has found this content first, but the history skips its version.
+        -- A refresh of the mirrored state has already stored this content. The history skips the
+        -- versions of such refreshes, so write a version for the import anyway.
         select 'written'::text as outcome, w.id as version_id, w.version_no, w.serial::numeric
         into v_written
         from kl_internal.write_version(
@@ -69,8 +71,8 @@ Kilolock.
 Versions that only refreshes wrote do not block the import. Their drift stays open, unless
 Terraform has given the argument a new value since the previous import.
 The document is staged as for kl.write_state. p_origin: its location. p_revision: its ID there.
-p_after: the revision that was imported last. The state stays locked until p_is_latest, so that
-Terraform cannot plan from a partial history.
+p_after: the revision that was imported last. The state stays locked until a call sets p_is_latest,
+so that Terraform cannot plan from a partial history.
 Locks: state row. Raises: KL001, KL101, KL102, KL206, KL302, KL303, KL307.';
 
 -- Check that a revision may follow the state's last import, and take the import's lock.
@@ -174,7 +176,8 @@ begin
         coalesce(i.origin = p_origin, false) and i.only_refreshed,
         i.origin,
         not c.encrypted and c.object_count + c.output_count = 0,
-        -- Both read all events of the state, so not for each version of an unfinished import.
+        -- was_planned and is_mirrored read all events of the state. Testing is_latest first avoids
+        -- that cost for each version of an unfinished import.
         i.is_latest and kl_internal.was_planned(s.id),
         i.is_latest and i.only_refreshed and (kl_internal.is_mirrored(s.id) or not exists (
             select
@@ -193,12 +196,13 @@ $$;
 comment on function kl.migration_status(text, text) is
 'Show the last revision that was imported into a state from a location.
 
-No row: the state does not exist. refusal: how the state differs from that revision.
-kl.migrate_version then refuses another one, unless only_refreshed is true: only refreshes have
-written since. origin: the location that the state was imported from, regardless of p_origin.
-is_empty: the state has no resources and no outputs. was_planned: a root module has locked or
-planned it in Kilolock, so kl mirror no longer updates it. is_restorable: only refreshes of a mirror
-have written since, so an import may replace them with the same revision. Both need is_latest.
+There is no row if the state does not exist. refusal: why kl.migrate_version refuses another
+revision, or null. It does not apply if only_refreshed is true, which means that only refreshes have
+written since the import. origin: the location that the state was imported from, regardless of
+p_origin. is_empty: the state has no resources and no outputs. was_planned: a root module has locked
+or planned it in Kilolock, so kl mirror no longer updates it. is_restorable: only refreshes of a
+mirror have written since, so an import may replace them with the same revision. was_planned and
+is_restorable can be true only if the import has finished (is_latest).
 Raises: KL001, KL101, KL102, KL206.';
 
 create or replace function kl.external_state_reads()
@@ -255,7 +259,8 @@ begin
             from kl_internal.current_resources as k
             where k.type = 'terraform_remote_state' and k.reads_state is not null
         )
-        and kl_internal.read_state_url(c.config ->> 'address') is null  -- in other databases
+        -- Also leave out the data sources in other databases that have a Kilolock URL.
+        and kl_internal.read_state_url(c.config ->> 'address') is null
         and not kl_internal.is_superseded_read(r.state_id, r.address, r.create_version_no)
     union all
     select

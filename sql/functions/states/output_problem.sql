@@ -1,7 +1,7 @@
 -- One output whose type is invalid, or does not fit its value, keeps Terraform and OpenTofu from
 -- reading the whole state. Neither writes such an output, so refusing it loses no apply.
 
--- Raises: KL001.
+-- Raise KL001 if Terraform could not load an output that this transaction has staged.
 create or replace function kl_internal.require_readable_outputs()
 returns void
 language plpgsql stable
@@ -27,7 +27,8 @@ begin
 end;
 $$;
 
--- The current outputs that an earlier release stored unchecked.
+-- List the current outputs that Terraform cannot load. Earlier releases of Kilolock stored outputs
+-- without checking them.
 create or replace function kl_internal.unreadable_outputs(p_state_id uuid)
 returns table (version_no bigint, address text, deposed_key text, problem text)
 language sql stable
@@ -54,7 +55,7 @@ begin
     if v_output ? '(abbreviated)' then
         return null;
     end if;
-    -- Go matches the names of fields without regard to case.
+    -- Terraform's JSON decoder ignores the case of field names.
     select jsonb_object_agg(lower(f.key), f.value) into v_output
     from jsonb_each(case jsonb_typeof(v_output) when 'object' then v_output end) as f;
     return case
@@ -102,7 +103,8 @@ begin
 end;
 $$;
 
--- Whether Terraform can decode a value as a valid type. It converts between primitive types.
+-- Whether Terraform can decode p_value as p_type, which must be a valid type. Terraform converts
+-- between primitive types, so the string "1" fits the type number.
 create or replace function kl_internal.fits_type(p_value jsonb, p_type jsonb)
 returns boolean
 language plpgsql immutable

@@ -11,7 +11,7 @@ where c.mode = 'output';
 comment on view kl.outputs is
 'One row for each output of each state. An output that was ever sensitive is masked.
 
-So is a value that is named like a secret.';
+A value that is named like a secret is masked, too.';
 
 create or replace function kl.read_outputs(
     p_state  text,
@@ -76,8 +76,9 @@ p_output: only the value of this output. The permission outputs:read is enough. 
 this at /v1/outputs/STATE, too.
 Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL203, KL205, KL206.';
 
--- A field of a json value, as it was written. json -> fails on a NUL or half a surrogate pair that
--- is anywhere in the text, so this hides the escapes from it.
+-- Return a field of a json value exactly as it was written. The operator -> fails if a NUL or half
+-- a surrogate pair is anywhere in the text, so \u escapes are disguised first and restored
+-- afterwards.
 create or replace function kl_internal.json_member(p_value json, p_name text)
 returns json
 language sql immutable parallel safe

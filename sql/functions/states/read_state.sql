@@ -24,7 +24,8 @@ declare
     v_version  kl_internal.state_versions%rowtype;
     v_paths    kl_internal.paths;
 begin
-    -- Terraform would see no resources, create them all again, and overwrite the state.
+    -- Refuse a caller that may write the state, but may read only its outputs. Its Terraform would
+    -- see no resources, create them all again, and overwrite the state.
     if not v_may_read
         and kl_internal.may('state:write', v_place.environment_id, v_place.name, p_slice)
     then
@@ -53,7 +54,8 @@ begin
     select h.serial, h.lineage into serial, lineage
     from kl_internal.slice_head(v_state.id, read_state.version_no, p_slice) as h;
     if not v_may_read then
-        serial := 0;  -- so a plan or a copy that is based on the outputs alone is stale
+        -- With serial 0, a plan or a copy that is based on the outputs alone counts as stale.
+        serial := 0;
     end if;
     if not encrypted then
         head := kl_internal.document_start(v_version, serial, lineage, v_paths, p_slice);
@@ -216,7 +218,8 @@ begin
 end;
 $$;
 
--- Instances come in the text order of their paths, so [10] precedes [2]. Terraform accepts that.
+-- Return up to p_limit objects of a version as a fragment of the state document. Instances come in
+-- the text order of their paths, so [10] precedes [2]. Terraform accepts that.
 create or replace function kl_internal.resources_page(
     p_state_id   uuid,
     p_version_no bigint,
@@ -264,7 +267,7 @@ $$;
 create or replace function kl_internal.resource_text(p_block kl_internal.blocks, p_instances text)
 returns text
 language sql parallel safe
-stable  -- as to_json is: an immutable one would not be inlined
+stable  -- to_json is stable, so this function would not be inlined if it were immutable
 as $$
     select '{' || coalesce('"module":' || to_json(p_block.module) || ',', '')
         || '"mode":' || to_json(p_block.mode) || ',"type":' || to_json(p_block.type)
@@ -285,7 +288,7 @@ create or replace function kl_internal.instance_text(
 )
 returns text
 language sql parallel safe
-stable  -- as to_json is: an immutable one would not be inlined
+stable  -- to_json is stable, so this function would not be inlined if it were immutable
 as $$
     select '{'
         || coalesce('"index_key":' || p_index_key || ',', '')

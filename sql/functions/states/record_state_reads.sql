@@ -54,7 +54,7 @@ begin
         from kl_internal.state_reads as earlier
         where earlier.state_id = v_state.id and earlier.slice = v_slice
     ),
-    -- One row for each read from any of the three. The caller's row takes precedence.
+    -- One row for each read in given, recorded or stored. The row from given takes precedence.
     reads as (
         select distinct on (read.address, read.reads_state) read.*
         from (
@@ -76,7 +76,8 @@ begin
         case
             -- A complete list replaces the outputs. A new or resumed read has none to keep.
             when p_complete or earlier.ended is not false then block.outputs
-            -- Otherwise the outputs add up. If either list is null (all outputs), so is the result.
+            -- A partial list is added to the recorded outputs. If either list is null, which means
+            -- all outputs, the result is null.
             when block.outputs is not null and earlier.outputs is not null
                 then array(select distinct unnest(block.outputs || earlier.outputs) order by 1)
         end,
@@ -114,7 +115,7 @@ begin
         where read.state_id = v_state.id
     ));
     perform kl_internal.record_used_outputs(v_state.id, p_reads, p_complete, v_paths);
-    -- Remove the state again if only the lock above has created it.
+    -- If lock_state_row created the state only for this call, remove it again.
     perform kl_internal.forget_unwritten(v_state);
 end;
 $$;
@@ -124,8 +125,9 @@ comment on function kl.record_state_reads(text, jsonb, boolean, text) is
 
 p_reads: [{"block", "outputs", "instances"}] for terraform_remote_state blocks. outputs: names, or
 null for all. instances: {ADDRESS: STATE}, or null to keep the recorded ones. p_complete: the
-configuration reads nothing else, and is applied; without it, other reads stay. See
-kl.remote_state_reads. Sensitive outputs that it does not use mask nothing in its objects.
+configuration is applied and reads nothing else, so all other reads end. If it is false, they stay.
+See kl.remote_state_reads. A sensitive output that the configuration does not use masks nothing in
+the objects of this state.
 Locks: state row. Raises: KL001, KL002, KL101, KL102, KL205, KL206, KL309.';
 
 -- The recorded reads of root modules that still exist: a deleted slice has none.

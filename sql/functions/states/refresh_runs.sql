@@ -10,7 +10,8 @@ select
     case when k.was_killed then 'the client was killed' else r.error_summary end as error_summary,
     r.actor, r.folder, r.providers, r.id, r.started_at as created_at,
     nullif(r.slice, '') as slice,
-    -- A client before 0.10 says so only when it commits.
+    -- A client before 0.10 reports a dry run only when it commits, so a successful run without a
+    -- version counts as one, too.
     r.dry_run or (r.status = 'succeeded' and r.to_no is null) as dry_run
 from kl_internal.permitted_states as s
 join kl_internal.refresh_runs as r on r.state_id = s.id

@@ -66,7 +66,7 @@ left join lateral (
     limit 1
 ) as recorded on true
 where resource.reads_state is not null and case
-    -- Testing the type spares uncached objects of other types their masking.
+    -- Testing the type first avoids masking the uncached objects of other types.
     when resource.type = 'terraform_remote_state' and coalesce(
         case
             -- After a read has ended, only a data source that was written later counts.
@@ -88,7 +88,7 @@ where case
     when reader.version_no > 0 and not (recorded.ended or recorded.stored) then true
 end is not null
 union all
--- 3. The stored data sources that read another backend, where a state was imported from.
+-- 3. The stored data sources that read the location from which a state was imported.
 select
     resource.state_id, resource.state_name, resource.address, imported.short_name,
     version.created_at, kl_internal.path_address(resource.config_path), seen.outputs, null, true,
@@ -140,7 +140,7 @@ kl.remote_state_reads, but outputs is null unless an apply has recorded them. st
 give to commands and functions.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
--- A state of this database, or of an environment in another one.
+-- Find a state by its name, even if its environment is placed in another database.
 create or replace function kl_internal.find_anywhere(p_state text)
 returns kl.states
 language plpgsql stable
@@ -154,7 +154,7 @@ begin
     from kl.states as s
     where s.state_name = v_name and p_state in (s.state, s.short_name);
     if not found then
-        perform kl.state_id(p_state);  -- raises the reason
+        perform kl.state_id(p_state);  -- raises the error that says why the state is not visible
     end if;
     return v_state;
 end;

@@ -1,5 +1,6 @@
--- The security barrier is listed_changes, so that conditions and limits apply before any diff is
--- computed. This view must therefore join no table: a reader's condition could see all its rows.
+-- This view is not a security barrier, so that a query's conditions and limits apply before any
+-- diff is computed. The barrier is kl_internal.listed_changes. Do not join a table here: a
+-- condition in a user's query could see all rows of that table.
 create or replace view kl.resource_changes as
 select
     listed.state_id, listed.state_name, listed.version_no, listed.created_at,
@@ -80,9 +81,9 @@ from kl_internal.listed_changes as listed;
 comment on view kl.resource_changes is
 'Who changed what: one row for each resource object that a version added, removed or changed.
 
-For the changes of infrastructure, each once, select the rows that have an action. A state cannot
+To see each change of infrastructure once, select the rows whose action is not null. A state cannot
 tell a destroyed object from one that Terraform was told to forget. Deleted states keep their rows.
-A version has none if it or the version before it is pruned or encrypted.';
+A version has no rows if it or the version before it is pruned or encrypted.';
 comment on column kl.resource_changes.state_id is 'The ID of the state. Join views on it.';
 comment on column kl.resource_changes.state_name is 'The name of the state within its environment.';
 comment on column kl.resource_changes.version_no is
@@ -106,7 +107,7 @@ comment on column kl.resource_changes.changes is
 'The attributes that differ, with secrets masked: [{"path", "old", "new"}]. Null for an addition or
 a removal, unless the action is moved or replaced.';
 comment on column kl.resource_changes.other_changes is
-'The same for the fields other than attributes.';
+'The differences in fields other than attributes, such as status, in the format of changes.';
 comment on column kl.resource_changes.path is 'Sorts in document order; see kl.address_path.';
 comment on column kl.resource_changes.old_create_version_no is
 'The version that wrote the old content.';
@@ -131,8 +132,9 @@ comment on column kl.resource_changes.state_deleted_at is
 comment on column kl.resource_changes.previous_resource_id is
 'The attribute id of the object that was replaced, masked.';
 
--- Newest first, because a reader's "order by" does not pass a security barrier. With this order, a
--- query for the latest changes stops after its limit.
+-- The changes that the caller may see, newest first. The view sorts them itself, because PostgreSQL
+-- does not push a query's "order by" into a security barrier. With this order, a query for the
+-- latest changes stops after its limit.
 create or replace view kl_internal.listed_changes
 with (security_barrier)
 as
@@ -173,8 +175,8 @@ security definer  -- analysts call it through kl.resource_changes
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
 set enable_seqscan = off  -- a cached plan may date from when the table was small
-set enable_mergejoin = off  -- it would read the whole state for each object
-set enable_hashjoin = off  -- likewise
+set enable_mergejoin = off  -- a merge join would read the whole state for each object
+set enable_hashjoin = off  -- a hash join would read the whole state for each object
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
 begin
@@ -196,8 +198,8 @@ security definer  -- analysts call it through kl.resource_changes
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
 set enable_seqscan = off  -- a cached plan may date from when the table was small
-set enable_mergejoin = off  -- it would read the whole state for each object
-set enable_hashjoin = off  -- likewise
+set enable_mergejoin = off  -- a merge join would read the whole state for each object
+set enable_hashjoin = off  -- a hash join would read the whole state for each object
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
 declare
@@ -205,7 +207,8 @@ declare
     v_provider text;
     v_sides    jsonb[];
 begin
-    -- One scan for both sides: starting it takes longer than masking an object.
+    -- Read the old and the new content in one scan, because starting a scan takes longer than
+    -- masking an object.
     select
         min(content.type), min(content.provider), array_agg(content.compared order by side.number)
     into v_type, v_provider, v_sides
@@ -229,8 +232,8 @@ security definer  -- analysts call it through kl.resource_changes
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
 set enable_seqscan = off  -- a cached plan may date from when the table was small
-set enable_mergejoin = off  -- it would read the whole state for each object
-set enable_hashjoin = off  -- likewise
+set enable_mergejoin = off  -- a merge join would read the whole state for each object
+set enable_hashjoin = off  -- a hash join would read the whole state for each object
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
 begin

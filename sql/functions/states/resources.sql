@@ -136,7 +136,7 @@ comment on column kl.resource_history.delete_version_no is
 more version.';
 comment on column kl.resource_history.delete_serial is 'The serial of delete_version_no.';
 comment on column kl.resource_history.deleted_at is
-'When this content ended, also by an edit. Null if it is current.';
+'When this content was changed or removed. Null if it is current.';
 comment on column kl.resource_history.delete_source is
 'The source of delete_version_no, or delete for the deletion of the state.';
 comment on column kl.resource_history.delete_actor is 'Who ended this content.';

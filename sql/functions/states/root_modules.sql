@@ -28,7 +28,8 @@ select
     case when gap.is_filled then 'refresh' else i.recorded_by end as recorded_by
 from kl_internal.visible_inventories as i
 left join lateral jsonb_each(i.modules) as m on true
--- A scoped apply knows nothing about the calls outside its scope.
+-- A scoped apply records null for a module call outside its scope. Fill that gap from the record of
+-- a refresh.
 left join kl_internal.checkouts as seen
     on seen.state_id = i.state_id and seen.slice = coalesce(i.slice, '')
 cross join lateral (select m.value = 'null' and seen.modules ? m.key) as gap (is_filled)
@@ -74,11 +75,12 @@ comment on view kl.provider_versions is
 'The providers of each state, with the version in the lock file as of the last kl apply, empty kl
 plan or refresh.
 
-recorded_by: apply; refresh, whose checkout may be ahead of the state; or state, which names its
-providers without their versions. known is false without a version. A state or slice that has no
-record and names no provider has one row with a null provider, unless the state is empty.';
+recorded_by says where the row comes from: apply, refresh or state. The checkout of a refresh may be
+ahead of the state. A state names its providers without their versions. known is false if version is
+null. A state or slice that has no record and names no provider has one row with a null provider,
+unless the state is empty.';
 
--- The providers that a state's current objects name, and that no record of it has.
+-- The providers that a state's current objects name, but that no apply or refresh has recorded.
 create or replace function kl_internal.unrecorded_providers(p_state_id uuid)
 returns setof text
 language plpgsql stable rows 2
@@ -123,7 +125,7 @@ begin
         from kl_internal.objects as object
         where object.state_id = p_state_id and object.closed_no is null
             and object.provider is not null
-        offset 0  -- otherwise the patterns below would run for every block
+        offset 0  -- keeps the regular expressions from running for every block
     ) as used (address)
     cross join lateral (
         select coalesce(
@@ -131,7 +133,7 @@ begin
             -- Before 0.13, a provider had no namespace. Terraform then writes a dash.
             'registry.terraform.io/-/' || substring(used.address from 'provider\.([\w-]+)')
         )
-        offset 0  -- otherwise they would run again for each use of the source
+        offset 0  -- keeps the regular expressions from running for each use of named.source
     ) as named (source)
     where named.source !~ '^(terraform\.io/builtin|registry\.terraform\.io/-)/terraform$'
         and kl_internal.common_name(named.source) <> all (v_recorded);
@@ -154,7 +156,8 @@ cross join lateral (
 left join kl_internal.recorded_roots as i on i.state_id = s.id and i.slice = c.name
 where s.version_no > 0;
 
--- The record of an apply, or else that of a refresh (refresh/record_checkout.sql).
+-- The modules and providers of each root module, as an apply recorded them. If no apply has, they
+-- come from a refresh (refresh/record_checkout.sql).
 create or replace view kl_internal.recorded_roots as
 select
     applied.state_id, applied.slice, applied.repository, applied.directory, applied.git_commit,

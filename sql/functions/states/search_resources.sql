@@ -19,7 +19,8 @@ declare
     -- An ID or ARN is one word with a digit or punctuation.
     v_is_id    boolean := cardinality(v_words) = 1 and v_words[1] ~ '[0-9:/-]';
     v_id       text := lower(v_words[1] collate "C");
-    -- For LIKE. Paths have control characters in place of "[" and ".".
+    -- One LIKE pattern for each word. The word is converted to a path first, because paths have
+    -- control characters in place of "[" and ".".
     v_patterns text[] := array(
         select '%' || regexp_replace(
             lower(kl_internal.address_path(w.word)), '([\\%_])', '\\\1', 'g'
@@ -77,7 +78,7 @@ declare
     v_id       text;
 begin
     perform kl_internal.require_permission('state:view');
-    -- As given first: quotes are also a part of addresses.
+    -- Try the text as given before the stripped text, because quotes can be part of an address.
     foreach v_id in array v_text || array_remove(array_remove(array[v_bare], v_text), '') loop
         if not p_partial and v_id not in ('', '(sensitive value)') then
             return query

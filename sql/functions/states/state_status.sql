@@ -118,7 +118,8 @@ single slice. failed_apply, failing_checks: rows of kl.failed_applies and kl.che
 imported_from is the row of kl.state_sources, if the state was imported.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
--- The last refresh of the whole state that wrote a version, or else the last such import.
+-- The last refresh of the whole state that wrote a version. If there is no such run, use the last
+-- version that was imported with the source "refresh".
 create or replace function kl_internal.last_refresh(p_state_id uuid)
 returns json
 language sql stable

@@ -11,7 +11,8 @@ select
     case when e.is_default then '' else w.public_id || '/' || e.public_id || '/' end || s.name
         as short_name
 from kl_internal.visible_states as s
--- These always match. As outer joins they keep the row estimate, and cost nothing if unused.
+-- These joins always match. As outer joins, they leave the row estimate unchanged, and the planner
+-- removes those that a query does not use.
 left join kl_internal.environments as e on e.id = s.environment_id
 left join kl_internal.workspaces as w on w.id = e.workspace_id
 left join kl_internal.state_versions as v on v.state_id = s.id and v.version_no = s.version_no

@@ -22,7 +22,8 @@ begin
             detail = json_build_object('state', p_state, 'state_id', p_state_id);
     end if;
     perform kl_internal.require_contents(v_state, v_state.version_no);
-    -- The name was locked or planned for, but never written.
+    -- If the name was locked or planned for since the deletion, but never written, a state without
+    -- a version has it now. Remove that state, unless it is still locked.
     select s.id into v_empty
     from kl_internal.states as s
     where s.environment_id = v_place.environment_id and s.name = v_place.name

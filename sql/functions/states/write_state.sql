@@ -50,11 +50,13 @@ begin
         else kl_internal.claim_write(v_state.id, p_slice, v_lock.holder)
     end;
     if p_source = 'apply' then
-        perform kl_internal.find_place(p_state, 'admin');  -- it settles drift
+        -- The source "apply" settles drift, so only an administrator may pass it explicitly.
+        perform kl_internal.find_place(p_state, 'admin');
     elsif p_source = 'http_backend' and v_lock.info ->> 'Operation' = 'OperationTypeApply' then
         p_source := 'apply';
     end if;
-    perform kl_internal.keep_shared(v_state.id);  -- first, since the slice covers new blocks, too
+    -- Store the new blocks before find_slice runs, because the slice's paths must cover them, too.
+    perform kl_internal.keep_shared(v_state.id);
     v_slice := kl_internal.find_slice(v_state.id, p_slice);
     v_changes := kl_internal.find_changes(v_state.id, v_slice, p_digests, p_slice, v_run_id);
     if p_slice <> '' then
@@ -77,7 +79,7 @@ begin
             v_changes.closed, v_slice.writes,
             case
                 when p_slice = '' then v_head
-                -- The state has a serial and a lineage of its own.
+                -- A slice has its own serial and lineage, which must not replace the state's.
                 else kl_internal.new_document_head(
                     p_lineage => case when v_state.version_no = 0 then gen_random_uuid()::text end,
                     p_terraform_version => p_terraform_version,
@@ -151,8 +153,8 @@ Returns their digests. Returns null if the state does not exist yet, so that all
 missing.
 Raises: KL001, KL101, KL102, KL205, KL206.';
 
--- The lock with the ID that the client gave. Without an ID, the state must be unlocked.
--- Raises: KL303, KL304.
+-- Return the lock with the ID that the client gave. Without an ID, check that no client has locked
+-- the paths that the write may change. Raises: KL303, KL304.
 create or replace function kl_internal.find_write_lock(
     p_state   kl_internal.states,
     p_slice   text,
@@ -176,7 +178,8 @@ begin
         perform set_config('kl.actor', v_lock.info ->> 'Who', true)
         where coalesce(current_setting('kl.actor', true), '') = '';
     end if;
-    -- A lock of "terraform plan" only reads: it may write if there is no other reader.
+    -- A client without a lock, or with the read lock of "terraform plan", may write only if no
+    -- other client has reserved these paths, even for reading.
     if v_lock.writes is null or v_lock.writes = '{}' then
         perform kl_internal.require_free(
             p_state.id, (kl_internal.lock_paths(p_state.id, p_slice)).writes,
@@ -187,7 +190,8 @@ begin
 end;
 $$;
 
--- Whether to write a document. False: it changes nothing. Raises: KL302 (it is stale), KL308.
+-- Check an uploaded document. Return true if it must be written, and false if it changes nothing.
+-- Raises: KL302 (the document is stale), KL308.
 create or replace function kl_internal.check_document(
     p_state   kl_internal.states,
     p_slice   text,
@@ -230,7 +234,7 @@ begin
     if p_state.version_no = 0 then
         return true;
     elsif not v_differs and v_related and (p_slice <> '' or p_head.serial = v_seen.serial) then
-        return false;  -- the first response was lost
+        return false;  -- nothing changes, as when a client retries after a lost response
     elsif v_related and p_head.serial > v_seen.serial then
         return true;
     end if;
@@ -244,7 +248,8 @@ begin
         when p_lock.holder is null and not v_related and p_source = 'http_backend' then 'no lock'
     end;
     if p_slice <> '' then
-        -- Another state may move into an empty slice, but not this whole state.
+        -- A slice accepts a forced write of its own lineage. An empty slice also accepts the
+        -- document of another state, but not that of the state to which it belongs.
         v_reason := case
             when p_force and v_related then 'force'
             when p_head.lineage is distinct from v_current.lineage
