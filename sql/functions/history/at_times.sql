@@ -1,5 +1,6 @@
--- Overloads for a value such as now() - interval '7 days'. JSON spells a time as in ISO 8601,
--- whatever the session's DateStyle. A null gives no rows.
+-- These overloads take a timestamptz, such as now() - interval '7 days', in place of a version
+-- reference. They convert it with to_json, which writes ISO 8601 whatever the session's DateStyle.
+-- A null argument gives no rows.
 
 create or replace function kl.diff_versions(
     p_state text,

@@ -47,10 +47,10 @@ p_address: a resource or a module. depth: the distance in the graph. Stored depe
 instance keys, so all instances of a dependent count. p_across_states: continue into the states that
 read the outputs of this one, and into their readers. A state does not record what its outputs
 depend on, so every reader counts: its terraform_remote_state, and everything that depends on it.
-So do the kl.object_users of the resource and of its dependents in this state.
-Their depth is null. hops: how many state boundaries the shortest path crosses. For output.NAME,
-readers that are known not to use it are left out. A warning with SQLSTATE 01KL1 names the states in
-kl.unlinked_reads that may also be readers.
+The kl.object_users of the resource, and of its dependents in this state, count as well. depth is
+null for every row that is reached across a state boundary. hops: how many state boundaries the
+shortest path crosses. For output.NAME, readers that are known not to use it are left out. A warning
+with SQLSTATE 01KL1 names the states in kl.unlinked_reads that may also be readers.
 Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL203, KL206.';
 
 create or replace function kl.dependencies_of(

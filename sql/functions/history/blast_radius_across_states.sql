@@ -14,7 +14,8 @@ comment on function kl.blast_radius_across_states(text, text) is
 A resource that is reached with different hops has a row for each.
 Raises: KL001, KL101, KL102, KL201, KL203, KL206.';
 
--- Reads only views of kl, because they include the environments in other databases.
+-- List the dependents of an address in its own state and in other states. This function reads only
+-- views of kl, because they include the environments in other databases.
 create or replace function kl_internal.dependents_across_states(p_state text, p_address text)
 returns table (
     address text, config_address text, type text, depth integer, state text, hops integer
@@ -57,7 +58,8 @@ begin
         select distinct (f.config_address, d.target)::kl_internal.dependency
         from found as f
         cross join lateral unnest(f.dependencies) as d (target)
-        where (d.target in (select t.config_address from found as t)) is true  -- keeps it hashed
+        -- "is true" keeps the subquery a hashed subplan, instead of a join.
+        where (d.target in (select t.config_address from found as t)) is true
     )), v_sources, p_dependents => true) as w
     join found as f on f.config_address = w.node
     where w.depth > 0 and not f.is_deposed
@@ -107,7 +109,7 @@ begin
 end;
 $$;
 
--- The objects in other states that have the identifier of one of some objects.
+-- The objects in other states whose attributes contain the ID or ARN of an object at p_addresses.
 create or replace function kl_internal.users_elsewhere(p_state text, p_addresses text[])
 returns table (state_id uuid, config_address text, address text)
 language plpgsql stable
@@ -131,8 +133,9 @@ begin
 end;
 $$;
 
--- The given instances and all their dependents. One that is not stored is a terraform_remote_state.
--- p_sources has the configuration address of each one.
+-- List the instances p_readers, which use values of another state, and all their dependents.
+-- p_sources has the configuration address of each instance. An instance that the state does not
+-- store is a terraform_remote_state that kl has only recorded.
 create or replace function kl_internal.with_readers(
     p_state_id uuid,
     p_sources  text[],
@@ -184,6 +187,7 @@ begin
     )
     select o.address, o.config_address, o.type, o.path, o.dependencies, o.deposed_key is not null
     from objects as o
-    where (o.config_address in (select r.name from reached as r)) is true;  -- keeps it hashed
+    -- "is true" keeps the subquery a hashed subplan, instead of a join.
+    where (o.config_address in (select r.name from reached as r)) is true;
 end;
 $$;

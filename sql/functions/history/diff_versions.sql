@@ -39,8 +39,9 @@ that differ. A single row "encrypted" means that the client encrypted one of the
 is empty before its first version; for an unknown version, see kl.resources_at.
 Raises: KL001, KL101, KL102, KL201, KL202, KL206.';
 
--- The numbers of two versions to compare, and of the saves in between to leave out. No row if one
--- of them is unknown (queried_version.sql). Raises: KL202.
+-- Resolve p_from and p_to to version numbers. others has the versions in between that other runs
+-- saved, which the diff leaves out. There is no row if the contents of a version to compare are
+-- unknown (queried_version.sql). Raises: KL202.
 create or replace function kl_internal.find_two_versions(
     p_state kl_internal.states,
     p_from  text,

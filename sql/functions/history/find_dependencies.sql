@@ -1,6 +1,6 @@
--- The graph of a state. Stored lists name resources by their configuration address, without
--- instance keys, so the instances of a resource are one node. Lists name indirect dependencies,
--- too.
+-- The dependency graph of a state. Terraform stores a list of dependencies with each object,
+-- including indirect ones. The lists have configuration addresses, without instance keys, so all
+-- instances of a resource form one node.
 
 -- Each resource with its direct dependencies, and its distance from p_start.
 -- p_start: configuration paths; null: all resources, without distances.

@@ -1,4 +1,4 @@
--- Find the path of an address. Readers that take p_address use this.
+-- The query functions that take p_address resolve it here.
 
 -- The path of an address that the state has or had. Raises: KL203.
 create or replace function kl_internal.find_path(p_state kl_internal.states, p_address text)

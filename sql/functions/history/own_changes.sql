@@ -1,5 +1,6 @@
--- The saves of parallel runs interleave. The change of one run is the difference between two
--- versions without the saves of other runs in between. p_others has the numbers of those saves.
+-- Parallel runs save their versions in any order. To show what one run changed, these functions
+-- compare two versions, but leave out the versions that other runs saved in between (p_others). For
+-- example, if a run saved v5 and v7, then p_from_no is 4, p_to_no is 7, and p_others contains 6.
 
 -- Each object as it was before the run first changed it, and after the run last changed it.
 create or replace function kl_internal.own_changes(
@@ -77,7 +78,7 @@ begin
             from kl_internal.state_versions as v
             where v.state_id = p_state_id and v.version_no = any (array[s.from_no, s.to_no])
                 and (v.encrypted or v.pruned)
-            offset 0  -- by index for each span
+            offset 0  -- forces an index lookup for each span
         ) as v
     );
 end;
@@ -96,7 +97,8 @@ as $$
     where v.state_id = p_state_id and v.version_no = p_version_no and s.version_no < p_version_no;
 $$;
 
--- The last save up to a version whose run changed anything. A refresh may have found nothing.
+-- The latest version up to p_version_no whose run changed anything. This skips, for example, a
+-- refresh that found nothing.
 create or replace function kl_internal.last_change(p_state_id uuid, p_version_no bigint)
 returns bigint
 language sql stable

@@ -98,7 +98,8 @@ as $$
                 max(v.version_no) filter (where v.created_at <= p_time),
                 max(v.version_no) filter (where v.pruned) + 1, 1
             ),
-            -- The next import is compared with this version, not with the refreshes since.
+            -- Keep the last version that is not the refresh of a mirror, because the next import is
+            -- compared with it.
             max(v.version_no) filter (where not v.is_mirror_refresh),
             (
                 select min(r.from_no)
@@ -125,7 +126,7 @@ as $$
     where v.state_id = p_state.id;
 $$;
 
--- The objects that are in no version from this one on, and in no tagged version. Inlined.
+-- The objects that are in no version from p_first_no on, and in no tagged version. Inlined.
 create or replace function kl_internal.unneeded_objects(
     p_state    kl_internal.states,
     p_first_no bigint
@@ -145,8 +146,9 @@ as $$
                 where t.state_id = o.state_id
                     and t.version_no >= o.opened_no and t.version_no < o.closed_no
             )
-            -- A finding still refers to the object's contents. One of no version stays as long as
-            -- the finding is in the history.
+            -- Keep the objects that an unsettled drift finding refers to. An object that belongs to
+            -- no version (opened_no = 0, see drift/unstored_objects.sql) is also kept if its
+            -- finding was settled after p_first_no, and so remains in the history.
             and o.id not in (
                 select side.id
                 from kl_internal.drift as d
@@ -192,7 +194,8 @@ begin
         delete from kl_internal.run_objects as planned where planned.state_id = p_state_id;
         perform kl_internal.drop_cache(p_state_id);
     end if;
-    -- A slice counts changes since its last write. Move that base to the first kept version.
+    -- A slice's serial is computed from the changes since its last write (serial_no). If that
+    -- version is older than the first kept one, store the serial as of the first kept version.
     update kl_internal.slices as s
     set serial = (kl_internal.slice_head(p_state_id, p_first_no, s.name)).serial,
         serial_no = p_first_no

@@ -1,8 +1,10 @@
--- The rule: one state never fails a query over all states. Before its first version, a state is
--- empty. If its contents at that time are unknown, it has no rows, and a warning names it.
+-- A query over all states must not fail because one state lacks the requested version. Before its
+-- first version, a state counts as empty. If its contents at the requested time are unknown, it has
+-- no rows, and a warning names it.
 --
 -- A caller that cannot show a warning sets kl.exact_versions, and gets an error in both cases.
--- Whatever writes or exports a version calls kl_internal.find_version, which always raises it.
+-- Functions that write or export a version call kl_internal.find_version, which raises that error
+-- regardless of the setting.
 
 -- The number of a version, 0 for the empty state before the first, or null if it is unknown.
 create or replace function kl_internal.queried_version(p_state kl_internal.states, p_version text)
@@ -21,7 +23,8 @@ begin
 end;
 $$;
 
--- The same for a caller that reads the objects. Raises: KL002, unless the reference is a time.
+-- Like queried_version, for a caller that reads the version's objects. An encrypted version raises
+-- KL002. If p_version is a time and kl.exact_versions is off, it gives null and a warning instead.
 create or replace function kl_internal.queried_clear_version(
     p_state   kl_internal.states,
     p_version text
@@ -44,7 +47,8 @@ begin
 end;
 $$;
 
--- Whether the contents of a version are known, or of the time before the first if the number is 0.
+-- Whether the contents of version p_no are known. 0 stands for the time before the first version.
+-- Unknown contents cause a warning. With kl.exact_versions, a pruned version raises KL202.
 create or replace function kl_internal.knows_version(p_state kl_internal.states, p_no bigint)
 returns boolean
 language plpgsql stable
@@ -70,7 +74,8 @@ begin
 end;
 $$;
 
--- The detail lets a client join the warnings of one cause (pyengine/_statements.py).
+-- Warn that a result leaves out a state. DETAIL lets a client combine the warnings that have the
+-- same cause (pyengine/_statements.py).
 create or replace function kl_internal.warn_of_omission(p_state_name text, p_cause text)
 returns void
 language plpgsql stable

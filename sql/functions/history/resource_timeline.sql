@@ -30,7 +30,8 @@ declare
 begin
     return query
     with lives as (
-        -- opened_by, closed_by: the change, which may have written several versions.
+        -- opened_by and closed_by identify the changes that wrote and ended this content: the ID of
+        -- the run, which may have saved several versions, or else the version number.
         select
             c.*, e.created_at as closed_at, e.source as closed_source, e.actor as closed_actor,
             coalesce(c.run_id, c.opened_no::text) as opened_by,
@@ -47,7 +48,8 @@ begin
             lag(l.document) over w as last_document, lag(l.compared) over w as last_compared,
             lag(l.provider) over w as last_provider, lag(l.dependencies) over w as last_dependencies
         from lives as l
-        where l.closed_by is distinct from l.opened_by  -- an apply may save what it changes later
+        -- Skip intermediate contents, which one apply both saved and ended.
+        where l.closed_by is distinct from l.opened_by
         window w as (partition by l.path order by l.opened_no)
     )
     select

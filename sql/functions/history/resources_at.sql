@@ -35,8 +35,9 @@ comment on function kl.resources_at(text, text) is
 'List the resources of a state as they were at a version, with secrets masked.
 
 path sorts them in document order. create_version_no: the version that wrote this content of the
-object. p_version: as for kl.version_no. A state is empty before its first version. If that time is
-unknown or encrypted, or the version is pruned, it has no rows, and a warning has SQLSTATE 01KL1.
+object. p_version: as for kl.version_no. A state is empty before its first version. If the version
+is pruned, or p_version is a time at which the state is unknown or encrypted, the function returns
+no rows and raises a warning with SQLSTATE 01KL1.
 Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL202, KL206.';
 
 create or replace function kl.resource_at(

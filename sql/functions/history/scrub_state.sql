@@ -51,9 +51,10 @@ a sensitive path. Place "unmanaged" is a row of kl.unmanaged, which has it from 
 A string of several lines is found with any white space. A PEM block must have its END line.
 Locks: with p_apply, state row. Raises: KL001, KL101, KL102, KL201, KL206.';
 
--- Replace a string in the string values of a document; null if none has it. p_forms: see
--- text_forms. Masking and Terraform rely on the names: keys, types, statuses and sensitive paths.
--- p_names: replace it in those instead, to find out whether they have it.
+-- Replace a secret with "(scrubbed)" in the string values of a document. Return null if no value
+-- contains it. p_forms is the result of text_forms. Names (keys, types, statuses and sensitive
+-- paths) stay unchanged, because masking and Terraform rely on them. With p_names, only names are
+-- replaced, which callers use to test whether a name contains the secret.
 create or replace function kl_internal.scrub_json(
     p_json  json,
     p_forms text[],
@@ -64,12 +65,13 @@ language plpgsql immutable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    -- Fields that hold only names: the key, the punctuation after it, and the first string.
+    -- Matches the start of a field that holds only names. It is tested against the field's key, the
+    -- punctuation after the key, and the first string, without quotes, as in status:tainted.
     v_structure constant text := '^(sensitive_attributes:\[|status:(tainted|unknown)$'
         '|type:(string|number|dynamic|\[(object|tuple|list|set|map))$'
         '|(object_kind|config_addr|object_addr):)';
     v_parts  text[];
-    v_depth  integer := 0;  -- of the brackets within such a field
+    v_depth  integer := 0;  -- the depth of brackets within a field that holds only names
     v_inside boolean := false;
     v_is_key boolean;
     v_char   text;
@@ -84,7 +86,8 @@ begin
             v_parts[v_no], v_parts[v_no + 1], substr(v_parts[v_no + 2], 1, 10)
         ) ~ v_structure);
         if (v_is_key or v_inside) = p_names and strpos(v_parts[v_no], p_forms[1]) > 0 then
-            -- Other escapes match too and are put back, so no match begins in the middle of one.
+            -- The pattern also matches every other JSON escape, and puts it back unchanged. This
+            -- keeps a match of the secret from starting in the middle of an escape.
             v_parts[v_no] := translate(replace(
                 regexp_replace(
                     v_parts[v_no], '(?:' || p_forms[2] || ')|(\\u....|\\.)', E'\x01\\1\x02', 'g'
@@ -174,8 +177,8 @@ begin
 end;
 $$;
 
--- Search every column that users or clients can write. IDs, digests and times could contain a short
--- string by chance.
+-- List the places where a state contains a secret. This searches every column that users or clients
+-- can write. It skips IDs, digests and times, which could contain a short string by chance.
 create or replace function kl_internal.find_text(p_state kl_internal.states, p_forms text[])
 returns table (place text, address text, from_no bigint, to_no bigint)
 language plpgsql stable
@@ -219,7 +222,8 @@ begin
             v_table.name, v_table.columns
         ) using p_state.id, p_forms;
     end loop;
-    -- These come from the cloud, so the next listing would bring a scrubbed value back.
+    -- Unmanaged objects are reported, but never scrubbed. They come from the cloud, so the next
+    -- listing would restore the value.
     return query
     select 'unmanaged', object.resource_id, null::bigint, null::bigint
     from kl_internal.unmatched_objects as object

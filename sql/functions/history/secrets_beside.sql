@@ -1,6 +1,6 @@
--- A provider may store one secret in several encodings, as tls_private_key does. No search finds
--- the others, so the user must learn where to look. Only top-level attributes are named, because
--- the keys of a sensitive map may be secrets themselves.
+-- A provider may store one secret in several encodings, as tls_private_key does. A search for one
+-- encoding misses the others, so this function tells the user where to look. It names only
+-- top-level attributes, because the keys of a sensitive map may be secrets themselves.
 
 create or replace function kl.secrets_beside(p_state text, p_text text)
 returns table (address text, attributes text[])

@@ -39,7 +39,7 @@ declare
 begin
     return query
     with saves as (
-        -- A refresh that is left out counts for the save after it.
+        -- A refresh that found nothing and is left out is counted with the next listed version.
         select
             v.version_no, case when not p_every_save then v.run_id end as run_id,
             coalesce(lag(v.version_no) over (order by v.version_no), 0) as from_no
@@ -104,10 +104,11 @@ comment on function kl.state_history(text, bigint, boolean) is
 
 Terraform may save several versions during one apply. They share a run_id and appear as one row, for
 the last version, even if other runs saved in between. Refreshes that found nothing are left out,
-except the last one and those with a tag. versions: how many versions the row stands for.
-from_version_no: the version before the first of them. added, changed and removed count the resource
-objects of this run alone; opened is added + changed, and closed is changed + removed. They are null
-if a version to compare was encrypted by the client, or pruned. changed_outputs: how many outputs
-the run added, changed or removed. token_name, person, git_commit, ci_run, proven, person_id: as in
-kl.version_author. p_every_save: a row for each version. p_limit: the maximum number of rows.
+unless they wrote the current version or a tagged one. versions: how many versions the row stands
+for. from_version_no: the version before the first of them. added, changed and removed count the
+resource objects of this run alone; opened is added + changed, and closed is changed + removed. They
+are null if a version to compare was encrypted by the client, or pruned. changed_outputs: how many
+outputs the run added, changed or removed. token_name, person, git_commit, ci_run, proven,
+person_id: as in kl.version_author. p_every_save: a row for each version. p_limit: the maximum
+number of rows.
 Raises: KL001, KL101, KL102, KL201, KL206.';

@@ -12,7 +12,8 @@ declare
     v_pem     text[];  -- the BEGIN line, the body and the END line
     v_pattern text;
 begin
-    -- YAML indents and folds a multi-line string, and Windows changes its line endings.
+    -- In a multi-line secret, let any white space match, because YAML indents and folds such a
+    -- string, and Windows changes its line endings.
     if v_text ~ '[\r\n]' then
         v_text := btrim(regexp_replace(v_text, '[ \t\r\n]+', E'\n', 'g'), E'\n');
     end if;
@@ -34,7 +35,7 @@ begin
     if v_pem is null then
         v_pattern := kl_internal.text_pattern(v_text);
     else
-        -- Some APIs take only the body of a key.
+        -- Make the BEGIN and END lines optional, because some APIs take only the body of a key.
         v_text := v_pem[2];
         v_pattern := format(
             '(?:%s)?%s(?:%s)?', kl_internal.text_pattern(v_pem[1]),

@@ -1,8 +1,9 @@
 -- The differences between two contents of an object, as diffs and timelines show it.
 
 -- The paths where the attributes differ: [{"path": "a.b[0]", "old": ..., "new": ...}]. old or new
--- is missing if that side does not have the path. Call it with column compared of
--- kl_internal.contents, so that it compares the real values, and reports the masked ones.
+-- is missing if that side does not have the path. p_old and p_new are pairs of [real, masked]
+-- attributes, from the column "compared" of kl_internal.contents. The function compares the real
+-- values, and reports the masked ones.
 create or replace function kl_internal.value_changes(
     p_state_id uuid,
     p_provider text,
@@ -23,7 +24,7 @@ declare
     );
     v_schema  jsonb;
 begin
-    -- Only a list may be a set, so most changes need no schema.
+    -- The schema is needed only to tell sets from lists, so load it only if an array has changed.
     if p_type <> '' and v_changes @? '$[*].path ? (@ like_regex "[[][0-9]")' then
         v_schema := kl_internal.type_block(p_state_id, p_type, p_provider);
     end if;
@@ -34,8 +35,9 @@ begin
 end;
 $$;
 
--- It descends only where both sides are shown, so a path never has a key of a masked value.
--- p_schema: as for kl_internal.member_schema, or null.
+-- List the differences at and below p_path. p_old and p_new are the masked forms of p_real_old and
+-- p_real_new. The recursion stops where either side is masked, so a path never reveals a key of a
+-- masked value. p_schema: as for kl_internal.member_schema, or null.
 create or replace function kl_internal.changes_below(
     p_path     text,
     p_real_old jsonb,
@@ -98,8 +100,9 @@ begin
 end;
 $$;
 
--- The indexes of the elements that only one of two sets has. If one object has taken the place of
--- another, and they agree in most fields, they form a pair, so that a diff shows only the rest.
+-- The indexes of the elements that only one of two sets has. If each set has exactly one such
+-- element, and the two agree in more than half of their fields, they are returned in one row. A
+-- diff then shows only the fields that differ.
 create or replace function kl_internal.set_differences(p_old jsonb, p_new jsonb, p_schema jsonb)
 returns table (old_no integer, new_no integer)
 language sql immutable parallel safe rows 2

@@ -12,7 +12,9 @@ begin
     select d.* from kl_internal.unreadable_resources(v_state.id) as d
     union all
     select d.* from kl_internal.unreadable_outputs(v_state.id) as d;
-    if not found then  -- a corrupt object also differs from its cached row
+    -- Check the cache only if nothing else is wrong. A corrupt object also differs from its cached
+    -- row, and would be reported twice.
+    if not found then
         return query select d.* from kl_internal.damaged_cache(v_state) as d;
     end if;
 end;

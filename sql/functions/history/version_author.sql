@@ -24,7 +24,8 @@ proven: the names of the columns that an identity provider has verified. The cli
 others. person_id: the verified oid or sub, if person is only a preferred_username.
 Raises: KL001, KL101, KL102, KL201, KL202, KL206.';
 
--- Versions from before migration sign_in have only the ID of their token. Inlined.
+-- The row of kl.version_author for a version. Versions older than the migration sign_in recorded
+-- only the ID of their token, so its name is looked up. Inlined.
 create or replace function kl_internal.author_of(p_version kl_internal.state_versions)
 returns table (
     token_name text, person text, git_commit text, ci_run text, proven text[], person_id text
@@ -57,7 +58,7 @@ as $$
     left join kl_internal.apply_runs as a on a.state_id = p_version.state_id and a.id = r.id
     where not p_version.imported
     union all
-    -- The token and the identity of an imported version are those of its importer.
+    -- An imported version has the token and identity of its importer, not its author, so omit them.
     select null, p_version.actor, null, null, '{}', null
     where p_version.imported;
 $$;

@@ -17,8 +17,9 @@ comment on function kl.version_no(text, text) is
 p_version: current; previous: the version before the last change, however often Terraform saved
 during it; @N: N versions before the current one; a serial; vN: number N; a version ID, or its first
 eight digits or more; a tag; a timestamp: the version that was current then. previous never reaches
-back past a save of another run, so that a rollback keeps that run''s work. In a query, that and
-a time give null before the first version, and for a pruned one; see kl.resources_at.
+back past a save of another run, so that a rollback keeps that run''s work. In a SQL query, previous
+and a timestamp give null if they reach before the first version or name a pruned one; see
+kl.resources_at.
 Raises: KL001, KL101, KL102, KL201, KL202, KL206.';
 
 -- The number of a version whose contents are stored. Raises: KL001, KL202.
@@ -50,7 +51,7 @@ declare
 begin
     if p_state.version_no = 0 then
         return 0;  -- a slice of a state that is not written yet
-    elsif p_version = 'current' then  -- the query below reads the whole history
+    elsif p_version = 'current' then  -- a shortcut, since the next query reads the whole history
         return p_state.version_no;
     end if;
     v_found := array(
@@ -136,8 +137,8 @@ begin
 end;
 $$;
 
--- The version before the last change up to a version. Terraform saves several times during one
--- apply. All these versions have the same run_id.
+-- The version that precedes the last change at or before p_version_no. Terraform saves several
+-- times during one apply, so consecutive versions with the same run_id count as one change.
 create or replace function kl_internal.version_before_change(p_state_id uuid, p_version_no bigint)
 returns bigint
 language sql stable
