@@ -35,7 +35,8 @@ begin
             );
     end if;
 
-    -- Arguments that are not given keep their defaults. unused: a column list cannot be empty.
+    -- Arguments that are not given keep their defaults. The column "unused" is there because the
+    -- column list of json_to_record cannot be empty.
     select format(
         'select %s from json_to_record($1) as a (unused text%s) cross join lateral kl.%I(%s) as r',
         case when v_function.returns_set then 'coalesce(json_agg(r), ''[]'')' else 'to_json(r)' end,
@@ -60,8 +61,8 @@ comment on function kl.call(text, json) is
 
 p_arguments: the names of the parameters without "p_", such as {"state": "prod"}. A function that
 returns rows gives an array; any other function gives one value. The server offers this at
-/v1/call/FUNCTION. The function runs with the privileges of the caller. The result has no warnings,
-so a version that is pruned or before the first is an error here.
+/v1/call/FUNCTION. The function runs with the privileges of the caller. The result cannot carry
+warnings, so asking for a pruned version, or for a time before the first version, is an error here.
 Raises: KL001, and the errors of the called function.';
 
 create or replace view kl.functions as
@@ -82,7 +83,8 @@ select
     obj_description(p.oid, 'pg_proc') as description
 from pg_proc as p
 where p.pronamespace = 'kl'::regnamespace
-    -- These need a shared transaction, or return parts of a document or credential.
+    -- Leave out the functions that must share a transaction with other statements, or that return
+    -- parts of a state document or of a credential.
     and p.proname <> all (array[
         'exchange_token', 'identity_providers',
         'add_policy', 'begin_check', 'check_scope', 'mask_plans', 'policy_rows', 'run_policy',
@@ -91,7 +93,8 @@ where p.pronamespace = 'kl'::regnamespace
         'call', 'commit_delta', 'commit_snapshot', 'missing_objects', 'placed_databases',
         'read_encrypted_page', 'read_state', 'read_state_page', 'write_state', 'migrate_version'
     ])
-    -- JSON has no times, so an overload that takes one adds nothing.
+    -- Leave out the timestamptz overloads. JSON passes a time as a string, which the text versions
+    -- accept.
     and not (
         p.proname in ('diff_versions', 'resources_at')
         and 'timestamptz'::regtype::oid = any (p.proargtypes::oid[])

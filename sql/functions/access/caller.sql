@@ -11,8 +11,8 @@ begin
 end;
 $$;
 
--- At least one grant. A token that expired recently keeps only its grants for writing, and they
--- have only the permission "finish" (expired_tokens.sql).
+-- Return the caller's grants, of which there is at least one. For 12 hours after it expires, a
+-- token keeps its grants for writing, but with only the permission "finish" (expired_tokens.sql).
 create or replace function kl_internal.caller_grants()
 returns kl_internal.access_grant[]
 language plpgsql stable security definer
@@ -29,7 +29,8 @@ begin
             return v_sent::kl_internal.access_grant[];
         end if;
         begin
-            return array[v_sent::kl_internal.access_grant];  -- a foreign server
+            -- A foreign server sends a single grant instead of an array.
+            return array[v_sent::kl_internal.access_grant];
         exception when invalid_text_representation then
             -- Foreign servers that release 0.1 created send no slice and no identity.
             return array[(left(v_sent, -1) || ',,)')::kl_internal.access_grant];
@@ -88,8 +89,9 @@ begin
 end;
 $$;
 
--- Whether another database has checked the caller (kl.placed_databases). Only a server can assert
--- this. Inlined.
+-- Whether another database has already checked the caller (kl.placed_databases), whose grants are
+-- then in the setting kl.caller. Only members of kl_server and kl_owner are trusted to set it.
+-- Inlined.
 create or replace function kl_internal.is_sent_here()
 returns boolean
 language sql stable
@@ -124,7 +126,7 @@ as $$
     );
 $$;
 
--- The caller in a refusal. Users know a token by its name, not by its ID.
+-- The caller's name for an error message. Users know a token by its name, not by its ID.
 create or replace function kl_internal.caller_name()
 returns text
 language sql stable
@@ -134,7 +136,7 @@ as $$
     from kl_internal.caller() as c;
 $$;
 
--- Some permissions of a caller, and where they apply. Inlined.
+-- Construct a grant: a set of permissions, with the limits within which they apply. Inlined.
 create or replace function kl_internal.new_access_grant(
     p_principal       text,
     p_permissions     text[],

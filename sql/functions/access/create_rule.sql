@@ -130,7 +130,8 @@ begin
             errcode = 'KL001', detail = json_build_object('rule', p_name),
             message = format('rule "%s" not found', p_name);
     end if;
-    -- First, because the caller's own token may come from this rule.
+    -- Record the event before revoking. Recording needs a valid token, and the caller's own token
+    -- may come from this rule.
     perform kl_internal.record_event(
         null, 'delete_rule', json_build_object('name', p_name, 'keep_tokens', p_keep_tokens)
     );

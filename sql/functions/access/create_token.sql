@@ -131,7 +131,8 @@ begin
                 else 'several tokens have this name; use the id of one'
             end;
     end if;
-    -- First, because the caller's own token may be among them.
+    -- Record the events before revoking. Recording needs a valid token, and the caller may be
+    -- revoking its own.
     perform kl_internal.record_event(null, 'revoke_token', json_strip_nulls(json_build_object(
         'token_id', token.id, 'person', kl_internal.person_of(token.identity)
     )))

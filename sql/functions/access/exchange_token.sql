@@ -11,7 +11,8 @@ declare
     v_grants   jsonb;
 begin
     perform kl_internal.require_server_itself();
-    -- The lock lets kl.delete_rule see, and revoke, this token.
+    -- Lock the rule, so that a concurrent kl.delete_rule waits, and then revokes the new token,
+    -- too.
     select r.* into v_rule from kl_internal.rules as r where r.name = p_rule for share;
     if not found then
         raise exception using
@@ -37,7 +38,8 @@ begin
         v_identity := v_identity || '{"is_job": true}';
     end if;
 
-    -- A day is longer than an expired token may take to finish its apply.
+    -- Delete the tokens from rules that expired over a day ago. An expired token has only 12 hours
+    -- to finish its apply, so none of them is still in use.
     delete from kl_internal.tokens as t
     where t.id in (
         select o.id
@@ -110,7 +112,7 @@ as $$
         select claim.key, jsonb_path_query(claim.value, '$[*]') #>> '{}'
         from jsonb_each(p_required) as claim
         union all
-        -- At many issuers, users can enter any email address.
+        -- A required email address must be verified, because many issuers let users enter any.
         select 'email_verified', 'true' where p_required ? 'email'
     ) as required (name, value)
     where (
@@ -149,7 +151,8 @@ begin
 end;
 $$;
 
--- With --auth database, every transaction for a client has that client's token.
+-- Check that the server calls on its own behalf. With --auth database, every transaction for a
+-- client carries that client's token, so only the server itself has no permissions.
 create or replace function kl_internal.require_server_itself()
 returns void
 language plpgsql stable
@@ -167,10 +170,10 @@ begin
 end;
 $$;
 
--- The claims that history keeps for GitHub Actions, GitLab, Kubernetes or a person. Users can often
--- edit their own name and an unverified address, so those prove nothing: username is only shown,
--- and only if the person has no proven name. Entra ID's sub differs for each application, while its
--- oid identifies the user.
+-- Extract the claims that the history keeps about a person, or about a job of GitHub Actions,
+-- GitLab or Kubernetes. Users can often edit their own name and an unverified email address, so
+-- those prove nothing. username is therefore only for display, and is kept only if there is no
+-- verified name. oid is preferred to sub, because Entra ID's sub differs for each application.
 create or replace function kl_internal.identity_of(p_claims jsonb)
 returns jsonb
 language sql stable

@@ -31,7 +31,8 @@ begin
 end;
 $$;
 
--- kl ends its run after Terraform has released the lock.
+-- Whether the caller has an unfinished kl apply in this state. A check of the locks would not be
+-- enough, because kl ends its run after Terraform has released the lock.
 create or replace function kl_internal.has_own_run(p_state_id uuid)
 returns boolean
 language sql stable
@@ -45,9 +46,9 @@ as $$
     );
 $$;
 
--- An expired token reaches only a state in which it holds a lock, or has an unfinished kl apply. It
--- can read only an unwritten one, under its lock: before the first save, Terraform checks again
--- that there is no state. Raises: KL101.
+-- Check that an expired token holds a lock in the state, or has an unfinished kl apply there. To
+-- read, it must hold a lock, and the state must have no version yet. That read is allowed because
+-- Terraform checks again, before its first save, that there is no state. Raises: KL101.
 create or replace function kl_internal.require_locked_state(
     p_environment_id uuid,
     p_name           text,
@@ -92,7 +93,8 @@ as $$
     select (kl_internal.caller_grants())[1].permissions = '{finish}';
 $$;
 
--- For functions that need no particular permission. Raises: KL101.
+-- Return the caller's grants, or raise KL101 if its token has expired. This is the check for
+-- functions that need no particular permission.
 create or replace function kl_internal.unexpired_grants()
 returns kl_internal.access_grant[]
 language plpgsql stable

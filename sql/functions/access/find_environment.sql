@@ -1,4 +1,4 @@
--- ws_.../env_... or WORKSPACE/ENVIRONMENT. Raises: KL206.
+-- Find the ID of an environment, given as ws_.../env_... or WORKSPACE/ENVIRONMENT. Raises: KL206.
 create or replace function kl_internal.find_environment(p_environment text)
 returns uuid
 language plpgsql stable

@@ -43,6 +43,6 @@ $$;
 comment on function kl.has_hidden_readers(text) is
 'Return whether a state that the caller may not view reads the outputs of a state.
 
-kl.output_consumers lists only the other readers. A reader that has neither a managed object nor an
-output does not count.
+kl.output_consumers lists only the reading states that the caller may view. A reading state that has
+neither a managed object nor an output does not count, unless it is encrypted.
 Raises: KL001, KL101, KL102, KL201, KL206.';

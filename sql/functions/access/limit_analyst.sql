@@ -23,15 +23,16 @@ $$;
 comment on function kl.limit_analyst(text, text[]) is
 'Restrict an analyst''s role to some environments.
 
-The limit also covers the role''s members that have none of their own. A member of several limited
-roles gets their union. kl_query inherits no limit.
+The limit also covers the role''s members that have no limit of their own. A member of several
+limited roles may see the environments of all of them. kl_query inherits no limit.
 An empty list removes the limit. The limit belongs to the name of the role: set it again after a
 rename. EXPLAIN ANALYZE still reveals the names, addresses, IDs and ARNs of other environments.
 Raises: KL001, KL101, KL102, KL206.';
 
 -- The environments to which a role is limited, or null for all. The search follows each chain of
 -- memberships only to its first limit, so a wider group never widens a narrower one inside it.
--- kl_query inherits none: it runs the policies, which could pass if they saw fewer states.
+-- kl_query inherits no limit, because it runs the policies, which could wrongly pass if they saw
+-- fewer states.
 create or replace function kl_internal.environments_of_analyst(p_login name)
 returns uuid[]
 language plpgsql stable

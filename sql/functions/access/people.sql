@@ -1,8 +1,9 @@
--- A person is the proven name of a sign-in. The token of a CI job has a proven name too, but that
--- only says who started the job, so it belongs to no person.
+-- A "person" is the name that an identity provider has verified for a sign-in. The token of a CI
+-- job has a verified name too, but that only says who started the job, so the token belongs to no
+-- person.
 
--- The person of a token's or a version's identity, or null. Releases before 0.14 did not record
--- is_job. Inlined.
+-- The person in a token's or a version's identity, or null for a job. Releases before 0.14 did not
+-- record is_job, so ci_run and repository also indicate a job. Inlined.
 create or replace function kl_internal.person_of(p_identity jsonb)
 returns text
 language sql immutable parallel safe
@@ -12,7 +13,9 @@ as $$
     end;
 $$;
 
--- A person may also exchange an ID token without a browser, so a rule for jobs does not decide.
+-- Whether an identity is a job rather than a person. A rule without scopes is not for browser
+-- sign-in, but a person can still exchange an ID token through it. So the claims must also name who
+-- started a job (actor, user_login), or lack a person's name.
 create or replace function kl_internal.is_job(p_rule kl_internal.rules, p_claims jsonb)
 returns boolean
 language sql immutable
@@ -23,8 +26,8 @@ as $$
     );
 $$;
 
--- Whether the client has said that its actor is only the system user, outside CI. An older client
--- does not say whether its actor was chosen. Inlined.
+-- Whether the client reports that its actor is the default outside CI, the operating system's user,
+-- and not a chosen name. False for an older client, which does not report this. Inlined.
 create or replace function kl_internal.has_default_actor()
 returns boolean
 language sql stable
@@ -32,7 +35,8 @@ as $$
     select coalesce(current_setting('kl.default_actor', true), '') = 'on';
 $$;
 
--- The caller's person if it outranks the caller's actor, and otherwise null.
+-- The caller's person, if the caller uses the default actor. Null if it has chosen an actor,
+-- because a chosen actor takes precedence in deciding whose run it is.
 create or replace function kl_internal.acting_person()
 returns text
 language sql stable
@@ -43,7 +47,7 @@ as $$
     where kl_internal.has_default_actor();
 $$;
 
--- The same for an earlier run. Inlined.
+-- The person of an earlier run, or null unless that run used the default actor. Inlined.
 create or replace function kl_internal.acting_person_of(p_run kl_internal.apply_runs)
 returns text
 language sql immutable parallel safe
@@ -51,8 +55,9 @@ as $$
     select case when p_run.has_default_actor then p_run.person end;
 $$;
 
--- How a message names the author of a run. A proven name that is no address is an opaque ID, as
--- with Entra ID, which alone would not tell a colleague whom to ask. Inlined.
+-- How a message names the author of a run. A verified name that is not an email address is an
+-- opaque ID, as with Entra ID. It would not tell a colleague whom to ask, so the actor is shown
+-- with it. Inlined.
 create or replace function kl_internal.author_of_run(p_run kl_internal.apply_runs)
 returns text
 language sql immutable parallel safe

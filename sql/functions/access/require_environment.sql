@@ -1,5 +1,5 @@
--- Some rows belong to an environment, and to none of its states. They need a grant without a prefix
--- or a slice, because they would otherwise tell a narrower caller what the other states contain.
+-- Some rows belong to an environment, and to none of its states. Access to them needs a grant
+-- without a prefix or a slice, because they could reveal the contents of states outside that limit.
 
 create or replace function kl.state_prefix(p_environment text default '')
 returns text
@@ -10,12 +10,13 @@ as $$
 $$;
 
 comment on function kl.state_prefix(text) is
-'Find how the names of an environment''s states start. For servers, to route a write.
+'Return the prefix of an environment''s state names, which a server needs to route a write.
 
 p_environment: WORKSPACE/ENVIRONMENT, or empty for the default environment. The caller needs
-state:write for all of it.
+state:write for the whole environment.
 Raises: KL101, KL102, KL206.';
 
+-- Find an environment, and check that the caller has state:write for all its states.
 -- Raises: KL101, KL102, KL206.
 create or replace function kl_internal.writable_environment(p_environment text)
 returns kl_internal.named_environments
@@ -61,7 +62,7 @@ from kl_internal.named_environments as environment
 cross join kl_internal.readable_places() as readable
 where '' = any (readable.prefixes) or environment.id::text = any (readable.placed_prefixes);
 
--- Raises: KL102.
+-- Raise KL102 unless the caller has the permission for every state of the environment.
 create or replace function kl_internal.require_whole_environment(
     p_environment_id uuid,
     p_permission     text

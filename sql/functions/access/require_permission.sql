@@ -1,9 +1,12 @@
 -- A caller has one or more grants. One of them must allow a request: the permissions of a grant
 -- never combine with the limits of another.
 
--- The caller's grants that have a permission, whatever states they cover. That is no permission for
--- any one state: use kl_internal.find_place for that. Raises: KL101, KL102 if there are none.
--- p_slice: the function stays inside this slice (slice_tokens.sql). p_any_slice: it checks later.
+-- Return the caller's grants that include a permission, whatever states they cover. This does not
+-- check access to a particular state: use kl_internal.find_place for that.
+-- p_slice: also accept grants for this slice, which the calling function must not leave
+-- (slice_tokens.sql).
+-- p_any_slice: accept grants for any slice, because the slice is checked later.
+-- Raises: KL101, KL102 if there is no such grant.
 create or replace function kl_internal.require_permission(
     p_permission text,
     p_everywhere boolean default false,
@@ -79,7 +82,7 @@ begin
 end;
 $$;
 
--- Inlined.
+-- Whether p_permissions contains or implies p_permission. Inlined.
 create or replace function kl_internal.includes(p_permissions text[], p_permission text)
 returns boolean
 language sql immutable
@@ -90,7 +93,7 @@ as $$
     end];
 $$;
 
--- Inlined.
+-- Whether a state is within a grant's environments and name prefix. Inlined.
 create or replace function kl_internal.covers_state(
     p_grant          kl_internal.access_grant,
     p_environment_id uuid,

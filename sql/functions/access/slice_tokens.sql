@@ -1,5 +1,6 @@
 -- A grant for one slice is ignored unless a function passes that slice to the permission check. A
--- function that does so must read and change nothing outside of the slice. Views ignore it.
+-- function that does so must neither read nor change anything outside the slice. Views ignore such
+-- grants.
 
 create or replace function kl.slice_access(p_state text, p_slice text)
 returns json
@@ -70,7 +71,8 @@ begin
 end;
 $$;
 
--- Only a permanent slice counts: any reader can create a temporary one with any name and scope.
+-- Whether a state has a permanent slice of this name. A grant never applies to a temporary slice,
+-- because any caller that may read the state can create one with any name and scope.
 create or replace function kl_internal.has_permanent_slice(
     p_environment_id uuid,
     p_name           text,
@@ -89,8 +91,9 @@ as $$
     );
 $$;
 
--- A resource created through a slice joins it with all its instances. Without this check, a token
--- could take over another team's resource by adding one instance. Raises: KL308.
+-- When a write through a slice creates an instance, the whole resource joins the slice. A token for
+-- that slice could thus take over another team's resource by adding one instance. Raise KL308 if it
+-- tries to. p_made has the addresses of the resources that would join.
 create or replace function kl_internal.refuse_takeover(
     p_state_id uuid,
     p_slice    kl_internal.slice_paths,

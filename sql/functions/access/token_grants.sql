@@ -1,4 +1,4 @@
--- The column grants of tokens and rules: how it is built, read and shown.
+-- These functions build, read and show the column "grants" of the tables tokens and rules.
 
 -- Build grants from the arguments of kl.create_token or kl.create_rule. Raises: KL001, KL206.
 create or replace function kl_internal.build_grants(
@@ -41,7 +41,8 @@ begin
 end;
 $$;
 
--- A misspelled or empty limit must not mean "unlimited". Raises: KL001.
+-- Validate a grant strictly, so that a misspelled or empty limit cannot mean "unlimited".
+-- Raises: KL001.
 create or replace function kl_internal.check_grant(p_grant jsonb)
 returns void
 language plpgsql stable
@@ -81,7 +82,8 @@ begin
 end;
 $$;
 
--- An empty object or list would match every identity.
+-- Whether a grant's claims are an object of non-empty strings, or of lists of them. An empty object
+-- or list is invalid, because it would match every identity.
 create or replace function kl_internal.is_condition(p_claims jsonb)
 returns boolean
 language sql immutable
@@ -106,8 +108,9 @@ as $$
     )) with ordinality as g;
 $$;
 
--- grants: as kl.create_token takes them. The other columns never show less access than there is:
--- they have the permissions of any grant, and only the limits that all grants share.
+-- Describe stored grants for a listing. The column grants has the format that kl.create_token
+-- takes. The other columns are a summary that never understates access: they have the permissions
+-- of all grants together, and only the limits that all grants share.
 create or replace function kl_internal.describe_grants(p_grants jsonb)
 returns table (permissions text[], environment text, state_prefix text, slice text, grants jsonb)
 language sql stable
