@@ -16,16 +16,18 @@ comment on function kl.discard_cached_results() is
 recovery. States, their history and their drift do not change.
 Raises: KL101, KL102.';
 
--- A restored database lacks the applies since its backup, so its evidence that the real objects
--- equal the stored ones is void. Deleting the receipts is not enough: a plan without a refresh
--- records new ones, which an old reading or confirmation would make count for an apply.
+-- A restored database lacks the applies since its backup, so it cannot prove that the real objects
+-- equal the stored ones. Deleting the cached results (receipts) is not enough. A plan without a
+-- refresh records new ones, and an apply would trust them if an old record said that their objects
+-- were refreshed. So also clear those records: plan_readings and refresh_runs.confirmed.
 create or replace function kl_internal.discard_cached_results()
 returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
 begin
-    -- The writers of a state's receipts take this lock first.
+    -- Wait for the transactions that write receipts. Each first locks its state's row in this
+    -- table.
     perform from kl_internal.receipt_keys as receipt_key order by receipt_key.state_id for update;
     delete from kl_internal.receipts;
     delete from kl_internal.plan_readings;

@@ -103,7 +103,8 @@ as $$
 
     union all
 
-    -- PostgreSQL stops writes at two billion, and vacuums by itself beyond the freeze limit.
+    -- Check for transaction ID wraparound. PostgreSQL stops writes at an age of two billion. It
+    -- vacuums by itself beyond autovacuum_freeze_max_age, so warn only at twice that age.
     select
         case when a.age > 1500000000 then 'critical' else 'warning' end,
         format('the oldest row is %s transactions old; PostgreSQL stops at 2 billion', a.age),
@@ -114,7 +115,7 @@ as $$
         and a.age > 2 * current_setting('autovacuum_freeze_max_age')::bigint;
 $$;
 
--- Only Terraform's locks can be left behind: the others expire.
+-- Report Terraform locks that are older than a day. Other reservations expire by themselves.
 create or replace function kl_internal.lock_problems()
 returns table (status text, message text, command text)
 language sql stable
@@ -135,7 +136,8 @@ as $$
     where r.slice is not null and not r.waits and r.created_at < now() - interval '1 day';
 $$;
 
--- kl verify also computes the digest of every object.
+-- Check each version against the stored digests of its objects. Unlike kl verify, this does not
+-- recompute the digest of every object.
 create or replace function kl_internal.version_problems()
 returns table (status text, message text, command text)
 language sql stable
@@ -167,7 +169,8 @@ as $$
         and s.id in (select l.state_id from kl_internal.slices as l where l.clashing <> '{}');
 $$;
 
--- Encryption is the owner's choice, so it is reported, but raises no alarm.
+-- Report the states whose current objects queries cannot fully see. Encryption is the owner's
+-- choice, so it is reported with the status "ok".
 create or replace function kl_internal.coverage_problems()
 returns table (status text, message text, command text)
 language sql stable
@@ -186,7 +189,8 @@ as $$
     group by gap.cause;
 $$;
 
--- See drift/drift_failures.sql. An encrypted state has no drift, and cannot be refreshed.
+-- Report the states in which a write failed to update the drift (drift/drift_failures.sql).
+-- Encrypted states are left out, because they have no drift and cannot be refreshed.
 create or replace function kl_internal.drift_problems()
 returns table (status text, message text, command text)
 language sql stable
@@ -258,9 +262,10 @@ as $$
         and current_setting('archive_mode') = 'off';
 $$;
 
--- Tokens, states and plans reach PostgreSQL as the parameters of statements. They are logged if a
--- "cause" logs statements and its "remedy" is not 0. The administrator who runs this check can have
--- other settings than the server, so it also covers the server's roles.
+-- Report the settings that log the parameters of statements, which contain tokens, states and
+-- plans. In each rule, "cause" is a setting that turns logging on, and "remedy" is the setting that
+-- keeps parameters out of the log when it is 0. The check also covers the server's roles, because
+-- their settings can differ from those of the administrator who runs it.
 create or replace function kl_internal.logging_problems()
 returns table (status text, message text, command text)
 language sql stable

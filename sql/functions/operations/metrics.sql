@@ -60,7 +60,7 @@ begin
     left join lateral (
         select max(r.finished_at) as refreshed_at
         from kl_internal.refresh_runs as r
-        where r.state_id = s.id and r.to_no is not null and r.slice = ''  -- no dry run
+        where r.state_id = s.id and r.to_no is not null and r.slice = ''  -- excludes dry runs
     ) as r on true
     cross join lateral (
         values
