@@ -1,9 +1,10 @@
--- An object that names no account gets the one on which the other objects of its state and provider
--- configuration agree. The same holds for regions, where "global" does not count.
+-- An object whose attributes contain no account gets the "agreed" account: the only account that
+-- the other objects of its state and provider configuration name. If they name several, there is no
+-- agreement. Regions follow the same rule, but "global" is ignored.
 
--- Whether an object may get the agreed account and region. A configuration of Google's provider is
--- tied to no project, so it says nothing about a grant, whose target can be anywhere, or about an
--- object above the projects. p_id is null in a plan. Inlined.
+-- Whether an object may get the agreed account and region. Google's access grants, and objects of a
+-- folder, organization or billing account, may not: a configuration of that provider is not tied to
+-- one project, so they can be anywhere. p_id is null in a plan. Inlined.
 create or replace function kl_internal.shares_location(p_type text, p_id text)
 returns boolean
 language sql immutable parallel safe
@@ -19,7 +20,8 @@ as $$
     );
 $$;
 
--- The present. account and region are null unless exactly one is named.
+-- The current agreed account and region of each provider configuration. Each is null unless the
+-- configuration's objects name exactly one.
 create or replace view kl_internal.agreed_locations as
 select
     named.state_id, named.state_name, named.provider,
@@ -33,10 +35,10 @@ from (
     where object.account is not null or object.region is not null
 ) as named
 group by named.state_id, named.state_name, named.provider
-order by count(*);  -- a sort keeps its rows, so a nested loop cannot compute them again
+order by count(*);  -- a sort materializes the rows, so a nested loop does not recompute them
 
--- The past: one row for each series of versions with the same agreement. The series of a provider
--- configuration leave no gaps.
+-- The history of the agreed account and region: one row for each range of versions in which both
+-- stay the same. The ranges of a provider configuration leave no gaps.
 --
 -- Example: v1 adds 3 objects in account A, v4 adds 1 in B, and v6 removes the 3. Then A is named in
 -- [1,6) and B in [4,), so the agreement is A in [1,4), none in [4,6), and B in [6,).
@@ -99,9 +101,10 @@ from configurations as configuration
 cross join lateral kl_internal.agreements(
     configuration.kinds, configuration.names, configuration.versions
 ) as series
-order by valid_from, valid_to;  -- as above
+order by valid_from, valid_to;  -- a sort materializes the rows, so no nested loop recomputes them
 
--- The series of one provider configuration, from the versions that name each account and region.
+-- The version ranges of one provider configuration, each with its agreed account and region. The
+-- arrays are parallel: 'account' or 'region', its name, and the versions in which objects name it.
 create or replace function kl_internal.agreements(
     p_kinds    text[],
     p_values   text[],
@@ -144,7 +147,8 @@ begin
 end;
 $$;
 
--- The expected rows of kl_internal.location_counts for one version.
+-- Compute one version's rows of kl_internal.location_counts: by how much the version changed the
+-- number of objects that name each account and region.
 create or replace function kl_internal.count_locations(p_state_id uuid, p_version_no bigint)
 returns setof kl_internal.location_counts
 language plpgsql stable rows 2
@@ -152,8 +156,8 @@ security definer  -- analysts call it through views
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
 set enable_seqscan = off  -- a cached plan may date from when the table was small
-set enable_mergejoin = off  -- it would read the whole state for each object
-set enable_hashjoin = off  -- likewise
+set enable_mergejoin = off  -- a merge join would read the whole state for each object
+set enable_hashjoin = off  -- a hash join would read the whole state for each object
 set enable_memoize = off  -- it would hash each object's attributes, and none repeat
 set jit = off
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work

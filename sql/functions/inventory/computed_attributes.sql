@@ -1,7 +1,9 @@
--- The catalog knows which attributes only a provider can set, so that a history needs no refresh to
--- tell them from edits (record_bookkeeping.sql). Drift always has the plugin's own schema.
+-- Kilolock's built-in catalog of provider schemas lists the attributes that only a provider can
+-- set. The history uses it to tell their changes from edits, even if no refresh has cached a schema
+-- (record_bookkeeping.sql). Drift detection always has the plugin's own schema instead.
 
--- The block of a resource type's schema with only those attributes, or null.
+-- The schema block of a resource type, reduced to the attributes that only the provider can set.
+-- Null if the catalog has no entry for the type.
 create or replace function kl_internal.computed_block(p_type text, p_provider text)
 returns jsonb
 language plpgsql stable

@@ -1,6 +1,8 @@
--- The rule of predecessors.sql outside an ordinary write: across states, and in an upgrade.
+-- Link objects to their predecessors (predecessors.sql) in the cases that an ordinary write does
+-- not cover: across two states, and during an upgrade of Kilolock.
 
--- Step 2 for kl state mv between two states, which writes one version of each.
+-- Link the objects that kl state mv has moved between two states (step 2 of predecessors.sql).
+-- p_source and p_target are the versions that the move wrote in each state.
 create or replace function kl_internal.record_arrivals(
     p_source kl_internal.state_versions,
     p_target kl_internal.state_versions
@@ -18,9 +20,9 @@ as $$
     );
 $$;
 
--- Steps 1 and 2 for the first version of an import, if another state has older history of the same
--- source. That state is deleted, or will be if its file was renamed.
--- The version must have its original date.
+-- If another state has older history of the same import source, link the objects of this import's
+-- first version to that state's objects (steps 1 and 2 of predecessors.sql). The older state is
+-- deleted, or will be if its file was renamed. p_version must already have its date in the source.
 create or replace function kl_internal.continue_deleted_import(p_version kl_internal.state_versions)
 returns void
 language plpgsql volatile
@@ -48,7 +50,8 @@ begin
 end;
 $$;
 
--- The version of that other state which p_version follows, or null.
+-- If p_version is the first version of an import, return the latest earlier version that an older
+-- state imported from the same source. Null if there is none, or if its lineage differs.
 create or replace function kl_internal.continued_version(p_version kl_internal.state_versions)
 returns kl_internal.state_versions
 language plpgsql stable
@@ -88,7 +91,7 @@ as $$
         version.version_no;
 $$;
 
--- Apply the rule to the versions that earlier releases have stored.
+-- During an upgrade, record the predecessors for all versions that earlier releases have stored.
 create or replace function kl_internal.record_stored_predecessors()
 returns void
 language plpgsql volatile
@@ -103,7 +106,8 @@ begin
         perform kl_internal.continue_deleted_import(v_version);
         continue when v_version.source <> 'move'
             or kl_internal.closed_ids(v_version, v_version.version_no - 1) <> '{}';
-        -- The target of a move between states. The source was written right after it.
+        -- This version is the target of a move between states, because it closed no object. The
+        -- source state's version was written right after it.
         perform kl_internal.record_arrivals(earliest.version, v_version)
         from (
             select version
@@ -121,16 +125,18 @@ begin
 end;
 $$;
 
--- Releases 0.8 and 0.9 took every difference for an update, and 0.10 most computed values. Their
--- links cannot be recorded anew, because they have the dates of pruned contents. An update stays
--- one if its old content is pruned, or if a scrub may have removed the difference.
+-- During an upgrade, change the relation "updated" to "bookkeeping" where there was no edit.
+-- Releases 0.8 and 0.9 counted every difference as an update, and 0.10 most changes of computed
+-- values. Their rows in predecessors cannot be rebuilt, because they preserve the dates of pruned
+-- objects. A row stays "updated" if the old object is pruned, or if scrubbing a secret may have
+-- removed the difference.
 create or replace function kl_internal.correct_stored_updates()
 returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the tables may lack statistics, as after a restore
-set enable_mergejoin = off  -- it would read the whole state for each object
-set enable_hashjoin = off  -- likewise
+set enable_mergejoin = off  -- a merge join would read the whole state for each object
+set enable_hashjoin = off  -- a hash join would read the whole state for each object
 set jit = off
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$

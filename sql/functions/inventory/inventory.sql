@@ -20,12 +20,13 @@ from kl_internal.current_resources as object
 -- These joins cost nothing if their columns are not read.
 left join kl_internal.agreed_locations as agreed
     on agreed.state_id = object.state_id and agreed.provider = object.provider
-    and agreed.state_name = object.state_name  -- passes a condition on the name on
+    and agreed.state_name = object.state_name  -- lets the planner push down a name filter
 left join kl_internal.predecessors as link
     on link.state_id = object.state_id and link.id = object.id
 left join kl_internal.state_versions as version
     on version.state_id = object.state_id and version.version_no = object.opened_no
--- Not a condition of the first join, where every query would mask the IDs of uncached objects.
+-- shares_location is tested here, and not in the join with agreed_locations. As a join condition,
+-- it would make every query mask the IDs of uncached objects.
 cross join lateral (
     select
         case when kl_internal.shares_location(object.type, object.resource_id)
@@ -40,8 +41,8 @@ where object.mode = 'managed';
 comment on view kl.inventory is
 'One row for each managed object of each state, with its account, region and tags. Start here.
 
-Secrets are masked. Data sources are only in kl.resources. A deposed object still exists, so it has
-a row, with the address of the current object.';
+Secrets are masked. Data sources are only in kl.resources. A deposed object still exists in the
+cloud, so it has a row, with the address of the current object.';
 comment on column kl.inventory.state_id is 'The ID of the state. Join views on it.';
 comment on column kl.inventory.state_name is 'The name of the state within its environment.';
 comment on column kl.inventory.address is 'The address of the resource instance.';
@@ -77,7 +78,8 @@ comment on column kl.inventory.first_seen_at is
 'When the object first appeared. An edit, a move and a prune keep this time; a replacement does
 not. See age_known.';
 comment on column kl.inventory.changed_at is
-'The last edit, move or change of taint. Bookkeeping, such as a provider''s upgrade, keeps it.';
+'When the object was last edited, moved, tainted or untainted; a provider''s upgrade does not
+count.';
 comment on column kl.inventory.age_known is
 'Whether first_seen_at is when the object was added. If false, the object was found: it is in the
 oldest known version of its state, and may be much older.';

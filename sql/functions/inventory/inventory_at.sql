@@ -12,7 +12,8 @@ as $$
         object.age_known
     from kl.inventory_history as object
     where object.valid_from <= p_at and (object.valid_to is null or object.valid_to > p_at)
-        and (select count(*) >= 0 from kl.inventory_gaps(p_at));  -- for its warning
+        -- Always true; warns of missing states.
+        and (select count(*) >= 0 from kl.inventory_gaps(p_at));
 $$;
 
 comment on function kl.inventory_at(timestamptz) is
@@ -47,7 +48,7 @@ begin
             order by version.state_id, version.version_no desc
         ) as newest
         where (newest.pruned or newest.encrypted) and exists (
-            -- A purged state has no such version, and is no gap (delete_state.sql).
+            -- Skip a purged state, all of whose versions are pruned (delete_state.sql).
             select
             from kl.state_versions as kept
             where kept.state_id = newest.state_id and not kept.pruned

@@ -1,5 +1,6 @@
--- The security barrier is object_periods, so that any condition on an address or a type applies
--- before an object is masked. This view must therefore join no table.
+-- This view is not a security barrier, so that any condition on an address or a type applies before
+-- the costly masking. It relies on the barrier of kl_internal.object_periods for access control,
+-- and must therefore join no other table.
 create or replace view kl.inventory_history as
 select
     object.state_id, object.state_name, object.address, object.module, object.mode, object.type,
@@ -7,7 +8,8 @@ select
     object.deposed as deposed_key, object.provider,
     kl_internal.path_address(object.config_path) as config_address, object.path,
     object.resource_id, kl_internal.indexable(shown.attributes ->> 'arn') as arn, shown.attributes,
-    -- If all objects agree, this one need not be masked.
+    -- The agreed account or region (agreed_locations.sql) comes first, because using it avoids
+    -- masking this object's attributes.
     coalesce(object.agreed_account, kl_internal.object_account(
         'managed', object.type, kl_internal.attributes_of(object.state_id, object.id)
     )) as account,
@@ -84,7 +86,8 @@ comment on column kl.inventory_history.first_seen_at is
 'When the object first appeared. An edit, a move and a prune keep this time; a replacement does
 not. See age_known.';
 comment on column kl.inventory_history.changed_at is
-'The last edit, move or change of taint. Bookkeeping, such as a provider''s upgrade, keeps it.';
+'When the object was last edited, moved, tainted or untainted; a provider''s upgrade does not
+count.';
 comment on column kl.inventory_history.valid_from is 'The start of the period, inclusive.';
 comment on column kl.inventory_history.valid_to is
 'The end of the period, exclusive. Null for the present.';
@@ -92,8 +95,9 @@ comment on column kl.inventory_history.age_known is
 'Whether first_seen_at is when the object was added. If false, the object was found: it is in the
 oldest known version of its state, and may be much older.';
 
--- The lifetime of each content of a managed object, cut to the known periods of its state, and cut
--- where the agreed account or region changes. least ignores a null, which here means "no end".
+-- The period in which each stored row of a managed object was current. It is limited to the state's
+-- known_periods, and split where the agreed account or region changes (agreed_locations.sql).
+-- least() ignores a null, which here means "no end".
 create or replace view kl_internal.object_periods
 with (security_barrier)
 as
@@ -113,7 +117,7 @@ from (
     union all
     select computed.* from kl_internal.unindexed_changes as computed
 ) as written
--- As outer joins, those that always match keep the row estimate.
+-- Even the joins that always match are outer joins, so that they do not lower the row estimate.
 left join kl_internal.known_periods() as known on known.state_id = written.state_id
 left join kl_internal.objects as object
     on object.state_id = written.state_id and object.id = written.new_id
@@ -128,7 +132,7 @@ left join kl_internal.predecessors as link
 left join kl_internal.past_agreed_locations as agreed
     on agreed.state_id = written.state_id
     and agreed.provider = coalesce(object.provider, block.provider)
-    and agreed.state_name = written.state_name  -- passes a condition on the name on
+    and agreed.state_name = written.state_name  -- lets the planner push down a name filter
     and kl_internal.shares_location(written.type, written.resource_id)
 cross join lateral (
     select

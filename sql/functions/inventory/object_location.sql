@@ -1,9 +1,10 @@
 -- The account and the region that an object itself names, for AWS, Azure and Google. The attributes
 -- must be masked. docs/query/inventory.md has the rules for users.
 --
--- A wrong result costs more than a missing one: it also ends the agreement from which the other
--- objects of the provider configuration get theirs. So a data source, which can describe anybody's
--- object, names nothing unless it is the caller's identity.
+-- A wrong result is worse than null, because it also stops the other objects of the provider
+-- configuration from inferring their location (agreed_locations.sql). A data source can describe an
+-- object in any account, so it gets null unless it describes the provider's own credentials, as
+-- aws_caller_identity does.
 --
 -- Every upload runs these functions for each new object, so the usual paths avoid queries and
 -- regular expressions.
@@ -87,7 +88,7 @@ begin
         ) then
             v_region := coalesce(
                 kl_internal.plain_name(p_attributes ->> 'region'),
-                -- Also a Local Zone, such as us-west-2-lax-1a.
+                -- The pattern also finds the region of a Local Zone, such as us-west-2-lax-1a.
                 substring(p_attributes ->> 'availability_zone' from '^[a-z]+-[a-z-]+-[0-9]+')
             );
         end if;
@@ -103,8 +104,8 @@ begin
 end;
 $$;
 
--- Null for an empty string, a mask, a nested block, or whatever else no cloud would use as the name
--- of an account or a region. Inlined.
+-- Return p_text if it can be the name of an account or a region. Return null for anything else,
+-- such as an empty string, a masked value or a nested block. Inlined.
 create or replace function kl_internal.plain_name(p_text text)
 returns text
 language sql immutable parallel safe
@@ -116,7 +117,7 @@ as $$
     end;
 $$;
 
--- Inlined.
+-- The ARN from which to read an AWS object's own account and region, or null. Inlined.
 create or replace function kl_internal.own_arn(p_type text, p_attributes jsonb)
 returns text
 language sql immutable parallel safe
@@ -135,8 +136,9 @@ as $$
     end;
 $$;
 
--- Mostly the types that have no argument "region" in version 6 of the provider. An ARN does not
--- tell: that of a bucket has no region either. Inlined.
+-- Whether an AWS object has no region. These are mostly the types without the argument "region" in
+-- version 6 of the provider. The ARN cannot decide this: a bucket is regional, but its ARN has no
+-- region. Inlined.
 create or replace function kl_internal.is_global_in_aws(p_type text, p_attributes jsonb)
 returns boolean
 language sql immutable parallel safe
@@ -157,7 +159,7 @@ as $$
     or p_type ^@ 'aws_wafv2_' and p_attributes @> '{"scope": "CLOUDFRONT"}';
 $$;
 
--- Inlined.
+-- Whether the objects of an Azure type have no region. Inlined.
 create or replace function kl_internal.is_global_in_azure(p_type text)
 returns boolean
 language sql immutable parallel safe
@@ -192,7 +194,8 @@ declare
     v_scope constant text := case when v_id ^@ 'projects/' then split_part(v_id, '/', 3) end;
     v_place text;
 begin
-    -- A snapshot has the zone of its disk, and a template the region of its subnetwork.
+    -- Snapshots and instance templates are global, although a snapshot stores the zone of its disk,
+    -- and a template the region of its subnetwork.
     if v_scope = 'global'
         or p_type in ('google_compute_snapshot', 'google_compute_instance_template')
     then
@@ -219,8 +222,9 @@ begin
 end;
 $$;
 
--- For an object that names no place. The types of Compute Engine are listed for plans, in which
--- the ID is unknown. Inlined.
+-- Whether a Google object that names no region, zone or location is global. The ID of a Compute
+-- Engine object already shows that, but those types are listed because a plan has no ID yet.
+-- Inlined.
 create or replace function kl_internal.is_global_in_google(p_type text)
 returns boolean
 language sql immutable parallel safe

@@ -1,7 +1,7 @@
 -- The effective tags or labels of an object. The attributes must be masked.
 -- docs/query/inventory.md has the rules for users.
 
--- A JSON object, or null unless kl_internal.tags_status is "known".
+-- The tags as a JSON object. Null unless kl_internal.tags_status is "known".
 create or replace function kl_internal.object_tags(p_type text, p_attributes jsonb)
 returns jsonb
 language plpgsql immutable parallel safe
@@ -15,7 +15,7 @@ begin
 end;
 $$;
 
--- known, untaggable, masked or unknown.
+-- "known" if kl_internal.object_tags returns tags, or else why not: untaggable, masked or unknown.
 create or replace function kl_internal.tags_status(p_type text, p_attributes jsonb)
 returns text
 language plpgsql immutable parallel safe
@@ -41,7 +41,8 @@ language plpgsql immutable parallel safe
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    -- A manifest omits what is not set. Other types have every attribute of their schema.
+    -- The result if no tag attribute exists. A manifest omits unset labels, so it is only untagged.
+    -- Other types store every attribute of their schema, so they are untaggable.
     v_result jsonb := case p_type
         when 'kubernetes_manifest' then '{}'::jsonb else '"untaggable"'
     end;
@@ -65,7 +66,8 @@ begin
         ) then
             v_value := kl_internal.tags_of_blocks(v_value);
         end if;
-        -- A provider's upgrade adds tags_all as null, and only the next refresh fills it.
+        -- After an empty value, try the next path: a provider's upgrade adds tags_all as null, and
+        -- only the next refresh fills it.
         if v_value in ('null', '{}') then
             v_result := '{}';
         elsif jsonb_typeof(v_value) = 'object' then
@@ -80,8 +82,8 @@ begin
 end;
 $$;
 
--- Whether an object, or one of its blocks, has a map with a name such as custom_tags. A mask may
--- hide such a map. Inlined.
+-- Whether an object, or one of its blocks, has a map with a name such as custom_tags. A masked
+-- value with such a name counts too, because it may be a map. Inlined.
 create or replace function kl_internal.may_have_tags(p_attributes jsonb)
 returns boolean
 language sql immutable parallel safe
@@ -102,7 +104,7 @@ returns text[]
 language sql immutable parallel safe
 as $$
     select case
-        when p_type in (  -- these have something else under such a name
+        when p_type in (  -- in these types, "tags" or "labels" means something else
             'aws_inspector_resource_group', 'azurerm_api_management_named_value',
             'azurerm_api_management_workspace_named_value',
             'azurerm_sentinel_threat_intelligence_indicator', 'google_cloud_identity_group'
@@ -124,7 +126,8 @@ as $$
     end;
 $$;
 
--- A list of blocks with "key" and "value" as one object. A mask if it hides any key.
+-- Convert tag blocks to one object: [{"key": "a", "value": "b"}] becomes {"a": "b"}. If any key is
+-- masked, the whole result is "(sensitive value)".
 create or replace function kl_internal.tags_of_blocks(p_blocks jsonb)
 returns jsonb
 language plpgsql immutable parallel safe

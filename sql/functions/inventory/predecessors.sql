@@ -1,5 +1,6 @@
--- A state does not say what happened to an object: a write only closes some contents and opens
--- others. So each write looks for the predecessor of every content that it opens:
+-- A "content" is a row of kl_internal.objects: one object's values during a range of versions. A
+-- write only closes some contents and opens others, and does not say what happened to the real
+-- objects. So each write links every content that it opens to a predecessor, in these steps:
 --
 -- 1. The same object at the same address (object_identity.sql). The relation is "updated" after an
 --    edit (record_bookkeeping.sql) or a change of taint, "bookkeeping" after any other difference,
@@ -41,7 +42,8 @@ begin
 end;
 $$;
 
--- Steps 1 and 2. Returns the number of pairs.
+-- Link the opened contents to the closed contents of the same objects: first at the same address
+-- (step 1), then at other addresses (step 2). Returns the number of pairs.
 create or replace function kl_internal.pair_objects(
     p_old_state_id uuid,
     p_closed       bigint[],
@@ -145,8 +147,8 @@ begin
 end;
 $$;
 
--- Step 2. If several objects have the same ID, they are paired in the order of their attributes.
--- Inlined.
+-- Step 2: find the objects that were closed at one address and opened at another. If several
+-- objects have the same ID, they are paired in the order of their attributes. Inlined.
 create or replace function kl_internal.find_moves(
     p_old_state_id uuid,
     p_closed       bigint[],
@@ -184,8 +186,10 @@ as $$
             and (closed.creation_mark <> opened.creation_mark) is not true
             and (closed.arn <> opened.arn and closed.unique_id is null) is not true
     ),
-    -- Terraform moves nothing onto an object that stays. If a list loses its first name, the other
-    -- names seem to move up, but Terraform has replaced those instances.
+    -- Find the blocks whose instances only seem to move. If count runs over a list that loses its
+    -- first name, the other names shift down by one index, but Terraform has replaced those
+    -- instances. The sign is a move to an address whose previous object has not moved away, which
+    -- Terraform never does.
     shifted as (
         select kl_internal.config_path(candidate.new_address) as config_path
         from candidates as candidate
@@ -207,7 +211,7 @@ as $$
     );
 $$;
 
--- Step 3, for the opened objects that have no predecessor yet.
+-- Step 3: link each opened content that has no predecessor yet to the last one at its address.
 create or replace function kl_internal.record_successors(
     p_version kl_internal.state_versions,
     p_opened  bigint[]
@@ -238,7 +242,7 @@ begin
                         from kl_internal.objects as object
                         where object.state_id = p_version.state_id and object.id = opened.id
                     )
-                offset 0  -- by path, not by version
+                offset 0  -- forces the index on path, not the index on version
             ) as past
             where past.closed_no <= p_version.version_no and not exists (
                 select
@@ -255,7 +259,8 @@ begin
             cross join kl_internal.identities_of(p_version.state_id, array[opened.id]) as back
             where previous.closed_no < p_version.version_no
                 and kl_internal.relation_in_place(forgotten, back, p_version) is not null
-                -- An equal name is no proof, unless the writes cannot have created another object.
+                -- An equal name does not prove that the same object is back. Require an equal
+                -- unique ID, or an operation that changes only the state, such as state rm.
                 and (
                     forgotten.unique_id = back.unique_id
                     or ending.source in ('remove', 'move') or ending.operation = 'state-rm'
@@ -282,12 +287,13 @@ begin
     select range_agg(int8range(pair.closed_no, pair.closed_no, '[]')) into v_earlier
     from pairs as pair
     where pair.closed_no < p_version.version_no;
-    -- A removal in those versions may turn out to be the first half of a replacement.
+    -- Index the versions that removed the previous objects again, because such a removal may now be
+    -- the first half of a replacement.
     perform kl_internal.invalidate_versions(p_version.state_id, v_earlier);
 end;
 $$;
 
--- The links to the objects that follow an object. Inlined.
+-- The rows of kl_internal.predecessors whose predecessor is the content p_id. Inlined.
 create or replace function kl_internal.links_from(p_state_id uuid, p_id bigint)
 returns setof kl_internal.predecessors
 language sql stable rows 1
@@ -297,7 +303,7 @@ as $$
         select link.*
         from kl_internal.predecessors as link
         where link.previous_id = p_id
-        offset 0  -- by this index, even if the planner takes the state for empty
+        offset 0  -- forces the index on previous_id, even if statistics say the state is empty
     ) as link
     where link.state_id = p_state_id;
 $$;

@@ -1,5 +1,6 @@
--- The SQL that kl.type_attributes and the warnings advise for a path, such as ["ingress", 0, "to"].
--- A user compares it with a value, and that must be right, or fail:
+-- Build the SQL expression that reads an attribute path, such as ["ingress", 0, "to"]. Query
+-- warnings and kl.type_attributes suggest it to users. Comparing it with a value must either give
+-- the right result or raise an error:
 --
 --   - A number is numeric, because as text, 1827 is less than 365. A masked number is null.
 --   - A field of a block that may repeat is an SQL array of all its values, for VALUE = any (...).
@@ -45,7 +46,8 @@ begin
 end;
 $$;
 
--- Whether a path enters a list after p_depth steps, unless the schemas agree that it is single.
+-- Whether a path, after its first p_depth steps, indexes a list that may have several elements.
+-- Every list may, unless all known schemas declare it as a block with at most one element.
 create or replace function kl_internal.may_repeat(p_types text[], p_steps jsonb, p_depth integer)
 returns boolean
 language plpgsql stable parallel safe

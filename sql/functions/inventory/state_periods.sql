@@ -1,8 +1,8 @@
--- When a state counts in the history views.
+-- The periods of time in which the history views include each state.
 
 -- The periods in which the objects of each state are known: from its first version on, except while
--- it was deleted, pruned or encrypted, or another state stands for it. valid_to is null for the
--- present.
+-- it was deleted, pruned or encrypted, or another import of the same source is shown instead.
+-- valid_to is null for the present.
 create or replace function kl_internal.known_periods()
 returns table (state_id uuid, valid_from timestamptz, valid_to timestamptz)
 language plpgsql stable rows 200
@@ -61,8 +61,8 @@ from (
 cross join lateral kl_internal.version_of(series.state_id, lower(series.versions)) as began
 left join lateral kl_internal.version_of(series.state_id, upper(series.versions)) as ended on true;
 
--- The states whose oldest version here was not their first. Of two imports of one source, only the
--- one that begins earlier counts.
+-- The states that had earlier versions than the oldest one in Kilolock. Of two imports of one
+-- source, only the one that begins earlier is listed.
 create or replace view kl_internal.unknown_histories as
 select oldest.state_id, oldest.created_at as known_from
 from (
@@ -83,8 +83,8 @@ where oldest.state_id not in (
 );
 
 -- Each deleted state whose source was imported again, into a state that the caller may read. The
--- new state stands for both from repeated_from, the date of its first version. The exception is
--- own_period, in which the deleted state was written in Kilolock instead of in that source.
+-- history shows only the new state from repeated_from, the date of its first version. The exception
+-- is own_period, in which the deleted state was written in Kilolock instead of in that source.
 create or replace function kl_internal.repeated_imports()
 returns table (deleted_id uuid, new_id uuid, repeated_from timestamptz, own_period tstzmultirange)
 language plpgsql stable rows 5
@@ -140,7 +140,8 @@ begin
 end;
 $$;
 
--- The periods in which one of two such states does not count.
+-- The periods in which the history omits a state, because it shows the other state of a repeated
+-- import instead (kl_internal.repeated_imports).
 create or replace view kl_internal.repeated_periods as
 select
     repeat.deleted_id as state_id,
@@ -149,7 +150,7 @@ from kl_internal.repeated_imports() as repeat
 union all
 select repeat.new_id, repeat.own_period from kl_internal.repeated_imports() as repeat;
 
--- The periods in which it does count.
+-- For each state of a repeated import, the periods outside its kl_internal.repeated_periods.
 create or replace function kl_internal.unrepeated_periods()
 returns table (state_id uuid, valid_from timestamptz, valid_to timestamptz)
 language sql stable rows 5
@@ -166,11 +167,12 @@ as $$
     ) as counted;
 $$;
 
--- The versions that such states have in common. The history views list each once:
--- - kl.state_versions leaves out the deleted state's version if the new one has_its_date. A copied
---   file may have a later date.
--- - kl.resource_changes leaves out the deleted state's changes, unless the new state lacks_history.
---   Its first version then only seems to add all objects, and is left out instead.
+-- The versions that both states of a repeated import have. The history views list each once:
+-- - kl.state_versions omits the deleted state's version if has_its_date: the new state's version is
+--   not dated later, as that of a copied file may be.
+-- - kl.resource_changes omits the deleted state's changes, unless lacks_history: the new state
+--   begins with this version, and the deleted state began earlier. The new state's first version
+--   then only seems to add all objects, and is omitted instead.
 create or replace function kl_internal.repeated_versions()
 returns table (
     deleted_id    uuid,
@@ -200,7 +202,7 @@ begin
         from kl_internal.state_versions as again
         where again.state_id = repeat.new_id and again.imported
             and (again.serial, again.lineage) = (deleted.serial, deleted.lineage)
-        -- A forced push can repeat a serial.
+        -- Take the version that is closest in time, because a forced push can repeat a serial.
         order by abs(extract(epoch from again.created_at - deleted.created_at))
         limit 1
     ) as again;

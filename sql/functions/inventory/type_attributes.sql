@@ -24,12 +24,13 @@ from (
         union all
         select top.key, nested.*
         from kl_internal.nested_fields(top.value) as nested
-        -- The first condition spares most attributes a call, and the second the most common maps.
+        -- To save time, skip values without nested keys, and the most common maps.
         where top.value @? '$[*].*'
             and (jsonb_typeof(top.value) = 'array' or top.key not in ('tags', 'tags_all', 'labels'))
     ) as field
     group by object.type, field.key, field.below
-    -- Without an aggregate, the planner would test the path for each object.
+    -- count(*) > 0 is always true. Without an aggregate, the planner would move this condition to
+    -- WHERE, and test the path for each object instead of each group.
     having case when count(*) > 0 and field.below <> '[]'
         then kl_internal.is_attribute(object.type, jsonb_build_array(field.key) || field.below)
         else true
@@ -53,9 +54,9 @@ comment on column kl.type_attributes.json_type is
 comment on column kl.type_attributes.objects is
 'The number of objects that have the attribute, even if it is unset.';
 comment on column kl.type_attributes.objects_set is
-'The number of objects in which it is neither null nor empty.';
+'The number of objects in which the attribute is neither null nor empty.';
 comment on column kl.type_attributes.objects_masked is
-'The number of objects in which it is masked, as a whole or in part.';
+'The number of objects in which the attribute is masked, as a whole or in part.';
 comment on column kl.type_attributes.expression is
 'The SQL that reads it from a row of kl.inventory. A number is numeric, or null if it is masked. A
 field of a block that can repeat is an array of all its values: compare it with VALUE = any (...).';
@@ -63,9 +64,9 @@ comment on column kl.type_attributes.typed_view is
 'The typed view of the type, such as types.aws_instance. Null until kld views has created it.';
 comment on column kl.type_attributes.typed_column is
 'The attribute''s column in that view. Null if it has none, as in a block that can repeat.';
-comment on column kl.type_attributes.sql_type is 'The type of that column.';
+comment on column kl.type_attributes.sql_type is 'The SQL type of typed_column.';
 
--- Inlined.
+-- The JSON type of a value, whether it is non-empty, and whether any part is masked. Inlined.
 create or replace function kl_internal.value_summary(p_value jsonb)
 returns table (json_type text, is_set boolean, is_masked boolean)
 language sql immutable parallel safe
@@ -76,7 +77,7 @@ as $$
         strpos(p_value::text, '(sensitive value)') > 0;
 $$;
 
--- One row for each key at any depth of a value. All elements of a list count as the first.
+-- One row for each key at any depth of a value. Every list index in a path becomes 0.
 create or replace function kl_internal.nested_fields(p_value jsonb)
 returns table (steps jsonb, json_type text, is_set boolean, is_masked boolean)
 language plpgsql immutable parallel safe rows 5

@@ -1,12 +1,12 @@
 -- The rule: an object that first appears after a gap in its state's history was found, not added.
 -- Its first_seen_at is then only the latest time at which it can have been created.
 --
--- The version after such a gap has the flag follows_unknown. Later contents of its objects inherit
--- that as is_found, together with first_seen_at (predecessors.sql).
+-- The version after such a gap has the flag follows_unknown. Later rows of its objects inherit the
+-- flag as predecessors.is_found, together with first_seen_at (predecessors.sql).
 
 -- Whether this is the first version here of a state that had earlier ones elsewhere. Most buckets
 -- keep few old versions, and terraform init -migrate-state brings only the last. An encrypted
--- version is a gap of its own. Inlined.
+-- version is excluded, because it is reported as a separate kind of gap. Inlined.
 create or replace function kl_internal.begins_midway(p_version kl_internal.state_versions)
 returns boolean
 language sql immutable
@@ -14,13 +14,15 @@ as $$
     select p_version.version_no = 1 and p_version.source <> 'apply' and not p_version.encrypted
         and (
             p_version.serial > 1
-            -- Terraform restarts the serial in an empty backend, so only its lock tells.
+            -- Terraform restarts the serial in an empty backend, so only the operation in its lock
+            -- shows that the state came from elsewhere.
             or coalesce(p_version.operation, '') ^@ any ('{"migration ", state-push}')
         );
 $$;
 
--- Set the flag of a version. A migration may also overwrite a state that exists. Only an upgrade
--- can meet a version that follows a pruned one.
+-- Set follows_unknown if a version follows a gap in the history. A backend migration counts at any
+-- version, because it may overwrite an existing state. The previous version can be a pruned one
+-- only during an upgrade of Kilolock.
 create or replace function kl_internal.record_unknown_past(p_version kl_internal.state_versions)
 returns void
 language plpgsql volatile
@@ -39,9 +41,10 @@ begin
 end;
 $$;
 
--- Apply the rule to the links of releases 0.8 to 0.10. They cannot be recorded anew, because they
--- have the dates of pruned contents. So a link's first_seen_at finds the version: in its own state,
--- or else in the one that the object came from.
+-- During an upgrade, set follows_unknown and is_found in the data of releases 0.8 to 0.10. Their
+-- rows in predecessors cannot be rebuilt, because they preserve the dates of pruned objects. So
+-- is_found comes from the version that was created at the row's first_seen_at: in the same state,
+-- or else in the state that the object came from.
 create or replace function kl_internal.record_stored_unknown_ages()
 returns void
 language sql volatile
@@ -74,7 +77,9 @@ as $$
         and same.first_seen_at in (select gap.created_at from moments as gap where gap.is_found);
 $$;
 
--- Whether first_seen_at is an object's real age, from its link, if any, and its version. Inlined.
+-- Whether first_seen_at is when an object was really added. The object's row in predecessors
+-- decides if it has a time (p_inherited_at). If not, the version that wrote the object decides.
+-- Inlined.
 create or replace function kl_internal.is_age_known(
     p_inherited_at    timestamptz,
     p_is_found        boolean,

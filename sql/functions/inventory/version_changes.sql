@@ -1,9 +1,9 @@
 -- What a version did to the resource objects of its state: one row for each object that it wrote
 -- or removed.
 --
--- change compares addresses, like kl.diff_versions. action says what happened to a managed object,
--- from its predecessor (predecessors.sql). An event can take several rows. Only one of them has the
--- action, so that counts do not depend on how often Terraform saved:
+-- The column "change" compares addresses, like kl.diff_versions. The column "action" says what
+-- happened to a managed object, from its predecessor (predecessors.sql). An event can take several
+-- rows. Only one of them has the action, so that counts do not depend on how often Terraform saved:
 --
 --   version  address  change   action
 --   v2       a        removed            it has only moved
@@ -128,8 +128,8 @@ begin
 end;
 $$;
 
--- Other backends record no runs. Creating a database can take most of an hour, so imported versions
--- within that time count as one run.
+-- Whether one run wrote both versions. Other backends record no runs. Creating a database can take
+-- most of an hour, so imported versions within that time count as one run.
 create or replace function kl_internal.is_one_run(
     p_state_id uuid,
     p_first_no bigint,

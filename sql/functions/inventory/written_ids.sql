@@ -1,4 +1,5 @@
--- Look up a version, and the objects that it opened and closed.
+-- Look up the rows of kl_internal.objects that a version opened (wrote) and closed (replaced or
+-- removed), and the earlier version with which it is compared.
 
 -- The resource objects that a version opened.
 create or replace function kl_internal.opened_ids(p_version kl_internal.state_versions)
@@ -6,7 +7,7 @@ returns bigint[]
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off
-set enable_sort = off  -- so only the index by version gives the order, whatever statistics say
+set enable_sort = off  -- with ORDER BY, forces the index on version, whatever statistics say
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
 begin
@@ -29,7 +30,7 @@ returns bigint[]
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off
-set enable_sort = off  -- so only the index by version gives the order, whatever statistics say
+set enable_sort = off  -- with ORDER BY, forces the index on version, whatever statistics say
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
 begin
