@@ -9,8 +9,8 @@ create or replace view kl_internal.cached_resources as
 select s.name as state_name, c.*
 from kl_internal.clear_states as s
 join kl_internal.resource_cache as c on c.state_id = s.id
--- Not an anti-join, whose estimate would depend on the statistics of a queue. "is not null" keeps
--- the condition out of the estimate.
+-- Skip states with a backlog. An anti-join's row estimate would depend on the unreliable statistics
+-- of that queue table. "case ... end is not null" keeps the condition out of the estimate.
 where case when s.id not in (
     select b.state_id from kl_internal.cache_backlog as b
 ) then true end is not null;
@@ -26,7 +26,7 @@ where exists (select from kl_internal.cache_backlog as b)
     -- planner might then choose a slow nested loop.
     and nullif(s.id, s.id) is null;
 
--- The expected rows of kl_internal.resource_cache, in its column order.
+-- Compute the rows that kl_internal.resource_cache should have, in its column order.
 create or replace view kl_internal.computed_resources as
 select
     c.state_id, c.id, c.opened_no, c.address, c.module, c.mode, c.type, c.name,
@@ -86,7 +86,7 @@ begin
 end;
 $$;
 
--- Null for a string that may not fit into an index row. Inlined.
+-- Return the string, or null if it may be too long for an index row. Inlined.
 create or replace function kl_internal.indexable(p_text text)
 returns text
 language sql immutable parallel safe
@@ -94,7 +94,7 @@ as $$
     select case when pg_catalog.octet_length(p_text) <= 2500 then p_text end;
 $$;
 
--- The cached rows that differ from their objects, unless the backlog accounts for them.
+-- The cache rows that are wrong, missing or left over. Objects in the backlog are not checked.
 create or replace function kl_internal.damaged_cache(p_state kl_internal.states)
 returns table (version_no bigint, address text, deposed_key text, problem text)
 language sql stable

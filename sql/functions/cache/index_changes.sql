@@ -4,13 +4,14 @@
 -- 2. Views ignore the stored rows of the versions in that backlog, and compute them instead.
 -- 3. A filler removes the backlog first, and computes its rows in a later snapshot.
 
--- Work through a state's backlog until p_until. Returns 1, or 0 if that was not possible.
+-- Index the versions in a state's change_backlog until p_until. Returns 1, or 0 after an error or
+-- if a lock was not available.
 create or replace function kl_internal.index_changes(p_state_id uuid, p_until timestamptz)
 returns integer
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- a cached plan may date from when the table was small
-set enable_mergejoin = off  -- it would read all older versions for each object
+set enable_mergejoin = off  -- a merge join would read all older versions for each object
 set jit = off
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
@@ -21,7 +22,8 @@ begin
     if not pg_try_advisory_xact_lock(kl_internal.filler_key(p_state_id)) then
         return 0;
     end if;
-    lock table kl_internal.resource_schemas in share mode nowait;  -- as in fill_state
+    -- Block new provider schemas, whose invalidation would miss our uncommitted rows.
+    lock table kl_internal.resource_schemas in share mode nowait;
     with taken as (
         delete from kl_internal.change_backlog as backlog
         where backlog.state_id = p_state_id
@@ -65,7 +67,7 @@ exception
 end;
 $$;
 
--- Needs no lock.
+-- Mark the indexed changes of these versions as stale. The caller needs no lock.
 create or replace function kl_internal.invalidate_versions(
     p_state_id uuid,
     p_versions int8multirange
@@ -81,7 +83,8 @@ begin
 end;
 $$;
 
--- Delete the rows of the versions up to p_last_no, or of all versions if that is null.
+-- Delete the rows of change_index and location_counts up to version p_last_no, or of all versions
+-- if that is null, and queue them for rebuilding.
 create or replace function kl_internal.drop_changes(p_state_id uuid, p_last_no bigint)
 returns void
 language plpgsql volatile
@@ -116,7 +119,7 @@ where case
     then true
 end is not null;  -- keeps the conditions out of the row estimate
 
--- The rows that indexed_changes lacks.
+-- The changes of the versions in change_backlog, which indexed_changes omits, computed on demand.
 create or replace view kl_internal.unindexed_changes as
 select
     version.state_id, version.version_no, version.created_at, computed.old_id, computed.new_id,
@@ -128,11 +131,11 @@ cross join lateral (
     select computed.*
     from kl_internal.computed_changes as computed
     where computed.state_id = version.state_id and computed.version_no = version.version_no
-    offset 0  -- only for these versions
+    offset 0  -- keeps the planner from computing the changes of all versions
 ) as computed;
 
--- The backlog that the caller may read. As a function, it keeps the statistics of a queue out of
--- the plans.
+-- The versions in change_backlog that the caller may read. This is a function so that the planner
+-- uses a fixed row estimate, and not the unreliable statistics of a queue table.
 create or replace function kl_internal.unindexed_versions()
 returns table (state_id uuid, state_name text, version_no bigint, created_at timestamptz)
 language plpgsql stable rows 5
@@ -160,7 +163,7 @@ select backlog.state_id, range_agg(backlog.versions) as versions
 from kl_internal.change_backlog as backlog
 group by backlog.state_id;
 
--- The expected rows of change_index, in its column order.
+-- Compute the rows that change_index should have, in its column order.
 create or replace view kl_internal.computed_changes as
 select
     version.state_id, version.version_no, version.created_at, changed.old_id, changed.new_id,

@@ -1,5 +1,6 @@
--- Replace the placeholders of a state in identifier_cache until p_until, and return the number of
--- batches. Writes leave this to kl.fill_cache; until then, queries search those objects themselves.
+-- Index the identifiers of a state's objects until p_until, and return the number of batches. A
+-- write stores only a placeholder in identifier_cache: a row with a null identifier. Until
+-- kl.fill_cache replaces it, queries search the object's attributes directly.
 create or replace function kl_internal.index_identifiers(p_state_id uuid, p_until timestamptz)
 returns integer
 language plpgsql volatile

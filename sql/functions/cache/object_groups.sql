@@ -1,11 +1,12 @@
--- A warning must cost far less than its query, so it cannot read the same objects again. But most
--- objects of a type have the same attribute names, and the same masks: the same outline. The cache
--- has a digest of it in the index on type. So that index alone counts the objects of each outline,
--- and one example answers for all of them.
+-- Computing a query's warnings must cost far less than the query, so it cannot read every object
+-- again. It reads one example of each "outline" instead: the attribute names and the positions of
+-- masked values, which most objects of a type share. The cache's index on type includes a digest of
+-- the outline, so that index alone can count the objects of each outline.
 
--- The current objects of some states, in groups. p_types: null for all. Objects in other databases
--- form a group each, and have no hidden_cause. Without p_counts, a group may have only its example,
--- which saves reading the whole index.
+-- The current objects of some states, grouped by type and outline, with one example for each group.
+-- p_types: null for all. Each object in another database is its own group, and has no hidden_cause.
+-- If p_counts is false, a group's count and states may cover only its example, which saves reading
+-- the whole index.
 create or replace function kl_internal.object_groups(
     p_types     text[],
     p_state_ids uuid[],
@@ -14,8 +15,8 @@ create or replace function kl_internal.object_groups(
 returns setof kl_internal.object_group
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_custom_plan  -- to use the index on type; also applies kl.local
-set enable_nestloop = on  -- the query before it may have run without
+set plan_cache_mode = force_custom_plan  -- to use the index on type, and the current kl.local
+set enable_nestloop = on  -- it may have been turned off for the user's query
 set jit = off
 as $$
 declare
@@ -86,7 +87,8 @@ as $$
         select object.type, object.outline, object.state_id, count(*) as objects
         from kl_internal.resource_cache as object
         where (p_types is null or object.type = any (p_types))
-            -- Few states are found faster by their IDs. The next condition is the real one.
+            -- An optimization: look up at most three states by index. The outer WHERE filters by
+            -- state in every case.
             and (cardinality(p_state_ids) > 3 or object.state_id = any (p_state_ids))
         group by object.type, object.outline, object.state_id
         offset 0  -- tests the state once for each group, and not for each object
@@ -95,7 +97,8 @@ as $$
     group by counted.type, counted.outline;
 $$;
 
--- The same with one object of each, by skipping from one outline in the index to the next. Inlined.
+-- Like counted_outlines, but finds only one object of each outline, and reports the count 1. It
+-- skips from one outline in the index to the next. Inlined.
 create or replace function kl_internal.present_outlines(p_types text[], p_state_ids uuid[])
 returns table (type text, outline uuid, objects bigint, state_ids uuid[])
 language sql stable
@@ -141,7 +144,7 @@ create or replace function kl_internal.states_in_focus(
 returns uuid[]
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_custom_plan  -- also applies kl.local
+set plan_cache_mode = force_custom_plan  -- a cached plan would keep an old value of kl.local
 as $$
 declare
     v_environment text;
@@ -192,7 +195,8 @@ begin
         into v_names
         from jsonb_object_keys(p_attributes) as name;
     end if;
-    -- The masks in attributes with hidden strings cause no warning of their own.
+    -- Add the positions of masked values, except in attributes whose strings are hidden because of
+    -- p_hidden_cause. Those masks cause no separate warning.
     if v_names is not null and (p_hidden_cause is null or p_hidden_attributes is not null)
         and strpos(p_attributes::text, v_mask) > 0
     then
