@@ -7,8 +7,9 @@
 --    stands for. A file may be a copy of any bucket whose name is in its path, so it has several.
 --    A state in GitLab has two: with the path of its project, and with the ID.
 --
--- A configuration names a state if its location is one of the state's. Masking uses every such
--- state. A lookup prefers the bucket itself to a copy.
+-- A configuration matches a state if its location is one of the state's locations. Masking uses
+-- every matching state. A lookup prefers a state that was imported from the bucket to one that was
+-- imported from a local copy.
 --
 -- Terraform 1.5 stores the S3 key a//b or a/./b as a/b, and other clients may take it literally. So
 -- both halves clean the key.
@@ -38,7 +39,8 @@ begin
     where candidate.workspace not in ('', '.', '..')
         and kl_internal.backend_location(p_backend, p_config, candidate.workspace, null)
             = any (kl_internal.origin_locations(imported.origin))
-        -- Only the same spelling leads to an object whose own key is not clean.
+        -- If the imported S3 key contains //, /./ or /../, the configured key must match it
+        -- exactly.
         and (
             imported.origin !~ '^s3://.*/\.{0,2}/'
             or imported.origin = format('s3://%s/%s', p_config ->> 'bucket', p_config ->> 'key')
@@ -147,8 +149,8 @@ begin
 end;
 $$;
 
--- The workspace of HCP Terraform that a configuration names. In lower case, so that a reader with
--- another spelling is masked, too.
+-- The location of the HCP Terraform workspace that a configuration names. It is in lower case, so
+-- that a terraform_remote_state with other capitalization still matches, and is masked.
 create or replace function kl_internal.workspace_location(p_config jsonb, p_workspace text)
 returns text
 language plpgsql immutable parallel safe
@@ -173,7 +175,7 @@ begin
 end;
 $$;
 
--- The state at the address of an http backend, or null if that is not an address of GitLab.
+-- The gitlab:// location for the address of an http backend, or null if it is not a GitLab address.
 create or replace function kl_internal.gitlab_location(p_address text)
 returns text
 language sql immutable strict parallel safe
@@ -226,11 +228,11 @@ begin
 end;
 $$;
 
--- The location that a terraform_remote_state reads. Its root module is assumed to contain the
--- reader's own file, p_origin.
+-- The location that a terraform_remote_state data source reads. p_origin is the origin of the state
+-- that contains it. To resolve a relative path, that file is assumed to be in the root module.
 create or replace function kl_internal.read_location(p_document jsonb, p_origin text)
 returns text
-language sql immutable parallel safe security definer  -- views call it for their readers
+language sql immutable parallel safe security definer  -- analysts call it through views
 set search_path = pg_catalog, pg_temp
 as $$
     select kl_internal.backend_location(
@@ -244,7 +246,8 @@ as $$
     );
 $$;
 
--- Index the locations of a state, so that each write finds its readers and its upstreams quickly.
+-- Store the locations of an imported state, so that each write can quickly match states with the
+-- terraform_remote_state data sources that read them.
 create or replace function kl_internal.record_locations(p_state_id uuid, p_origin text)
 returns void
 language sql volatile
@@ -253,11 +256,12 @@ as $$
     insert into kl_internal.state_locations (state_id, location)
     select p_state_id, known.location
     from unnest(kl_internal.origin_locations(p_origin)) as known (location)
-    where octet_length(known.location) <= 2500  -- as in record_upstreams
+    where octet_length(known.location) <= 2500  -- a longer value may not fit into an index row
     on conflict do nothing;
 $$;
 
--- Apply the rule to the states of a release that linked fewer kinds of readers.
+-- During an upgrade, link the stored terraform_remote_state data sources to the imported states
+-- that they read. Earlier releases linked fewer kinds of them.
 create or replace function kl_internal.link_stored_imports()
 returns void
 language plpgsql volatile
@@ -265,7 +269,8 @@ set search_path = pg_catalog, pg_temp
 as $$
 begin
     perform kl_internal.record_locations(state.id, state.origin) from kl_internal.states as state;
-    -- A known reader of S3 may now match a copy.
+    -- A recorded read of an S3 location may now match a state that was imported from a local copy,
+    -- so mark the secrets of the reading state again.
     perform kl_internal.mark_secrets(reader.reader_id)
     from kl_internal.readers as reader
     join kl_internal.states as upstream on upstream.id = reader.upstream_id

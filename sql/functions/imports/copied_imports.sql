@@ -54,8 +54,9 @@ listed in both directions; is_older tells which was written first. A state that 
 Kilolock is never a copy. The refreshes of a mirrored state do not count.
 Raises: KL101, KL102.';
 
--- When each import was last written, by its ID: in its source if it is mirrored. This is a lookup
--- instead of a join, which could scan one of the views again for each row.
+-- A JSON map from the ID of each imported state to the time of its last write, in epoch seconds.
+-- For a mirrored state, that is the last write in its source. Callers use a map because a join
+-- could scan one of the views again for each row.
 create or replace function kl_internal.dates_of_imports()
 returns jsonb
 language sql stable

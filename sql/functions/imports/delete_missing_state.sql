@@ -34,8 +34,9 @@ Returns null, or the reason why the state stays. Without p_apply, nothing change
 kept, as with kl.delete_state. A refresh counts as neither a write nor a use.
 Locks: state row. Raises: KL001, KL101, KL102, KL201, KL206, KL303.';
 
--- A root module that has switched may not write for months. Without its state, its next apply would
--- create everything again. So the switch counts, as do a plan, a slice and a switched reader.
+-- Whether a root module uses this state in Kilolock. It may not write for months, yet if the state
+-- were deleted, its next apply would create everything again. So each of these counts as use: kl
+-- migrate switch, a plan, a slice, and a terraform_remote_state with the state's Kilolock URL.
 create or replace function kl_internal.is_used_as_backend(p_state kl_internal.states)
 returns boolean
 language sql stable

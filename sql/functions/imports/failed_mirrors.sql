@@ -1,5 +1,6 @@
--- Like that of a refresh (failed_refreshes.sql), the failure of a mirror is announced when it
--- begins. The mirror's states remember that. So one without states announces every failure.
+-- A webhook is told only of the first in a series of a mirror's failures, as for refreshes
+-- (failed_refreshes.sql). The announcement is recorded with the mirror's states, so a mirror that
+-- has no states announces every failure.
 
 create or replace function kl.is_mirror_failure_announced(p_mirror text)
 returns boolean

@@ -1,8 +1,8 @@
 -- Give the current version, which an import has just written, the date of its source.
 --
 -- Pruning and lookups by time need dates that never decrease. But a mirror's refresh may have run
--- after the source was written, and before this import. Such a version was outdated at once,
--- so it moves back to the imported date, and keeps its real time in refreshed_at.
+-- after the source was written, and before this import. The refresh's version was outdated from the
+-- start, so it is backdated to the imported date, and keeps its real time in refreshed_at.
 create or replace function kl_internal.date_import(p_state_id uuid, p_written_at timestamptz)
 returns void
 language plpgsql volatile
@@ -14,7 +14,8 @@ declare
     v_date    timestamptz := least(p_written_at, v_import.created_at);
     v_skipped constant int8range := int8range(v_from_no, v_import.version_no, '()');
 begin
-    -- A file that is no newer than the last import has been restored, so its date tells nothing.
+    -- A file that is no newer than the last import was restored from an old copy, so its date is
+    -- meaningless. Use the date of the previous version.
     if exists (
         select
         from kl_internal.version_of(p_state_id, v_from_no) as earlier

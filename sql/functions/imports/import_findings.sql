@@ -1,6 +1,6 @@
--- A finding is something that an import has to say about one file of its source. It is stored so
--- that a mirror prints it only once, that queries know what they lack, and that the switch, which
--- contacts no bucket, knows of locks.
+-- An import finding is a note about one file of the import's source, such as "not imported". It is
+-- stored so that a mirror prints it only once, queries can warn of missing data, and kl migrate
+-- switch knows of locks without contacting the bucket.
 
 create or replace function kl.import_findings()
 returns table (state text, origin text, cause text, detail text, source text, revision text)
@@ -37,8 +37,8 @@ comment on view kl.source_findings is
 'One row for each thing that the last import has reported about a file, such as a lock or a backup.
 
 state_name: the name that the file has or would get. origin: the location of the file. source: the
-location and -prefix of the import. revision: that of a file which is no valid state. The findings
-that make queries partial are also in kl.incomplete_states.';
+location and -prefix of the import. revision: the file''s revision, if it is not a valid state. The
+findings that make queries partial are also in kl.incomplete_states.';
 
 create or replace function kl.record_finding(
     p_state    text,
@@ -80,8 +80,8 @@ comment on function kl.record_finding(text, text, text, text, text, text) is
 
 Locks: state row. Raises: KL001, KL101, KL102, KL206.';
 
--- A cause without a remedy hides nothing from queries. ends_with_move: it no longer matters once
--- the state is in use in Kilolock.
+-- The causes of import findings. remedy is null if the cause does not make query results
+-- incomplete. ends_with_move: the finding no longer matters once the state is in use in Kilolock.
 create or replace view kl_internal.finding_causes as
 select known.*
 from (

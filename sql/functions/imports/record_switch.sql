@@ -1,10 +1,10 @@
 -- An imported state is mirrored while Terraform still uses its source. Two things end that:
 --
--- 1. The switch only edits local files, which may never be merged. It counts unless kl mirror has
---    compared the state since.
--- 2. A plan or a write in Kilolock shows that Terraform uses it. No import undoes that.
+-- 1. kl migrate switch. It only edits local files, which may never be merged, so the state counts
+--    as mirrored again if kl mirror compares it afterwards.
+-- 2. A plan or a write in Kilolock, which shows that Terraform uses it. No import undoes that.
 --
--- A refresh is neither.
+-- A refresh does not end the mirroring.
 
 create or replace function kl.record_switch(p_state text)
 returns void
@@ -26,7 +26,7 @@ Raises: KL001, KL101, KL102, KL201, KL206.';
 
 create or replace function kl_internal.is_mirrored(p_state_id uuid)
 returns boolean
-language plpgsql stable security definer  -- views call it for their readers
+language plpgsql stable security definer  -- analysts call it through views
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
@@ -52,8 +52,8 @@ begin
 end;
 $$;
 
--- Whether a root module has run against a state: Terraform takes a lock, and kl records an
--- inventory.
+-- Whether a root module has run against a state. Terraform leaves a lock event, and kl leaves a row
+-- in kl_internal.inventories. The lock of an import does not count.
 create or replace function kl_internal.was_planned(p_state_id uuid)
 returns boolean
 language plpgsql stable
@@ -76,7 +76,7 @@ $$;
 -- Whether the mirror of a state is expected to compare it again.
 create or replace function kl_internal.awaits_mirror(p_state_id uuid)
 returns boolean
-language plpgsql stable security definer  -- views call it for their readers
+language plpgsql stable security definer  -- analysts call it through views
 set search_path = pg_catalog, pg_temp
 as $$
 begin

@@ -28,7 +28,8 @@ comment on function kl.require_importable(text) is
 kl.migration_status shows the other reasons for which kl.migrate_version refuses a version.
 Raises: KL001, KL101, KL102, KL206, KL303.';
 
--- Terraform shows only the ID of a lock that it cannot get, so the ID is a message.
+-- The ID of the lock that an import holds. Terraform shows only the ID of a lock that it cannot
+-- get, so the ID is a message.
 create or replace function kl_internal.import_lock_id()
 returns text
 language sql immutable

@@ -1,4 +1,5 @@
--- The rule: a deleted object of a mirror can exist again without any import.
+-- The rule: if a refresh has removed a deleted object from a mirrored state, a later refresh can
+-- restore the object without a new import.
 --
 -- An apply that creates it again may leave the source's file as it was, because that file never
 -- lost the object. So only a refresh can notice the repair:
@@ -35,8 +36,9 @@ begin
 end;
 $$;
 
--- Step 2: stage the removed objects p_found, unless the provider has returned other values for
--- them. Returns their IDs, without those that another refresh has already restored.
+-- Step 2: stage the removed objects that exist again (p_found). Each gets its imported values,
+-- unless the provider's values are already staged. Returns their IDs, except for objects that
+-- another refresh has already restored.
 create or replace function kl_internal.stage_restored(p_state_id uuid, p_found bigint[])
 returns bigint[]
 language sql volatile

@@ -9,13 +9,14 @@ comment on view kl.state_sources is
 origin is the URL or the path of the source. is_missing means that the source no longer had the
 state at compared_at. has_advanced means that the state has changed in Kilolock since its import.
 verified_revision is the revision of the source that the current version is known to equal, and
-imported_revision the one that the last import has verified, whatever was written since.
+imported_revision is the revision that the last import verified, regardless of later writes.
 is_mirrored: the state was not planned or written in Kilolock, except by refreshes, and not switched
 since kl mirror last ran. mirror: the location and -prefix of kl mirror, if that made the last
-comparison. has_stopped: that was over 25 hours ago, and the state is still mirrored and not
-excluded. written_at: the date of the last imported revision in the source.';
+comparison. has_stopped: the mirror''s last comparison was over 25 hours ago, and the state is still
+mirrored and not excluded. written_at: the date of the last imported revision in the source.';
 
--- Only the states of this database, so that its health does not depend on the others.
+-- The rows of kl.state_sources for this database only, so that its health checks do not depend on
+-- other databases.
 create or replace view kl_internal.state_sources as
 select
     s.id as state_id, s.name as state_name, s.origin,

@@ -36,9 +36,10 @@ where resource.reads_location is not null
         ) then true
     end is not null;
 
--- The names of the visible imports, by their source in the form of resource_cache.reads_location.
--- A query builds this map once, and only if it meets a reader. A join would take quadratic time
--- whenever the planner expects few readers, as it does after a first import.
+-- A JSON map from the digest of a location (as in resource_cache.reads_location) to the names of
+-- the visible states that were imported from there. A query builds it once, and only if it meets a
+-- terraform_remote_state. A join would take quadratic time whenever the planner expects few of
+-- those data sources, as it does after a first import.
 create or replace function kl_internal.imports_by_location()
 returns jsonb
 language plpgsql stable security definer
@@ -59,7 +60,7 @@ begin
             left join kl_internal.environments as environment
                 on environment.id = state.environment_id
             left join kl_internal.workspaces as workspace on workspace.id = environment.workspace_id
-            -- A file has many locations, and few of them are read.
+            -- Keep only locations that a state reads. An imported file has many others.
             where exists (
                 select from kl_internal.upstreams as upstream where upstream.name = known.location
             )
@@ -69,7 +70,8 @@ begin
 end;
 $$;
 
--- The names in one entry of that map. For the built-in function, the planner would expect 100.
+-- The state names in one entry of imports_by_location(). This wrapper declares "rows 1", because
+-- the planner would expect 100 rows from jsonb_array_elements_text.
 create or replace function kl_internal.import_names(p_entry jsonb)
 returns setof text
 language sql immutable rows 1
@@ -110,8 +112,9 @@ begin
 end;
 $$;
 
--- Warn if an unlinked data source may read one of these states at its old location. A file may be a
--- copy from any backend. An object is ruled out by another backend, or by another location.
+-- Warn if an unlinked data source may read one of these states at its old location. A state that
+-- came from a local file may be a copy from any backend, so every unlinked data source counts. For
+-- other states, a data source is ruled out if it names another backend or location.
 create or replace function kl_internal.warn_of_unlinked_readers(p_state_ids uuid[])
 returns void
 language plpgsql stable
@@ -121,7 +124,7 @@ declare
     v_mask    constant text := '(sensitive value)';
     v_origins text[];
     v_is_file boolean;
-    v_kinds   text[];  -- of backends
+    v_kinds   text[];  -- the backend types of the origins
     v_readers text[];
 begin
     select
