@@ -24,7 +24,7 @@ begin
         p_folder, p_slice, p_dry_run
     )
     returning id into run_id;
-    perform kl_internal.index_claims(v_state.id);  -- now, while it holds no lock
+    perform kl_internal.index_claims(v_state.id);  -- before the commit, which locks the state
     version_no := v_version.version_no;
     serial := v_version.serial;
 end;
@@ -36,7 +36,8 @@ comment on function kl.begin_refresh(text, text, text, boolean) is
 p_folder: the directory in which the providers run, for the history. p_slice: refresh only this
 slice. Read the objects with kl.required_providers and kl.refresh_page. End with kl.commit_refresh
 or kl.finish_refresh. Until then, call kl.renew_refresh every few seconds: after 15 seconds without
-it, the refresh counts as failed. p_dry_run: its result will not change the state''s coverage.
+it, the refresh counts as failed. p_dry_run: the result will not change the state''s coverage in
+kl.last_refreshes.
 Raises: KL001, KL002 (encrypted by the client), KL003, KL101, KL102, KL201, KL205, KL206, KL309.';
 
 create or replace function kl.renew_refresh(p_state text, p_run_id uuid)

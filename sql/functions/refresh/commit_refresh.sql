@@ -13,8 +13,9 @@
 --     d       another size           superseded: the apply's object stays
 --
 -- A refresh that finds no change also writes a version, but keeps the serial. A failed refresh
--- writes none, but keeps the findings of the objects that it has read (drift/about_drift.sql).
--- A dry run does the same, reads the changes, and rolls everything back.
+-- writes none, but keeps the findings of the objects that it has read (drift/about_drift.sql). A
+-- dry run also writes no version: it records the findings, reads the changes, and rolls the
+-- findings back.
 
 create or replace function kl.commit_refresh(
     p_state            text,
@@ -57,7 +58,8 @@ begin
         v_run, v_paths, p_gone, p_doubtful, v_unread, p_accept_deletions
     );
     if not p_dry_run then
-        -- An apply that is under way may be the cause of what a failed refresh has read, too.
+        -- Check even if the refresh has failed: it still records drift, and a running apply may
+        -- have caused the differences.
         perform kl_internal.refuse_reserved(v_state.id, v_found.closed);
     end if;
 
@@ -110,18 +112,18 @@ failed. If one failed, or with p_dry_run, no version is written and version_no i
 columns are the same. p_unread: the objects that failed or were not reached; a failed refresh keeps
 the drift of the others. p_providers: the version of each provider that ran, for the history.
 
-These come from the root module, and null keeps what is recorded. p_ignore_changes:
-{"aws_instance.web": ["tags"]}. p_blocks: the arguments that each resource block sets, in the same
-form. p_plan, for a client that does not call kl.sort_findings afterwards: {"objects": {ADDRESS:
-ATTRIBUTES}, "problems": {ADDRESS: TEXT}} for the rows of kl.drift_to_plan; ATTRIBUTES is null if
-the configuration has no such instance.
+p_ignore_changes and p_blocks come from the root module, and null keeps what is recorded.
+p_ignore_changes: {"aws_instance.web": ["tags"]}. p_blocks: the arguments that each resource block
+sets, in the same form. p_plan, for a client that does not call kl.sort_findings afterwards:
+{"objects": {ADDRESS: ATTRIBUTES}, "problems": {ADDRESS: TEXT}} for the rows of kl.drift_to_plan;
+ATTRIBUTES is null if the configuration has no such instance.
 
 With the wrong region or account, a provider reports everything as gone. So an object leaves the
 state only if the same refresh found another one of its type under the same provider address and in
-the same slice, or with p_accept_deletions. The providers time and tls have no account, and need no
-such witness. All other gone objects stay, and are listed as deleted. p_doubtful: gone objects that
-no other object can confirm; open drift of kind "changed" stays as it is. p_skipped: objects for
-which the refresh got no result.
+the same slice, or with p_accept_deletions. The providers time and tls have no account, so their
+objects need no such confirmation. All other gone objects stay, and are listed as deleted.
+p_doubtful: gone objects that no other object can confirm; open drift of kind "changed" stays as it
+is. p_skipped: objects for which the refresh got no result.
 
 changes: address, deposed and kind of each changed object; kind "settled" is drift that ended;
 is_kept: the object is gone, but stays in the state. superseded: how many objects another client has
@@ -129,7 +131,8 @@ written since; they are left unchanged.
 Locks: state row. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL204, KL205, KL206, KL301,
 KL303, KL306.';
 
--- The parameters are those of kl.commit_refresh. p_paths: those of the run's slice.
+-- Decide which objects a refresh restores, replaces or removes. p_paths: the paths of the run's
+-- slice. p_unread includes the skipped objects. The other parameters are as in kl.commit_refresh.
 create or replace function kl_internal.choose_refreshed(
     p_run              kl_internal.refresh_runs,
     p_paths            kl_internal.paths,
@@ -216,7 +219,8 @@ begin
 end;
 $$;
 
--- p_version_no: null if the refresh has written none. p_has_blocks: null in a dry run.
+-- Record the result of a refresh in refresh_runs. p_version_no: null if it wrote no version.
+-- p_has_blocks: whether the client sent the configuration's resource blocks; null in a dry run.
 create or replace function kl_internal.end_refresh(
     p_run        kl_internal.refresh_runs,
     p_paths      kl_internal.paths,
@@ -246,8 +250,8 @@ as $$
     where run.state_id = p_run.state_id and run.id = p_run.id;
 $$;
 
--- For a client that does not say which objects failed: all that it reports neither as changed nor
--- as gone.
+-- The objects that the client reports neither as changed nor as gone. They all count as unread if
+-- the client does not say which objects failed.
 create or replace function kl_internal.unreported_objects(
     p_state_id uuid,
     p_from_no  bigint,

@@ -1,6 +1,7 @@
--- A failure is announced when it begins, and not in every run. It lasts until a refresh of the same
--- state or slice succeeds. A client asks whether it is announced, posts to its webhook, and only
--- then records the announcement. So neither a run without a webhook nor a failed post uses it up.
+-- A webhook is told only of the first in a series of failed refreshes. The series ends when a
+-- refresh of the same state or slice succeeds. A client checks whether the failure was announced,
+-- posts to its webhook, and only then records the announcement. So after a run without a webhook,
+-- or a failed post, the next run still announces the failure.
 
 create or replace function kl.is_failure_announced(p_state text, p_slice text default '')
 returns boolean

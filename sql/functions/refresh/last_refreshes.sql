@@ -52,7 +52,8 @@ as $$
         limit 1
     ) as last_run on true
     where (p_state is null or state.state_id = (select kl.state_id(p_state)))
-        and (p_state is null or (select kl.state_id(p_state)) is not null)  -- raises without rows
+        -- This raises the error for an unknown state even if kl.states has no rows.
+        and (p_state is null or (select kl.state_id(p_state)) is not null)
     order by state.short_name collate "C";
 $$;
 
@@ -61,8 +62,8 @@ comment on function kl.last_refreshes(text) is
 
 name: as in kl list. refreshed_at: the last successful refresh of the whole state, or null if there
 was none or its client encrypts it. slices: those that had a refresh of their own. coverage:
-"covered" if the last refresh of the whole state succeeded or the state is empty. Otherwise its
-drift is unknown: "failed" (also cancelled or killed), "superseded", "never refreshed",
-"encrypted" or "outdated" (a later write could not update the drift). attempted_at: when that
-refresh ended. Dry runs do not count.
+"covered" if the last refresh of the whole state succeeded or the state is empty. Every other value
+means that the drift is unknown: "failed" (also cancelled or killed), "superseded", "never
+refreshed", "encrypted" or "outdated" (a later write could not update the drift). attempted_at: when
+the last refresh of the whole state ended, successful or not. Dry runs do not count.
 Raises: KL001, KL101, KL102, KL201, KL206.';

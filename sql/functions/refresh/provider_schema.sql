@@ -23,7 +23,8 @@ begin
     )
     from kl_internal.provider_schemas as p
     where p.source = p_source and p.hash = p_hash
-        -- An earlier release did not cache this capability, so a refresh fetches the schema again.
+        -- Earlier releases did not cache get_provider_schema_optional. Ignore their rows, so that a
+        -- refresh fetches the schema again.
         and (p_state is null or p.provider ? 'get_provider_schema_optional');
     if not found then
         return query
@@ -76,7 +77,8 @@ begin
         insert into kl_internal.state_schemas (state_id, type, source, hash, version, schema, marks)
         select
             v_state_id, r.key, p_source, p_hash, p_version, r.value,
-            -- Outputs also have the type '', and must get no marks from it.
+            -- The type '' holds the provider's own schema. It gets no sensitive marks, because
+            -- outputs also have the type '', and the marks would apply to them.
             case r.key when '' then '[]' else kl_internal.schema_marks(r.value -> 'block') end
         from jsonb_each(p_resources || jsonb_build_object('', p_provider)) as r
         on conflict (state_id, type, source, hash) do nothing;

@@ -1,6 +1,7 @@
--- The rule: a refresh's checkout may be ahead of the state, so its record only informs queries. The
--- views prefer the record of an apply or an empty plan. Nothing else reads these tables: they end
--- no read, narrow no mask, and drop no state from a blast radius.
+-- The rule: the configuration that a refresh sees (its checkout) may not be applied yet, so it is
+-- recorded only for queries. The views prefer what an apply or an empty plan has recorded. Nothing
+-- else reads checkouts and checkout_reads, so a checkout never ends a recorded remote state read,
+-- unmasks a value, or removes a state from a blast radius.
 create or replace function kl.record_checkout(
     p_state     text,
     p_modules   jsonb,
@@ -32,7 +33,8 @@ begin
     set modules = excluded.modules, providers = excluded.providers,
         recorded_at = excluded.recorded_at;
 
-    -- Outputs add up, because what is deployed may still read one that the checkout has dropped.
+    -- Add the output names to those already recorded, because the deployed configuration may still
+    -- read an output that the checkout no longer reads.
     insert into kl_internal.checkout_reads as earlier (state_id, config_address, outputs)
     select v_state_id, block.key, case
         when block.value <> 'null' then array(select jsonb_array_elements_text(block.value))

@@ -1,6 +1,7 @@
 -- Terraform still writes a mirrored state to its source. If it has done so since the import that a
 -- refresh has read, or is about to, the refresh would report a colleague's apply as drift. Only the
--- client can reach the source, so it compares the source with this before it commits.
+-- client can reach the source, so it compares the source with the result of kl.refresh_source
+-- before it commits.
 
 create or replace function kl.refresh_source(p_state text, p_run_id uuid)
 returns table (origin text, revision text, lock_tables text[], has_endpoint boolean)

@@ -1,6 +1,7 @@
 -- The rule: a deletion needs a witness. With the wrong account or region, a provider reports every
--- object as gone. So a gone object leaves the state only if the same refresh has found another one
--- of its type, under the same provider address and in the same permanent slice.
+-- object as gone. So a gone object leaves the state only if the same refresh has found a "witness":
+-- an existing object of the same type, under the same provider address and in the same permanent
+-- slice.
 --
 -- Example: one of two queues is gone, and so is the only bucket. The queue leaves the state. The
 -- bucket stays. Both are listed as drift of the kind "deleted".
