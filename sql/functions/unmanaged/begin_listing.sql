@@ -1,8 +1,10 @@
--- A command lists each account and region once, however many root modules it refreshes, and in
--- however many processes. So it has an ID, and whichever provider comes first claims the lists.
+-- A "list" is a provider's enumeration of one resource type in one account and region. A command
+-- runs each list once, however many root modules and processes it has. Its processes share a run
+-- ID, and the first provider configuration that reaches an account claims the lists under that ID.
 --
--- That may be an alias with a narrow role, such as one for a DNS zone. So while most lists of an
--- account have failed, the next provider that reaches it takes over those that have.
+-- The first configuration may have few permissions, such as an alias for one DNS zone. So if more
+-- than half of an account's lists have failed, the next configuration that reaches the account
+-- retries the failed and incomplete ones.
 
 create or replace function kl.needs_listing(p_state text, p_provider text, p_run_id uuid)
 returns boolean
@@ -105,15 +107,17 @@ comment on function kl.begin_listing(text, text, uuid, text, text, text[], text[
 'Claim the lists that a provider should run to find unmanaged objects.
 
 p_state, p_provider: a state, and the address of the provider configuration in it. p_run_id: the
-client''s ID of the whole command; it gets a list again only if most have failed. p_account,
-p_region: the provider''s. p_types: those that it can list. p_regions: others than those with
-managed objects. p_is_confirmed: a refresh has just found all objects of the state, so those that
-name no place are in the provider''s. Returns the region or "global", the type, the field of its
-identity, the start of its ARNs, and the arguments of each list. End with kl.record_listing. Needs
-state:write and state:view for the whole environment.
+client''s ID of the whole command; a command gets a list twice only if most lists of the account
+have failed. p_account, p_region: where the provider is configured to work. p_types: the types that
+it can list. p_regions: regions to list in addition to those with managed objects. p_is_confirmed: a
+refresh has just found all objects of the state, so those that name no account or region are in
+p_account and p_region. Returns the region or "global", the type, the field of its identity, the
+start of its ARNs, and the arguments of each list. End with kl.record_listing. Needs state:write and
+state:view for the whole environment.
 Raises: KL001, KL101, KL102, KL201, KL206, KL309.';
 
--- The state through which a client lists. Raises: KL102 unless it may do so for the environment.
+-- Find the state whose provider runs the lists. Raises: KL102 unless the caller has state:write and
+-- state:view for its whole environment.
 create or replace function kl_internal.find_listing_state(p_state text)
 returns kl_internal.states
 language plpgsql volatile
@@ -178,9 +182,10 @@ begin
 end;
 $$;
 
--- Nothing lists a retired account again, or a mistyped region. So a place without managed objects
--- is forgotten once its lists are outdated, or by its account's next run if they have only failed.
--- That run also forgets the lists of skipped types.
+-- Delete the lists that no run will renew, such as those of a retired account or a mistyped region.
+-- A list in an account and region without managed objects is deleted once it is outdated, or by the
+-- account's next run if it has only ever failed. That run also deletes the lists of the types that
+-- ignore rules skip.
 create or replace function kl_internal.forget_listings(
     p_environment_id uuid,
     p_account        text,

@@ -44,12 +44,12 @@ end;
 $$;
 
 comment on function kl.ignore_unmanaged(text, text, text, text, text) is
-'Add a rule that sets unmanaged objects aside, now and later.
+'Add a rule that ignores matching unmanaged objects, including those that are found later.
 
 In each pattern, * stands for any characters. p_name: matches the name or the ID. p_tag: KEY or
-KEY=VALUE. A rule with only a type also skips its list. p_environment: WORKSPACE/ENVIRONMENT, or
-empty for the default environment. Needs state:write for all of it. Returns how many more objects
-are ignored, or null if the caller may not view them.
+KEY=VALUE. A rule with only a type also stops that type from being listed. p_environment:
+WORKSPACE/ENVIRONMENT, or empty for the default environment. Needs state:write for the whole
+environment. Returns how many more objects are ignored, or null if the caller may not view them.
 Raises: KL001, KL101, KL102, KL206.';
 
 create or replace function kl.remove_unmanaged_rule(
@@ -106,7 +106,7 @@ cross join lateral (
     select rule.*
     from kl_internal.unmanaged_rules as rule
     where rule.environment_id = environment.id
-    offset 0  -- as in kl.listings
+    offset 0  -- blocks filter pushdown, or EXPLAIN would count other environments' rows
 ) as rule;
 
 comment on view kl.unmanaged_rules is
@@ -136,8 +136,8 @@ comment on function kl.list_unmanaged_rules(text) is
 p_environment: as for kl.list_unmanaged.
 Raises: KL101, KL102, KL206.';
 
--- The reasons of the rules that set an object aside. They see only masked tags, so a rule cannot
--- confirm a guessed secret.
+-- The reasons of the built-in and user-defined ignore rules that match an object. Rules see only
+-- masked tags, so a rule cannot confirm a guessed secret.
 create or replace function kl_internal.matching_rules(p_object kl_internal.unmatched_objects)
 returns table (reason text)
 language sql stable
@@ -169,7 +169,8 @@ as $$
         ));
 $$;
 
--- The listed types of which a rule ignores every object. Their lists are not run, and are no gaps.
+-- The listed types of which a rule ignores every object. Their lists are not run, and are not
+-- reported as missing.
 create or replace function kl_internal.skipped_types(p_environment_id uuid)
 returns text[]
 language sql stable
@@ -186,7 +187,7 @@ as $$
     );
 $$;
 
--- Translate a pattern in which only * is special. Inlined.
+-- Convert a pattern whose only wildcard is * to a LIKE pattern. Inlined.
 create or replace function kl_internal.like_pattern(p_pattern text)
 returns text
 language sql immutable parallel safe
@@ -194,7 +195,8 @@ as $$
     select replace(replace(replace(replace(p_pattern, '\', '\\'), '%', '\%'), '_', '\_'), '*', '%');
 $$;
 
--- Null if the caller may not view the environment: the count would answer guesses about names.
+-- Count the ignored objects. Null if the caller may not view the whole environment, because the
+-- count would reveal whether a guessed name exists.
 create or replace function kl_internal.count_ignored(p_environment_id uuid)
 returns bigint
 language sql stable

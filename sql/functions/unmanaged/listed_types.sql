@@ -1,19 +1,21 @@
 -- All that SQL knows about listing AWS: the types, how states name their objects, and what AWS and
 -- controllers create. pyengine/refresh/_aws.py has the provider's side.
 
--- The types that stand alone, and cost money, hold data or grant access. Rules, attachments and
--- settings belong to their parent, and are the business of drift.
+-- The resource types that are searched for unmanaged objects: those that exist independently, and
+-- cost money, hold data or grant access. Rules, attachments and settings belong to a parent object,
+-- so drift detection covers them.
 --
 -- Add a type only after a test with the real provider has shown its requests. The list of
 -- aws_ssm_parameter, for example, decrypts every parameter.
 create or replace view kl_internal.listed_types as
 select
     listed.type,
-    -- The one field of the identity. It is also an attribute, and the ID for an import.
+    -- The only field of the type's resource identity. It is also an attribute, and the import ID.
     listed.field,
-    -- What precedes that ID in a short ARN. It is empty if the ID is an ARN.
+    -- The text before the ID in kl_internal.short_arn. Empty for a global type, or an ID that is an
+    -- ARN.
     coalesce(listed.arn_prefix, '') as arn_prefix,
-    -- These have no region, and get no tags.
+    -- Objects of a global type have no region, and their tags are not read.
     listed.arn_prefix is null as is_global,
     -- A generated ID or a bucket's name is unique, even where the object is shared or has moved.
     listed.field in ('id', 'zone_id', 'bucket') as has_unique_id,
@@ -73,7 +75,8 @@ from (values
 ) as listed (type, field, arn_prefix);
 
 -- The resource types that manage an object of a listed type, with the attribute that names it.
--- is_witness: the absence of such objects from their list shows that the role may not read them.
+-- is_witness: the list silently skips objects that the AWS role may not read, so a list without any
+-- of these managed objects suggests a missing permission.
 create or replace view kl_internal.owning_types as
 select
     synonym.type, listed.type as listed_type, listed.field, listed.arn_prefix,
@@ -113,12 +116,13 @@ as $$
         as replica (block);
 $$;
 
--- The rules for what AWS and controllers create, as regular expressions. tag is matched against
--- KEY=VALUE. Add none: whatever else an account has is left to its team's own rules.
+-- The ignore rules for objects that AWS and controllers create, as regular expressions. tag is
+-- matched against KEY=VALUE. Do not add rules here: users write their own for all other objects.
 create or replace view kl_internal.built_in_rules as
 select rule.*
 from (values
-    -- Only AWS can set these tags. But a person can launch from a template, and start a session.
+    -- Only AWS can set aws: tags. Two prefixes are excluded, because they also appear when a person
+    -- launches an instance from a template, or starts an SSM session.
     ('', '', '^aws:(?!ec2launchtemplate:|ssmmessages:)',
         'created by CloudFormation or an AWS service'),
     ('', '', '^kubernetes\.io/(cluster/.*=owned$|created-for/)|^[\w.]+\.k8s\.aws/|^eks:',

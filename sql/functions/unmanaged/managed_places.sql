@@ -1,8 +1,9 @@
 -- Where the managed objects of an environment are, counted by provider configuration and type.
 --
 -- As in kl.inventory, an object that names no account or region gets the one on which the others of
--- its configuration agree. If they name none, the provider's own applies, once a listing has
--- recorded it. provider_account and provider_region have those results. All four may be null.
+-- its configuration agree. If they name none or several, it gets the provider's own, once a listing
+-- has recorded that. provider_account and provider_region are these fallback values. Each account
+-- and region column may be null.
 create or replace function kl_internal.managed_places(p_environment_id uuid)
 returns table (
     state_id          uuid,

@@ -21,9 +21,9 @@ comment on function kl.record_listing(text, uuid, text, jsonb) is
 'Store the listed objects that no state of the environment has.
 
 p_state, p_run_id, p_account: as for kl.begin_listing. p_lists: some or all of the claimed lists, as
-[{"region", "type", "objects": [{"id", "name", "tags"}]}]. One without objects has failed, unless it
-has "problem": "cut". Only a list that has succeeded removes objects. One that a later run has
-claimed is left to that run.
+[{"region", "type", "objects": [{"id", "name", "tags"}]}]. A list without the field "objects" has
+failed, unless it has "problem": "cut". Only a list that has succeeded removes objects. A list that
+a later run has claimed is left to that run.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 create or replace function kl.record_failed_listing(p_state text, p_provider text, p_run_id uuid)
@@ -40,7 +40,7 @@ declare
     );
     v_regions text[];
 begin
-    if v_account is null then  -- the gaps name such a state anyway
+    if v_account is null then  -- kl.listing_gaps already reports a state without an account
         return;
     end if;
     v_regions := kl_internal.regions_to_list(v_state.environment_id, v_account) || 'global'::text;
@@ -60,7 +60,8 @@ The lists of its account count as failed, unless another provider of the run cla
 arguments are those of kl.begin_listing.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
--- Delete the objects that the view has been subtracting, so that it can start from the present.
+-- Delete the stored unmanaged objects that a state has gained since the last comparison, and record
+-- the current versions. kl.unmanaged then only has to check later versions.
 create or replace function kl_internal.drop_gained_objects(p_environment_id uuid)
 returns void
 language plpgsql volatile
@@ -69,7 +70,8 @@ set enable_nestloop = off  -- the planner cannot estimate either side
 set jit = off
 as $$
 declare
-    -- Read first: a version that is written meanwhile is then compared again, and not missed.
+    -- Read the time and the versions before the delete, so that a version that is written
+    -- concurrently is compared again later, and not missed.
     v_now      constant timestamptz := clock_timestamp();
     v_versions constant jsonb := (
         select coalesce(jsonb_object_agg(state.id, state.version_no), '{}')
@@ -123,7 +125,8 @@ begin
         from list
         cross join jsonb_to_recordset(list.objects) as object (id text, name text, tags jsonb)
     ),
-    -- An object that was destroyed after the lists began may still be in them.
+    -- The managed objects. Those destroyed after the lists began count too, because the lists may
+    -- still contain them.
     held as materialized (
         select held.*
         from kl_internal.held_objects(
@@ -147,7 +150,8 @@ begin
             place.state_id, place.provider, place.provider_account, place.provider_region
         from kl_internal.managed_places(p_environment_id) as place
     ),
-    -- A refresh keeps an object whose deletion it cannot confirm.
+    -- A refresh keeps a gone object in the state if it cannot confirm the deletion. No list is
+    -- expected to contain such an object.
     deleted as (
         select finding.state_id, finding.before_id
         from kl_internal.drift as finding
@@ -167,8 +171,8 @@ begin
                 where (deleted.state_id, deleted.before_id) = (held.state_id, held.id)
             )
     ),
-    -- Some lists silently skip each object that the role may not read. So if the states have
-    -- objects of its type in this place, a list must name one of them.
+    -- Some lists silently skip each object that the AWS role may not read. The managed objects of
+    -- the same type, account and region are "witnesses": a list with none of them is incomplete.
     unwitnessed as (
         select witness.region, witness.type
         from witnesses as witness
@@ -227,7 +231,7 @@ end;
 $$;
 
 -- The name and the tags of a listed object, masked as those of a managed one would be. A provider
--- may have made the name from the tag Name.
+-- may have made the name from the tag Name, so the ID replaces the name if that tag is masked.
 create or replace function kl_internal.masked_listing(
     p_type   text,
     p_id     text,

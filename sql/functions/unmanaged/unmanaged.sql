@@ -2,12 +2,12 @@
 -- environment has it.
 --
 -- 1. A client asks which lists to run (begin_listing.sql), and sends what the provider returns.
--- 2. The objects of the states are subtracted, and only the rest is stored (record_listing.sql). So
---    a later destroy adds no row, and a name that a state masks is not copied while it has it.
--- 3. The view subtracts what the states have gained since then. So an import shows at once, and
---    reading costs nothing for a state that has not changed.
--- 4. A rule can set an object aside (ignore_unmanaged.sql).
--- 5. Every result says what was not looked at (unmanaged_gaps.sql).
+-- 2. Only the objects that no state has are stored (record_listing.sql). So destroying a managed
+--    object later adds no row, and the masked name of a managed object is not copied.
+-- 3. kl.unmanaged omits the objects that states have gained since then. So an import takes effect
+--    at once, and a state that has not changed adds no cost to a query.
+-- 4. A rule can mark an object as ignored (ignore_unmanaged.sql).
+-- 5. Every result says what was not searched (unmanaged_gaps.sql).
 
 -- The unmanaged objects of the environments that the caller may view.
 create or replace view kl_internal.unmanaged_objects as
@@ -45,9 +45,9 @@ comment on column kl.unmanaged.first_seen_at is
 'When a listing first found the object unmanaged. It may be older.';
 comment on column kl.unmanaged.last_seen_at is 'When a listing last found it.';
 comment on column kl.unmanaged.is_inherited is
-'Whether the first list of its type, account and region had it already.';
+'Whether the object was already in the first list of its type, account and region.';
 comment on column kl.unmanaged.ignored_reason is
-'The reason of a rule that sets the object aside. Null if it needs attention.';
+'The reason of an ignore rule that matches the object. Null if the object needs attention.';
 
 create or replace function kl.list_unmanaged(
     p_environment text default null,
@@ -118,7 +118,8 @@ without any, nothing is known. problems: those whose last attempt has not succee
 oldest_listed_at: the time of the oldest results.
 Raises: KL101, KL102, KL206.';
 
--- The stored objects, without those that a state has gained since they were compared.
+-- The rows of unmatched_objects, except for objects that a state has gained since the last
+-- comparison with the states.
 create or replace function kl_internal.still_unmatched(p_environment_id uuid)
 returns setof kl_internal.unmatched_objects
 language plpgsql stable
@@ -152,11 +153,12 @@ begin
 end;
 $$;
 
--- The objects of listed types that the states have held at any time since p_since, including
--- deposed ones. p_versions leaves out those that these versions had written already.
+-- The objects of listed types that were in a state at any time since p_since, including deposed
+-- ones. p_versions is {STATE_ID: VERSION_NO}: objects written up to that version are omitted.
 --
--- The values are real, so masks do not matter, and they must never be shown. account and region are
--- null if the object does not name them. is_witness: a list from p_since on should have the object.
+-- The values are unmasked, and must never be shown. account and region are null if the object does
+-- not name them. is_witness: the type's list skips unreadable objects, and a list that began at
+-- p_since or later should contain this object.
 create or replace function kl_internal.held_objects(
     p_environment_id uuid,
     p_since          timestamptz,

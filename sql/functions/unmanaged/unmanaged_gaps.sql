@@ -10,7 +10,7 @@ cross join lateral (
     from kl_internal.listings as listing
     where listing.environment_id = environment.id
         and listing.type <> all (kl_internal.skipped_types(environment.id))
-    offset 0  -- with a reader's conditions inside, EXPLAIN would count other environments' rows
+    offset 0  -- blocks filter pushdown, or EXPLAIN would count other environments' rows
 ) as listing;
 
 comment on view kl.listings is
@@ -48,7 +48,7 @@ create or replace function kl.unmanaged_gaps(p_environment text default null)
 returns setof kl.listing_gaps
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
-set enable_nestloop = on  -- the query before it may have run without
+set enable_nestloop = on  -- it may have been turned off for the user's query
 set jit = off
 as $$
 declare
@@ -95,7 +95,9 @@ begin
             place.type in (select owner.type from kl_internal.owning_types as owner) as has_list
         from kl_internal.managed_places(p_environment_id) as place
     ),
-    -- The ARN of an attachment or a share can name a partner's account.
+    -- The accounts and regions that should be listed. An account counts only if it is a provider's
+    -- own or has an object of a listed type, because the ARN of an attachment or a share can name a
+    -- partner's account.
     wanted as (
         select distinct managed.account, managed.region
         from managed
@@ -165,8 +167,9 @@ begin
 end;
 $$;
 
--- The lists that have not succeeded, and those that p_places ([{"account", "region"}]) lack. Lists
--- with the same problem share a line, which names types only if others of that place are fine.
+-- Describe the lists that are unsuccessful or outdated, and those that never ran in p_places
+-- ([{"account", "region"}]). Lists with the same problem share a message. It names their types only
+-- if the problem does not affect all types of the account and region.
 create or replace function kl_internal.list_problems(p_environment_id uuid, p_places jsonb)
 returns table (cause text, message text)
 language sql stable
@@ -212,7 +215,7 @@ as $$
     group by problem.problem, problem.account, problem.types;
 $$;
 
--- A weekly job renews its lists before this. Inlined.
+-- Whether a list is too old. The limit gives a weekly job one spare day. Inlined.
 create or replace function kl_internal.is_outdated(p_listed_at timestamptz)
 returns boolean
 language sql stable

@@ -1,5 +1,6 @@
--- What a type's first list finds was always there, so a webhook only counts it. A later object is
--- news once it has lasted for an hour, which a build runner or an apply's unsaved object does not.
+-- The objects in a type's first list existed before the search began, so a webhook only reports
+-- their number. A later object is announced once it has lasted for an hour. That excludes
+-- short-lived build runners, and objects that a running apply has not saved yet.
 
 create or replace function kl.unmanaged_news(p_state text)
 returns table (
@@ -36,8 +37,9 @@ $$;
 comment on function kl.unmanaged_news(text) is
 'List the unmanaged objects of a state''s environment that no webhook was told of, oldest first.
 
-is_inherited: only count the object. Any other is listed once a listing at least an hour after the
-first sighting still has it. Needs the permissions of kl.begin_listing.
+is_inherited: the object was in the first list, so a message should only count it. Any other object
+is returned once a listing at least an hour after the first sighting still has it. Needs the
+permissions of kl.begin_listing.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 create or replace function kl.mark_unmanaged_announced(p_state text, p_objects jsonb)
