@@ -1,8 +1,8 @@
 -- An SQL client gets none of the warnings of kl query, but shows the comment of a column. So each
 -- column whose obvious use gives a wrong result has one.
 
--- Add the comments that a view lacks. A comment does not wait for the view's readers. It is
--- replaced only if it is a text that kld views writes for that column, so a user's own one stays.
+-- Add the comments that a typed view lacks. COMMENT ON does not wait for queries of the view. An
+-- existing comment is replaced only if it is a text that kld views writes, so a user's own stays.
 create or replace function kl_internal.describe_typed_view(p_view kl_internal.typed_views)
 returns void
 language plpgsql volatile
@@ -36,8 +36,9 @@ begin
 end;
 $$;
 
--- comment: empty if the column needs none. replaces: what an earlier release of Kilolock, or fewer
--- known releases of the provider, have called for.
+-- The comment that each column of a typed view should have; empty if it needs none. replaces: the
+-- generated texts that may be overwritten. They date from an earlier release of Kilolock, or from
+-- when fewer releases of the provider were known.
 create or replace function kl_internal.wanted_comments(p_view kl_internal.typed_views)
 returns table (name text, comment text, replaces text[])
 language plpgsql stable
@@ -91,7 +92,8 @@ begin
 end;
 $$;
 
--- The attributes whose name is taken by one of our columns. See kl_internal.column_name.
+-- The attributes with the name of a standard column, such as region. Their own column has a
+-- trailing underscore (kl_internal.column_name).
 create or replace view kl_internal.shadowed_attributes as
 select shown.type, shown.keys[1] as attribute, shown.name as column_name
 from kl_internal.typed_columns as shown

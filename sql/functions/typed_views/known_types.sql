@@ -1,5 +1,6 @@
 -- The types of a resource type's attributes, in one row for each known release of its provider.
--- kl.import_provider_schemas has the grammar. p_attribute: the only one that the caller needs.
+-- kl.import_provider_schemas documents the format. If p_attribute is given, the result may omit all
+-- other attributes.
 --
 -- Every role can see the columns of a view. So they never come from stored objects, whose keys may
 -- be private, or from kl_internal.state_schemas, which the writer of any state can fill.
@@ -21,7 +22,8 @@ begin
 end;
 $$;
 
--- Convert a block of a schema that a refresh has cached, as pyengine/_shapes.py converts an import.
+-- Convert a schema block that a refresh has cached to the format of kl_internal.known_types.
+-- pyengine/_shapes.py does the same for imported schemas.
 create or replace function kl_internal.types_in_block(p_block jsonb, p_attribute text default null)
 returns jsonb
 language plpgsql immutable parallel safe
@@ -43,7 +45,8 @@ begin
 end;
 $$;
 
--- Convert a type in Terraform's JSON form, such as ["set", "string"].
+-- Convert a type from Terraform's JSON form to the format of kl_internal.known_types. For example,
+-- ["set", "string"] becomes ["string"].
 create or replace function kl_internal.reduced_type(p_type jsonb)
 returns jsonb
 language plpgsql immutable parallel safe

@@ -17,7 +17,8 @@ declare
 begin
     return query
     with blocks as materialized (
-        -- The object itself, whose keys are empty, and each single block whose fields have columns.
+        -- The fields that have columns: at the top level (keys = '{}'), and in each nested block
+        -- that cannot repeat.
         select
             shown.type, trim_array(shown.keys, 1) as keys,
             array_agg(shown.keys[cardinality(shown.keys)]) as fields

@@ -61,7 +61,8 @@ exception
     when lock_not_available then
         outcome := 'skipped';
         warnings := array['the view is busy, because a transaction uses it; repeat the command'];
-    -- Besides the two above: an administrator has altered the view, or given it another owner.
+    -- This function raises the first two errors itself. The others mean that an administrator has
+    -- altered the view, or given it another owner.
     when invalid_name or duplicate_table or invalid_table_definition or wrong_object_type
         or insufficient_privilege
     then
@@ -70,7 +71,8 @@ exception
 end;
 $$;
 
--- The owner of a schema can replace anything in it, and so forge an audit. Raises: KL001.
+-- Create the schema "types", or check that kl_owner owns it. Another owner could replace any view
+-- in it, and so forge the results of an audit. Raises: KL001.
 create or replace function kl_internal.prepare_types_schema()
 returns void
 language plpgsql volatile

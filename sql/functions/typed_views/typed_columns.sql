@@ -56,9 +56,10 @@ begin
 end;
 $$;
 
--- The columns that all known releases call for: one for each attribute, and one for each field of a
--- single block. Without a limit of three levels, some types would exceed PostgreSQL's columns.
--- is_array_of_one, is_collection: in some release, it is such a block, or may be a list or a map.
+-- The columns that a view needs for all known provider releases: one for each attribute, and one
+-- for each field of a block that cannot repeat. Nesting stops at three levels, because some types
+-- would exceed PostgreSQL's column limit. is_array_of_one: some release stores the value as an
+-- array of one block. is_collection: in some release, the value may be a list or a map.
 create or replace function kl_internal.wanted_columns(p_types text[])
 returns table (
     name text, sql_type text, is_mixed boolean, keys text[], steps jsonb, is_array_of_one boolean,
@@ -104,7 +105,9 @@ begin
 end;
 $$;
 
--- Our other columns start with an underscore, which no usable name does. Inlined.
+-- The column name for an attribute path: {a,b} becomes a__b. The name of a standard column gets a
+-- trailing underscore. The other standard columns, such as _type, cannot collide, because no usable
+-- name starts with an underscore. Inlined.
 create or replace function kl_internal.column_name(p_keys text[])
 returns text
 language sql stable
@@ -117,7 +120,8 @@ as $$
 $$;
 
 -- The name for a view or a column, or null if it has characters that no provider uses. PostgreSQL
--- would cut it after 63 bytes, where similar names differ, so a digest replaces its middle.
+-- truncates names to 63 bytes, and long names often differ only at the end, so a digest replaces
+-- the middle of a longer name.
 create or replace function kl_internal.usable_name(p_name text)
 returns text
 language plpgsql immutable

@@ -2,8 +2,9 @@
 -- kl.inventory, or how a value is converted, without replacing them. In return, no release may
 -- remove one of these objects, or change its signature. grants.sql lists the functions.
 
--- A view has a hundred columns, and each would decompress the properties again. The empty path does
--- so once, and the barrier keeps the planner from copying that expression into each column.
+-- A typed view can have a hundred columns, and each would decompress the properties again. "#>
+-- '{}'" decompresses them once, and the security barrier keeps the planner from copying that
+-- expression into each column.
 create or replace view kl_internal.typed_objects
 with (security_barrier)
 as
@@ -14,9 +15,10 @@ select
         or strpos(object.tags::text, '(sensitive value)') > 0 as has_hidden_tags
 from kl.inventory as object;
 
--- A field of single blocks. Depending on the provider's release, such a block is an object, or a
--- list of one. A masked block masks its fields. If a block repeats, or is some other value, the
--- result is JSON's null, which no member of the properties can be.
+-- Read the field at p_keys inside nested blocks that should not repeat. Depending on the provider's
+-- release, such a block is an object, or an array of one object. A masked block masks its fields.
+-- If a block repeats, or is some other value, the result is JSON null. That signals an unreadable
+-- value, because no field of the properties is ever JSON null.
 create or replace function kl_internal.block_field(p_properties jsonb, p_keys text[])
 returns jsonb
 language plpgsql immutable parallel safe cost 5
@@ -64,7 +66,8 @@ as $$
     select jsonb_path_query_first(p_value, 'strict $ ? (@.type() == "string")') #>> '{}';
 $$;
 
--- [{}] is not null: it is a block that the configuration has, such as none {} in a firewall rule.
+-- An empty value becomes null. [{}] is kept, because it is a block that the configuration has, such
+-- as none {} in a firewall rule.
 create or replace function kl_internal.as_jsonb(p_value jsonb)
 returns jsonb
 language sql immutable parallel safe
@@ -72,8 +75,9 @@ as $$
     select nullif(nullif(nullif(p_value, '[]'), '{}'), 'null');
 $$;
 
--- For a column on whose type the releases disagree. One stores false where another stores "false",
--- and an audit must find both. So such a string is converted, as Terraform would convert it.
+-- Convert a value whose type differs between provider releases. One stores false where another
+-- stores "false", and a query must find both. So a string that spells a boolean or a number is
+-- converted, as Terraform would convert it.
 create or replace function kl_internal.as_mixed_jsonb(p_value jsonb)
 returns jsonb
 language sql immutable parallel safe

@@ -48,7 +48,7 @@ values
     ('aws_vpc_dhcp_options', 'aws_default_vpc_dhcp_options'),
     ('kubernetes_daemon_set_v1', 'kubernetes_daemonset')
 union all
--- The other pairs, such as kubernetes_ingress and kubernetes_ingress_v1, have different attributes.
+-- Pairs with different attributes, such as kubernetes_ingress and its _v1, are not listed.
 select 'kubernetes_' || kind.name || '_v1', 'kubernetes_' || kind.name
 from unnest('{
     api_service, cluster_role, cluster_role_binding, config_map, csi_driver,
@@ -59,7 +59,8 @@ from unnest('{
     storage_class, validating_webhook_configuration
 }'::text[]) as kind (name);
 
--- The types whose objects a view has. Every default VPC is a VPC, but not the other way round.
+-- The resource types that the typed view of p_type shows: the type and its synonyms. The view
+-- aws_vpc includes aws_default_vpc, but the view aws_default_vpc does not include aws_vpc.
 create or replace function kl_internal.included_types(p_type text)
 returns text[]
 language sql stable
