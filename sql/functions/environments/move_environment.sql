@@ -21,10 +21,11 @@ from pg_class as c
 join pg_attribute as k
     on k.attrelid = c.oid and k.attname = case c.relname when 'states' then 'id' else 'state_id' end
 where c.relnamespace = 'kl_internal'::regnamespace and c.relkind = 'r'
-    and not starts_with(c.relname, 'env_')  -- see connect_databases
+    and not starts_with(c.relname, 'env_')  -- parents of foreign tables (connect_databases.sql)
 order by c.relname <> 'states', c.relname <> 'state_versions', c.relname;
 
--- The tables with rows that belong to an environment, and move with it, in the same order.
+-- The tables whose rows belong to an environment instead of a state, and move with it, in an order
+-- in which they can be filled.
 create or replace view kl_internal.environment_tables as
 select listed.name::name
 from unnest(
@@ -32,7 +33,7 @@ from unnest(
 ) as listed (name);
 
 -- The COPY commands that read and write the rows of an environment. Caches are not copied, because
--- other schemas apply there.
+-- masking depends on provider schemas, and the target database has its own.
 create or replace function kl_internal.copy_commands(p_environment_id uuid)
 returns table (reads text, writes text)
 language sql stable
@@ -160,7 +161,8 @@ begin
     ));
     analyze kl_internal.states, kl_internal.state_versions, kl_internal.objects,
         kl_internal.blocks, kl_internal.dependency_sets;
-    -- A state and its reader may have been in different databases until now.
+    -- Mark the secrets that terraform_remote_state reads across the boundary of this environment.
+    -- The two states may have been in different databases until now.
     perform kl_internal.mark_secrets(r.id)
     from (
         select distinct r.reader_id as id

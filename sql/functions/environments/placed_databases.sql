@@ -26,7 +26,7 @@ comment on function kl.placed_databases(text) is
 'Find the other database that stores a state, and the caller''s grants there. For servers.
 
 p_state: null for all other databases. No row: the state is in this database. database: a connection
-string without credentials. caller: for the setting kl.caller of a transaction there.
+string without credentials. caller: the value to set as kl.caller in a transaction in that database.
 Raises: KL101.';
 
 -- An advisory lock in the environment's database: shared by writers, exclusive during a move.
