@@ -1,4 +1,4 @@
--- The names that format 1 (commit 6c6b1b9) used for drift.
+-- Drift views and functions under the names of Kilolock's first storage format (commit 6c6b1b9).
 create or replace view kl.drift_findings
 with (security_barrier)
 as

@@ -1,6 +1,6 @@
 -- A client of release 0.10 plans before its refresh, only from the values before the drift, and
--- passes that plan to kl.commit_refresh. So it can end an adopted finding, but cannot classify
--- the others.
+-- passes that plan to kl.commit_refresh. That plan can end a finding whose value the configuration
+-- has adopted, but cannot classify other findings.
 create or replace function kl.drift_to_plan(p_state text, p_blocks jsonb, p_slice text default '')
 returns table (address text, attributes jsonb)
 language plpgsql stable security definer
@@ -28,6 +28,7 @@ drifted arguments with their values before the drift. It is empty for a deleted 
 may no longer have that instance. Nothing is masked, so this needs the permission to write.
 Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
 
+-- End the findings that the configuration has adopted, according to the plan of a 0.10 client.
 -- p_plan: as for kl.commit_refresh.
 create or replace function kl_internal.adopt_planned(
     p_origin kl_internal.reading_origin,

@@ -1,4 +1,5 @@
--- The names that format 1 (commit 6c6b1b9) had for states and resources.
+-- Functions for states and resources under the names of Kilolock's first storage format (commit
+-- 6c6b1b9).
 create or replace function kl.rollback_resource(
     p_name    text,
     p_address text,
@@ -37,7 +38,7 @@ as $$
 $$;
 
 comment on function kl.known_path(text, text) is
-'An older form of kl.address_path, which fails if the state never had the address.
+'An older form of kl.address_path that also checks that the state has had the address.
 
 Raises: KL001, KL101, KL102, KL201, KL203, KL206.';
 
