@@ -1,6 +1,7 @@
 -- After kld environment place, the views of kl also show the states in other databases, through
--- postgres_fdw. Each environment there has a foreign server (env_...), whose sessions read nothing
--- else. So secrets are masked there, and permissions are checked here.
+-- postgres_fdw. Each environment there has a foreign server (env_...), whose sessions can read only
+-- that environment. The other database masks the secrets, and the main database checks the caller's
+-- permissions.
 
 -- Add the environments in other databases to all views of states. The installer calls this after it
 -- has recreated the views. Returns a warning for each failure.
@@ -13,7 +14,8 @@ declare
     v_server record;
     v_view   record;
 begin
-    -- A backup has these empty parent tables, but not the foreign tables that inherit them.
+    -- Drop the empty parent tables of the foreign tables, to create them again below. A restored
+    -- backup has the parents, but not the foreign tables that inherit from them.
     for v_view in
         select c.oid::regclass as name
         from pg_class as c
@@ -31,7 +33,7 @@ begin
         where starts_with(s.srvname, 'env_')
     loop
         execute format('drop schema if exists %I cascade', 'kl_' || v_server.name);
-        if v_server.id is null then  -- it has moved back
+        if v_server.id is null then  -- the environment has moved back to this database
             execute format('drop server %I cascade', v_server.name);
             continue;
         end if;
@@ -57,7 +59,7 @@ begin
                     v_view.name, v_view.parent
                 );
                 execute format(
-                    -- A union at the top level would compute even the columns that are not read.
+                    -- The union is in a subquery: at the top level it would compute unused columns.
                     'create or replace view kl.%I with (security_barrier) as'
                         ' select u.* from ((%s) union all'
                         ' (select %s from kl_internal.%I as r'
@@ -144,8 +146,10 @@ as $$
     select string_agg(format('%I %L', o.key, o.value), ', ') from json_each_text(p_options) as o;
 $$;
 
--- The views of kl that have rows of states or of environments. Views built on other views need no
--- change. state_name: what a grant must cover. Only one for all states covers the empty name.
+-- The views of kl that have rows of states or of environments. Views built on other views of kl are
+-- omitted, because they get the remote rows through those. state_name: the SQL expression for the
+-- name that the caller's grant must cover. It is '' for a view without states, which only a grant
+-- for all states covers.
 create or replace view kl_internal.state_views as
 select
     c.oid as id, c.relname as name,
@@ -164,9 +168,10 @@ group by c.oid
 having array['state_id', 'state_name']::name[] <@ array_agg(a.attname)
     or c.relname in ('listings', 'listing_gaps', 'unmanaged', 'unmanaged_rules');
 
--- kl.state_status sets kl.local, and so works while another database is down. This reads a setting,
--- but is declared immutable, so that the planner omits the other databases: a foreign scan
--- connects, even if it never runs. A prepared statement keeps the setting that it was planned with.
+-- Whether the views should skip other databases. kl.state_status sets kl.local, so that it works
+-- while another database is down. This function reads a setting, but is declared immutable so that
+-- the planner removes the foreign scans, which would connect even if they never ran. A prepared
+-- statement keeps the setting that it was planned with.
 create or replace function kl_internal.is_local()
 returns boolean
 language plpgsql immutable
@@ -177,7 +182,8 @@ begin
 end;
 $$;
 
--- One row if the caller may read states of an environment in another database.
+-- The prefixes of the state names that the caller may read in an environment in another database.
+-- There is no row if the caller may read none.
 create or replace function kl_internal.readable_elsewhere(p_environment_id uuid)
 returns table (prefixes text[])
 language sql stable rows 1 security definer

@@ -130,7 +130,8 @@ $$;
 
 -- A view is bound to a function's OID and result columns, and the installer may not alter users'
 -- views. So a replaced function that is in use stays, and calls its successor with the caller's
--- privileges. False: there is no successor that takes its arguments and has all of its results.
+-- privileges. Returns false if there is no successor that takes its arguments and has all of its
+-- results.
 create or replace function kl_internal.keep_function(p_id oid)
 returns boolean
 language plpgsql volatile
@@ -150,7 +151,8 @@ begin
         return false;
     end if;
     v_call := format('kl.%I(%s)', v_new.proname, v_old.arguments);
-    -- BEGIN ATOMIC makes it depend on the successor, so a later release keeps that one in turn.
+    -- BEGIN ATOMIC records a dependency on the successor, so a later release that replaces the
+    -- successor also keeps it.
     execute format(
         'create or replace function %s(%s) returns %s language sql %s begin atomic select %s; end',
         p_id::regproc, pg_get_function_arguments(p_id), pg_get_function_result(p_id),
@@ -167,7 +169,8 @@ exception when undefined_function then
 end;
 $$;
 
--- arguments, columns: SQL lists for a call. results: each column with its type, or a scalar type.
+-- Describe a function for keep_function. arguments and columns are the argument list and the select
+-- list of a call. results has each output column with its type, or the scalar return type.
 create or replace function kl_internal.function_shape(
     p_id          oid,
     out arguments text,

@@ -23,7 +23,7 @@ declare
         'begin_check', 'list_policies', 'policy_rows', 'run_policy', 'unchecked_values',
         'count_unmanaged', 'list_unmanaged', 'list_unmanaged_rules', 'unmanaged_gaps',
         'name_notices', 'nearest_type', 'typed_view',
-        'drift_history', 'known_path', 'list_current_drift'  -- names of format 1
+        'drift_history', 'known_path', 'list_current_drift'  -- see compatibility/
     ];
     v_for_secrets constant text[] := array['reveal'];
     v_grant text;
@@ -38,8 +38,8 @@ begin
 
         union
 
-        -- PostgreSQL checks the functions in a view against the reader, not against the owner.
-        -- Without USAGE on kl_internal, a reader still cannot call them by name.
+        -- PostgreSQL checks EXECUTE on a view's functions for the querying role, not for the view's
+        -- owner. Without USAGE on kl_internal, that role still cannot call them by name.
         select format('grant execute on function %s to kl_server, kl_analyst', p.oid::regprocedure)
         from pg_depend as d
         join pg_rewrite as r on r.oid = d.objid
@@ -51,7 +51,8 @@ begin
 
         union
 
-        -- The same for the typed views, which may be created later (typed_views/typed_values.sql).
+        -- The functions that typed views call (typed_views/typed_values.sql). They are listed by
+        -- name, because those views may not exist yet.
         select format('grant execute on function %s to kl_server, kl_analyst', object.signature)
         from kl_internal.deployed_objects as object
         where object.schema = 'kl_internal' and object.name in (
@@ -61,7 +62,8 @@ begin
 
         union
 
-        -- These only call a function of kl, whose privileges apply (kl_internal.keep_function).
+        -- The wrappers of kl_internal.keep_function can be public: each only calls a function of
+        -- kl, for which the caller still needs the privilege.
         select format('grant execute on function %s to public', o.signature)
         from kl_internal.deployed_objects as o
         where o.kind = 'function' and o.name like '% (kept %)'
