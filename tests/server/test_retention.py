@@ -165,7 +165,7 @@ def test_deleted_states_lose_everything_unless_they_have_a_tag(backend: Backend)
             f"update kl_internal.{table} set {column} = {column} - interval '11 days'".encode()
         )
     assert prune() == [(3, None, []), (1, 3, ["release"])]
-    assert places() == set()
+    assert places() == {"events"}  # the audit trail stays, with the addresses of the slice
     assert prune() == []
     rules = (
         "select from kl_internal.drift_rules as r"
