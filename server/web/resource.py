@@ -29,7 +29,10 @@ _USERS: Final = """
 _GAPS: Final = """
     select distinct gap.remedy
     from kl.incomplete_states as gap
-    where gap.state_id = %(state_id)s and gap.cause ^@ any ('{no schema, old Terraform}')
+    where gap.state_id = %(state_id)s
+        and gap.cause in (
+            'no schema', 'no schema in history', 'old Terraform', 'old Terraform in history'
+        )
 """
 # The search reads every object that is not indexed yet, and the page is useful without its result.
 _USERS_TIMEOUT_SHARE: Final = 0.2
