@@ -13,6 +13,7 @@
 --     part            the field or element that one finding is about
 --     to judge        to compare values, and then open, update or end findings
 --     to sort         to classify findings by the results of Terraform plans
+--     to adopt        to edit the configuration so that it sets the live value
 --     older finding   one whose drift an apply has left in place, or only stored (left_no is set)
 --     watched finding one that is open, or accepted but not yet ended (settled_no is null)
 --
@@ -20,7 +21,8 @@
 --    failed one, from kl apply (announce_drift.sql), or from a state that is pushed as a refresh.
 -- 2. A reading ends a finding if it shows the intended value. Storing the drifted value repairs
 --    nothing, so a write ends an open finding only by giving its part a new value, or by removing
---    or creating the object (judge_write.sql). Otherwise an apply marks the finding as older.
+--    or creating the object (judge_write.sql). An apply that covers the object but does none of
+--    this marks the finding as older.
 -- 3. A refresh in the root module then plans the block from the live values (sort_findings.sql):
 --
 --        the plan                                        the finding
@@ -53,6 +55,7 @@
 --     port 22 is closed by hand    none        22
 --     a refresh                    none        none     ended by "refresh"
 --
--- The table also has rows that need no attention: of the kinds computed and normalized
--- (compare_values.sql), and ignored (ignored_values.sql). findings.sql shows each row, and
--- drift.sql one row for each object.
+-- kl_internal.drift also has rows that need no attention. Their kinds are computed
+-- (compare_values.sql), normalized (only the representation changed) and ignored
+-- (ignored_values.sql). The view kl.findings shows each open row, and kl.drift summarizes them in
+-- one row for each object.

@@ -21,7 +21,9 @@ begin
         update kl_internal.drift as finding
         set settled_by = 'accepted', settled_at = v_now, reason = p_reason,
             actor = kl_internal.actor(),
-            -- A harmless change need not be watched.
+            -- End a computed or normalized finding for good, because it is harmless. The other
+            -- kinds keep a null settled_no, so that later refreshes still compare with the accepted
+            -- value and do not report it again.
             settled_no = case
                 when finding.kind in ('computed', 'normalized') then finding.found_no
             end

@@ -1,10 +1,11 @@
 -- Terraform's plan refreshes objects, and its apply saves the refreshed values as if they were its
--- own changes. No later refresh could then find that drift. So:
+-- own changes. No later refresh could then find that drift, so kl apply records it in these steps:
 --
 -- 1. Before the apply, kl announces to the server which objects the plan's refresh has changed,
 --    with digests of their refreshed attributes.
 -- 2. Terraform's first save has all refreshed values. A saved object that matches its announced
---    digest counts as a provider's reading, and is judged in the same transaction, as in a refresh.
+--    digest counts as the provider's result. The same transaction "judges" it as a refresh would:
+--    it compares the object with the one stored before, and opens, updates or ends findings.
 -- 3. The apply may already have changed an object. Then only the arguments that still match their
 --    digests are judged. An object that the slice may not write is not stored, so the next refresh
 --    finds its drift.
@@ -73,7 +74,8 @@ p_ignore_changes, p_blocks: as for kl.commit_refresh, but the records of omitted
 p_slice: the slice of the root module.
 Locks: state row. Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
 
--- Replace the ignore_changes of the given blocks, if they have objects in p_paths.
+-- Replace the recorded ignore_changes of each block in p_ignored that has objects in p_paths, and
+-- reclassify the open findings. p_ignored: for example {"aws_instance.web": ["tags"]}.
 create or replace function kl_internal.replace_ignore_changes(
     p_state_id uuid,
     p_paths    kl_internal.paths,
@@ -94,7 +96,8 @@ begin
         select block.address, entry.attribute
         from unnest(v_blocks) as block (address)
         cross join jsonb_array_elements_text(p_ignored -> block.address) as entry (attribute)
-        where octet_length(block.address || entry.attribute) <= 2000  -- the limit of an index row
+        -- Skip an entry that is too long for an index row.
+        where octet_length(block.address || entry.attribute) <= 2000
     ),
     removed as (
         delete from kl_internal.drift_rules as rule
@@ -114,7 +117,8 @@ begin
 end;
 $$;
 
--- Judge the announced objects that a version stores. Returns whether there are any.
+-- Update the findings of the objects that were passed to kl.announce_drift, and whose refreshed
+-- values or deletion the version p_origin.version_no stores. Returns whether there are any.
 create or replace function kl_internal.judge_announced(p_origin kl_internal.reading_origin)
 returns boolean
 language plpgsql volatile
@@ -162,14 +166,15 @@ begin
         when announced.is_gone then saved.id is null
         when saved.id is null then false
         when unchanged.arguments is not null then link.relation <> 'successor'
-        -- As in a refresh, a difference in form alone does not count as a change.
+        -- Skip an object that differs only in empty values, such as null -> [], as a refresh does
+        -- not count that as drift either.
         else kl_internal.value_change(
             kl_internal.projected(stored.body) -> 'attributes',
             kl_internal.projected(saved.body) -> 'attributes'
         ) is not null
     end;
 
-    -- This also removes the rows of runs that have ended without a save.
+    -- Delete this run's announcements, and those of runs that have ended without a save.
     delete from kl_internal.found_drift as announced
     where announced.state_id = v_state_id and (
         announced.apply_id = v_run.id or not exists (
@@ -182,8 +187,8 @@ begin
     if v_readings is null then
         return false;
     end if;
-    -- Use the run's start, so that the owners that this run removes still count. They existed when
-    -- the plan read the objects.
+    -- Date the provider's results at the run's start. A resource that this run removes, such as an
+    -- aws_route, existed when the plan read the route table, so its route must not count as drift.
     p_origin.read_at := v_run.started_at;
     p_origin.is_first := kl_internal.is_first_reading(v_state_id, '', true);
     perform kl_internal.judge_readings(p_origin, v_readings);
@@ -204,7 +209,8 @@ begin
         where kl_internal.text_digest(attribute.value::text) = (p_digests ->> attribute.key)::uuid
     );
 exception
-    when data_exception then  -- such as a NUL in the body; the save must not fail
+    -- Match no attribute if the body cannot be parsed, as with a NUL: the save must not fail.
+    when data_exception then
         return '{}';
 end;
 $$;

@@ -1,6 +1,7 @@
--- A state cannot tell an inline rule from one that was added by hand. So kl reads, in the root
--- module, which arguments each resource block sets. Without such a record, every argument counts as
--- set. The clients send {"aws_security_group.web": ["name", "egress"], ...}.
+-- A state does not show whether a security group's rule is written in the group's block or was
+-- added by hand. So kl reads, in the root module, which arguments each resource block sets, and
+-- sends them as p_blocks: {"aws_security_group.web": ["name", "egress"], ...}. If a block has no
+-- record, all its arguments count as set.
 
 -- Record which arguments each block sets.
 -- p_is_complete: p_blocks has all blocks of the state, so delete the records of any other block.
@@ -52,7 +53,9 @@ begin
 end;
 $$;
 
--- Whether a block that sets p_names is known to leave an argument unset. Inlined.
+-- Whether a block is known to leave p_argument unset. p_names: the arguments that the block sets,
+-- or null if unknown. p_shared: the result of kl_internal.shared_arguments_of, whose option set_by
+-- names another argument that also sets this one, as a bucket's acl sets its grant. Inlined.
 create or replace function kl_internal.is_unset(p_names text[], p_argument text, p_shared jsonb)
 returns boolean
 language sql immutable

@@ -5,8 +5,8 @@
 --
 -- Claims are indexed on demand, so that not every write pays for them. A transaction that needs
 -- claims first indexes the objects written since the last indexing. An object row never changes, so
--- its claims stay valid, and readers check whether it is still current. Two transactions may index
--- the same object. Duplicate claims are harmless, so neither waits for the other.
+-- its claims stay valid, and kl_internal.claims_on checks whether the row is still current. Two
+-- transactions may index the same object. Duplicate claims are harmless, so neither waits.
 
 -- Bring the claims of a state's environment up to date, if the state has any shared argument.
 create or replace function kl_internal.index_claims(p_state_id uuid)
@@ -35,6 +35,7 @@ begin
 end;
 $$;
 
+-- Insert the claims of the objects that these states have written since they were last indexed.
 create or replace function kl_internal.index_state_claims(p_state_ids uuid[])
 returns void
 language plpgsql volatile
@@ -84,6 +85,7 @@ begin
 end;
 $$;
 
+-- Insert the claims that the objects p_ids make as owners.
 create or replace function kl_internal.insert_claims(p_state_id uuid, p_ids bigint[])
 returns void
 language plpgsql volatile
@@ -144,7 +146,7 @@ begin
     end) as claimed (key)
     where named.link <> '' and (
         owner.condition is null
-        -- An unset Boolean is false.
+        -- Check a condition such as egress=false. An unset attribute counts as false.
         or coalesce(object.fields ->> split_part(owner.condition, '=', 1), 'false')
             = split_part(owner.condition, '=', 2)
     );
@@ -164,6 +166,8 @@ $$;
 
 -- The claims on one shared argument of the object p_id. ended_at: when the owner was removed or
 -- changed, or 'infinity' if it is current. A null element stands for the whole argument.
+-- p_attributes: the object's attributes. p_shared: the argument's entry in the result of
+-- kl_internal.shared_arguments_of.
 create or replace function kl_internal.claims_on(
     p_state_id   uuid,
     p_id         bigint,
@@ -182,7 +186,9 @@ declare
     v_environment_id constant uuid := (
         select state.environment_id from kl_internal.states as state where state.id = p_state_id
     );
-    -- A name is unique only within its account.
+    -- If owners refer to the object by name, find its cloud account, because a name is unique only
+    -- there. The query skips a claim from another account, unless the owner has the same state and
+    -- provider configuration as the object.
     v_account        constant text := case when p_shared ? 'is_name' then
         kl_internal.object_account('managed', kl_internal.type_of(p_state_id, p_id), p_attributes)
     end;
@@ -207,7 +213,9 @@ begin
 end;
 $$;
 
--- The claims of all states that name an object with these attributes. Inlined.
+-- The claims, in all states, on one shared argument of the object with p_attributes. They match by
+-- its ID, its ARN or the attribute named by known_as. p_shared: the argument's entry in the result
+-- of kl_internal.shared_arguments_of. Inlined.
 create or replace function kl_internal.claims_naming(p_attributes jsonb, p_shared jsonb)
 returns setof kl_internal.claims
 language sql stable

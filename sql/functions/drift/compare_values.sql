@@ -5,9 +5,10 @@
 --     changed   an argument that a configuration can set        size: "small" -> "large"
 --     computed  an attribute that is computed and not optional  last_seen: 1 -> 2
 --               or only the spelling of an argument             force: null -> false
---     null      only the form: empty values, a set's order      tags: null -> {}
+--     null      only empty values, or a set's order             tags: null -> {}
 
--- Compare the attributes of two objects. p_block: their schema.
+-- Compare the attributes of two objects, and return "changed", "computed" or null, as in the table
+-- at the top of this file. p_block: the provider's schema for their resource type.
 create or replace function kl_internal.value_change(
     p_old   jsonb,
     p_new   jsonb,
@@ -47,7 +48,8 @@ $$;
 
 -- Normalize a value for comparison: remove empty values, and sort sets. Null if nothing is left.
 -- p_arguments_only: also remove what a configuration cannot set, and normalize JSON strings.
--- p_is_element: the value is a list element, so it counts as a map only if its schema says so.
+-- p_is_element: the value is a list element. It is then kept even if it is false or 0, and counts
+-- as a map only if its schema says so. Unlike a block, a map keeps its values "", false and 0.
 create or replace function kl_internal.plain_form(
     p_value          jsonb,
     p_schema         jsonb,
@@ -77,7 +79,8 @@ begin
     elsif jsonb_typeof(p_value) <> 'object' then
         return case
             when not p_arguments_only then p_value
-            -- Older providers turn an unset argument into its type's zero.
+            -- Treat false and 0 as unset, because older providers return them for an unset
+            -- argument.
             when p_value in ('false', '0') and not p_is_element then null
             else coalesce(to_jsonb(kl_internal.document_form(p_value)::text), p_value)
         end;
@@ -90,7 +93,8 @@ begin
         cross join kl_internal.member_schema(p_schema, member.key) as described (schema)
         cross join lateral (
             select case
-                -- A tag with an empty value differs from no tag.
+                -- Keep these values in a map, because a tag with an empty value differs from no
+                -- tag.
                 when v_is_map and member.value in ('""', 'false', '0') then member.value
                 else kl_internal.plain_form(member.value, described.schema, p_arguments_only)
             end
@@ -166,8 +170,9 @@ begin
 end;
 $$;
 
--- The schema of a member or an element of a value, or null. A schema is a block of a cached
--- provider schema, one of its attributes or nested blocks, or {"type": TYPE}.
+-- Given the schema of a value, return the schema of its field p_name or of its elements, or null. A
+-- schema is a block of a cached provider schema, one of its attributes or nested blocks, or
+-- {"type": TYPE}.
 create or replace function kl_internal.member_schema(p_schema jsonb, p_name text)
 returns jsonb
 language plpgsql immutable parallel safe strict
@@ -223,7 +228,7 @@ as $$
     select coalesce(p_schema @> '{"computed": true}' and not p_schema ? 'optional', false);
 $$;
 
--- Providers use null and empty values interchangeably. Inlined.
+-- Whether a value is null, "", [] or {}, which providers use interchangeably. Inlined.
 create or replace function kl_internal.is_empty(p_value jsonb)
 returns boolean
 language sql immutable parallel safe

@@ -6,6 +6,8 @@
 --     drift                   open, of any kind and age
 --     drift_history           all that was ever found
 --
+-- Drift is "older" once an apply has left it in place, or has only saved it in the state.
+--
 -- Example: a refresh finds a changed tag, which all three views show. After an apply that leaves
 -- the object unchanged, the last two show it. After an apply that restores the tag, only the last
 -- does.
@@ -28,7 +30,8 @@ where drift.drift_kind in ('changed', 'deleted', 'tolerated') and (
         from kl_internal.drift as recent
         where recent.open_state = drift.state_id and recent.path = drift.path
             and recent.kind = 'tolerated' and recent.left_no is null
-        offset 0  -- an index lookup, and no scan of all drift
+        -- "offset 0" forces an index lookup instead of a scan of all drift.
+        offset 0
     )
 );
 
@@ -113,7 +116,8 @@ select
     drift.path
 from kl_internal.permitted_states as state
 join (
-    -- The deletion of a state ends its drift. Two branches keep the index of open drift usable.
+    -- Report the open drift of a deleted state as ended at the state's deletion. Deleted states
+    -- have their own branch, so that queries of other states can use the index of open drift.
     select drift.*, drift.settled_at as ended_at, false as is_deleted
     from kl_internal.drift as drift
     union all
@@ -161,9 +165,10 @@ That includes tolerated drift. p_all: also list the kinds ignored, computed and 
 columns are those of kl.drift.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
--- The ID of the finding that represents its siblings (kl_internal.sibling_findings) in the views.
--- The most serious kind wins, then a finding that is not marked as older, then the lowest ID,
--- because the first finding's before_id predates the drift of the others.
+-- The ID of the finding that represents an object in the views, among its findings that ended at
+-- p_settled_at, or its open ones if that is null. The most serious kind wins, then a finding that
+-- is not older, then the lowest ID, because the first finding's before_id predates the drift of the
+-- others.
 create or replace function kl_internal.leading_finding(
     p_state_id   uuid,
     p_path       text,
@@ -177,7 +182,8 @@ set enable_seqscan = off  -- a cached plan may date from when the table was smal
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
 begin
-    if p_settled_at is null then  -- a separate query can stop at the first index entry
+    -- Query open findings separately, so that the scan can stop at the first index entry.
+    if p_settled_at is null then
         return (
             select sibling.id
             from kl_internal.drift as sibling
@@ -214,7 +220,8 @@ as $$
         and finding.settled_at = p_settled_at;
 $$;
 
--- 1 for the most serious kind. The index drift_open_idx has this expression. Inlined.
+-- Rank a kind of drift from 1, the most serious, to 6. The expression must match the one in the
+-- index drift_open_idx. Inlined.
 create or replace function kl_internal.kind_rank(p_kind text)
 returns integer
 language sql immutable parallel safe
@@ -258,6 +265,7 @@ $$;
 
 -- The masked changes of an object's findings of the kind p_kind. If that is "changed", the
 -- tolerated changes are appended.
+-- p_settled_at selects the findings that ended at that time, or the open ones if it is null.
 create or replace function kl_internal.object_changes(
     p_state_id   uuid,
     p_path       text,
@@ -284,7 +292,8 @@ begin
             order by change.kind <> p_kind, change.argument collate "C", change.id, change.no
         ), '[]')
         from (
-            -- Two findings can report the same change if their collection's length has changed.
+            -- Remove duplicates: two findings can report the same change if their collection's
+            -- length has changed.
             select distinct on (given.value)
                 given.value, given.no, finding.kind, finding.argument, finding.id
             from kl_internal.sibling_findings(p_state_id, p_path, p_settled_at) as finding

@@ -2,7 +2,8 @@
 -- unknown until a complete refresh. That is one that begins after the write, and reads all objects
 -- of the whole state. kl.last_refreshes and kl.health_checks report the failure meanwhile.
 
--- Only the SQLSTATE is logged, because the error's message could contain a secret.
+-- Record that the drift could not be updated for p_version, and log a warning. The warning has only
+-- the error's SQLSTATE, because its message could contain a secret.
 create or replace function kl_internal.record_drift_failure(
     p_version  kl_internal.state_versions,
     p_sqlstate text

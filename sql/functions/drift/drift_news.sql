@@ -1,9 +1,11 @@
--- The rule: each value of a finding is posted once, by the next job that has a webhook. A field of
--- kl.tolerated_fields is posted only the first time that it changes, even if its finding ends and
--- returns. That limit does not apply if a plan has given the verdict "undone" or "adopted".
+-- The rule: a finding is posted to the webhook once, and again whenever it drifts to another value.
+-- The next refresh that has a webhook posts it. A field of kl.tolerated_fields is posted only the
+-- first time that it changes, even if its finding ends and returns. That limit does not apply if a
+-- plan would undo the change (verdict "undone"), or the configuration now sets it ("adopted").
 --
 -- A webhook has a wider audience than the views, so of a finding's values it gets only unmasked
--- numbers, Booleans, and the keys of shared elements.
+-- numbers, Booleans, and the keys of elements in the collections of shared_arguments.sql, such as
+-- "tcp 22 0.0.0.0/0" for a security group's rule.
 
 create or replace function kl.drift_news(p_state text, p_slice text default '')
 returns table (
@@ -51,7 +53,8 @@ begin
             case
                 when finding.kind = 'tolerated' then 3
                 when finding.kind = 'deleted' or finding.element is not null then 1
-                when own.shown -> 'is_hidden' = 'true' then 1  -- such as a bucket's new policy
+                -- A change that no plan shows, such as a bucket's new policy, is urgent too.
+                when own.shown -> 'is_hidden' = 'true' then 1
                 else 2
             end as urgency
         from objects as object
@@ -78,10 +81,11 @@ comment on function kl.drift_news(text, text) is
 'List the findings not yet posted to a webhook, with descriptions that are safe to post.
 
 field: the changed field''s name, without indexes and map keys. change: that name, with values only
-if they are unmasked numbers or Booleans, or the key of a shared element. is_inherited: the state''s
-first refresh found the drift already stored, so the message only counts it. urgency: 3 for a
-tolerated finding; otherwise 1 for a deletion, an element or a change that no plan shows, and 2 for
-the rest. line: a line number for the message, in the order of urgency. Findings with the same
+if they are unmasked numbers or Booleans, or an element''s key, such as "tcp 22 0.0.0.0/0".
+is_inherited: the state''s first refresh found the drift already stored, so the message only counts
+it. urgency: 3 (lowest) for a tolerated finding. Any other finding has 1 if it is a deletion, an
+element or a change that no plan shows, or else 2.
+line: a line number for the message, in the order of urgency. Findings with the same
 urgency, type, field and element share a line. After posting, call kl.mark_findings_announced.
 Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
 
@@ -119,8 +123,9 @@ as $$
     on conflict do nothing;
 $$;
 
--- Whether a finding's field is posted only once: the change is expected (tolerated_fields.sql), and
--- the last plan, if any, has left it in place. Inlined.
+-- Whether a finding's field is posted only once. That is so if only fields of kl.tolerated_fields
+-- or ignored fields differ (is_expected), and the last plan, if any, has left the change in place.
+-- Inlined.
 create or replace function kl_internal.is_named_once(p_finding kl_internal.drift)
 returns boolean
 language sql immutable
@@ -143,8 +148,9 @@ as $$
     from kl_internal.real_attributes(p_finding.state_id, p_finding.after_id) as live (attributes);
 $$;
 
--- Describe a finding for the webhook, such as "retention_in_days 0 → 30". This uses p_name (see
--- kl_internal.shown_findings) instead of the change's path, which could reveal the key of a map.
+-- Describe a finding for the webhook, such as "retention_in_days 0 → 30". This uses p_name, the
+-- field's name without indexes and map keys, because the change's path could reveal a map's key.
+-- p_changes: the finding's masked changes, as in kl.findings.
 create or replace function kl_internal.public_change(
     p_finding kl_internal.drift,
     p_name    text,

@@ -7,6 +7,9 @@
 --     the drifted value                                 its places
 --     [{"name": "app", "image": "v2", "user": "root"}]  + [app].image v2, + [app].user root
 --     [{"name": "app"}]                                 - [app].image v1
+--
+-- Each place is returned as a string that begins with t for gained (+), or f for lost (-).
+-- p_ignored: a regular expression for the paths to leave out (kl_internal.ignored_pattern).
 create or replace function kl_internal.drifted_places(
     p_old     jsonb,
     p_new     jsonb,
@@ -35,7 +38,8 @@ as $$
     );
 $$;
 
--- Whether p_other still has some of the drift from p_intended to p_drifted.
+-- Whether p_other still has at least one of the changes that lead from p_intended, the value before
+-- the drift, to p_drifted.
 create or replace function kl_internal.keeps_drift(
     p_intended jsonb,
     p_drifted  jsonb,

@@ -1,7 +1,7 @@
--- An element of a shared collection has a readable key, such as "tcp 22 ::/0". The same key is
--- computed from the owner's attributes, which matches the element to its owner.
--- shared_arguments.sql has a key pattern for each of the two. A pattern consists of these
--- space-separated words:
+-- A shared collection, such as a security group's ingress, has elements that other resources, their
+-- owners, can manage. Each element has a readable key, such as "tcp 22 ::/0". An owner manages the
+-- element if its own attributes yield the same key. shared_arguments.sql has one key pattern for
+-- the element, and one for each type of owner. A pattern consists of these space-separated words:
 --
 --     a|b.c    each value of these fields, or of the lists in them
 --     a:b:c    a protocol and its ports
@@ -32,7 +32,8 @@ begin
             )];
             continue;
         end if;
-        -- A word without any value is left out.
+        -- Append each value of this word's fields to each key so far. If the fields have no value,
+        -- keep the keys as they are.
         select coalesce(array_agg(concat_ws(' ', earlier.key, case
             when item = 'true' or named.text = p_id and v_word like '%|%' then 'self'
             else named.text
@@ -59,7 +60,8 @@ as $$
     select (case p_field when '.' then '$' else '$.' || p_field end || '[*]')::jsonpath;
 $$;
 
--- For example "tcp 22", "udp 1000-2000", "icmp 8/0" or "all". Other protocols have no ports.
+-- Format a protocol and its ports, such as "tcp 22", "udp 1000-2000", "icmp 8/0" or "all". For
+-- protocols other than TCP, UDP and ICMP, the ports are omitted.
 create or replace function kl_internal.port_range(p_protocol text, p_from text, p_to text)
 returns text
 language sql immutable parallel safe
@@ -89,7 +91,8 @@ as $$
     end;
 $$;
 
--- One row for each key of each element of a shared collection, except for exempt elements.
+-- One row for each key of each element of a shared collection. Skips the harmless elements that
+-- match the option "exempt", such as a route table's local route.
 -- no: the element's index. value: its key as "(key)", and its non-empty fields outside the key.
 -- p_shared: the argument's entry in kl_internal.shared_arguments_of.
 create or replace function kl_internal.elements_of(

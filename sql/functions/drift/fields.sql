@@ -11,9 +11,12 @@
 -- identifies a field by the digests of the keys and indexes on its path, and an element by the
 -- digest of its content.
 
--- Split the difference between two values into parts. As in kl_internal.changes_below, p_real_old
--- and p_real_new are unmasked, and p_old and p_new are masked.
--- name: the field's path without indexes, cut off before the first map key. changes: masked.
+-- Split the difference between two values into one row for each changed field or element.
+-- p_real_old and p_real_new are unmasked, and p_old and p_new are masked. p_path: the values'
+-- attribute path, for display. The columns are:
+-- field, element: the digests that identify the field or element in a finding.
+-- name: the field's path without indexes, cut off before the first map key.
+-- changes: the masked differences, as [{"path", "old", "new"}].
 -- is_part: false for an element that opens no finding, because another row covers its change.
 create or replace function kl_internal.changed_fields(
     p_path     text,
@@ -73,7 +76,8 @@ begin
 end;
 $$;
 
--- kl_internal.changed_fields for two lists, sets or policies.
+-- Split the difference between two lists, sets or JSON policies. The parameters and columns are
+-- those of kl_internal.changed_fields.
 create or replace function kl_internal.changed_elements(
     p_path     text,
     p_real_old jsonb,
@@ -155,7 +159,8 @@ begin
 end;
 $$;
 
--- Whether two values are lists of a moderate length, or policies that differ only in statements.
+-- Whether two values can be compared element by element. Both must be lists of at most 100 objects
+-- or 1000 other values, or both must be JSON policies that differ only in their statements.
 create or replace function kl_internal.are_lists(p_old jsonb, p_new jsonb)
 returns boolean
 language sql immutable
@@ -179,7 +184,8 @@ as $$
     end, false);
 $$;
 
--- The elements of a list, or the statements of a policy. Null for any other value.
+-- The elements of a list, or the statements of a JSON policy, as an array. Returns [] for null and
+-- for a JSON string without statements, and null for any other value.
 create or replace function kl_internal.as_list(p_value jsonb)
 returns jsonb
 language sql immutable
@@ -192,7 +198,8 @@ as $$
     end;
 $$;
 
--- The digest of each element of a list. It does not depend on empty values, or on any order.
+-- The digest of each element of a list. A digest does not depend on the empty values inside the
+-- element, or on the order of the lists inside it.
 create or replace function kl_internal.element_ids(p_list jsonb)
 returns uuid[]
 language plpgsql immutable
@@ -211,7 +218,8 @@ $$;
 
 -- Reduce a value to one field or element, but keep the nesting around it, so that schemas and
 -- ignore rules still match. For the field a.b, {"a": {"b": 1, "c": 2}} becomes {"a": {"b": 1}}.
--- Returns null if the value lacks the element. p_ignored: see kl_internal.ignored_pattern.
+-- Returns null if the value lacks the element. p_field: the digests of the keys and indexes on the
+-- path. p_element: the element's digest, or null. p_ignored: see kl_internal.ignored_pattern.
 create or replace function kl_internal.only_at(
     p_value   jsonb,
     p_field   uuid[],
@@ -265,7 +273,9 @@ begin
     elsif jsonb_typeof(p_value) = 'string' then
         return to_jsonb(jsonb_build_object('Statement', v_member)::text);
     elsif jsonb_typeof(v_list -> v_no) = 'object' then
-        v_member := v_member || (  -- keep "name" for an ignore rule such as disk[name="data"]
+        -- Also keep the fields by which an ignore rule selects elements, such as "name" for
+        -- disk[name="data"].
+        v_member := v_member || (
             select coalesce(jsonb_object_agg(field.key, field.value), '{}')
             from jsonb_each(v_list -> v_no) as field
             where strpos(p_ignored, chr(2) || field.key || chr(1)) > 0

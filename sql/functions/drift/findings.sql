@@ -13,7 +13,8 @@ select
     finding.found_at as detected_at, finding.run_id as refresh_run_id, state.id as state_id,
     object.path, finding.id as finding_id
 from kl_internal.visible_states as state
--- Format an object's findings of one kind in a single call, instead of reading it for each finding.
+-- Group the findings by object and kind, so that one call of kl_internal.shown_findings formats a
+-- whole group. A call for each finding would read the same object repeatedly.
 join (
     select distinct finding.open_state, finding.path, finding.kind
     from kl_internal.drift as finding
@@ -129,7 +130,8 @@ begin
                     then concat_ws(
                         ' ', split_part(change.value ->> 'path', '[', 1), side.sign,
                         change.value ->> 'element',
-                        -- A one-word key, such as a rule number, does not say what a rule allows.
+                        -- Add the element's fields after a one-word key, such as a rule number,
+                        -- because that key does not say what the rule allows.
                         case when change.value ->> 'element' !~ ' ' and side.value @? 'strict $.*'
                             then kl_internal.describe_value(side.value)
                         end
@@ -147,14 +149,16 @@ begin
         cross join jsonb_array_elements(case
             when new.document ? 'Statement' and kl_internal.is_empty(given.value -> 'old')
                 then jsonb_build_array(given.value - 'old')
-            -- The masked documents are equal, so only a masked value in them has changed.
+            -- If the masked documents are equal, only a secret in them has changed. Show
+            -- "(sensitive value)" on both sides instead of the documents.
             when old.document = new.document and given.value ->> 'new' like '%(sensitive value)%'
                 then jsonb_build_array(
                     given.value || '{"old": "(sensitive value)", "new": "(sensitive value)"}'
                 )
             when old.document <> new.document then kl_internal.changes_below(
                 given.value ->> 'path', old.document, new.document, old.document, new.document,
-                '{"type": ["object", {"Statement": ["set", "dynamic"]}]}'  -- ignore their order
+                -- This schema makes the comparison ignore the order of the statements.
+                '{"type": ["object", {"Statement": ["set", "dynamic"]}]}'
             )
             else jsonb_build_array(given.value)
         end) with ordinality as change (value, no)

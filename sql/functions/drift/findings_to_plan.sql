@@ -1,4 +1,7 @@
--- What a refresh in the root module plans, and from which values. sort_findings.sql has the rule.
+-- After a refresh in the root module, kl runs Terraform plans to classify the findings. The first
+-- plan starts from the live values, which the provider has returned, and the second from the values
+-- before the drift. This file selects the objects and those values. sort_findings.sql evaluates the
+-- plans. A finding is "adopted" if the configuration now matches the drift.
 create or replace function kl.findings_to_plan(p_state text, p_slice text default '')
 returns table (address text, reading bigint, live jsonb, earlier jsonb, inputs text)
 language plpgsql stable security definer
@@ -18,7 +21,8 @@ begin
             from unnest(object.findings) as finding
             having count(distinct finding.plan_inputs) = 1 and bool_and(
                 finding.plan_inputs is not null
-                -- An adopted finding can end after an apply, but that requires a new plan.
+                -- Return null, which requests a new plan, if an apply has followed an adopted
+                -- finding. The finding can now end, but only a new plan ends it.
                 and not (finding.plan_verdict = 'adopted' and finding.id = any (object.applied))
             )
         )
@@ -37,7 +41,10 @@ null. Nothing is masked, so this needs the permission to write.
 Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
 
 -- The open findings that a plan can classify, grouped by object.
--- applied: the IDs of the findings that are marked as older, or were found before the last apply.
+-- reading: the newest object ID in the findings, with which kl.sort_findings detects a stale plan.
+-- shared: the type's arguments that other resources can manage (kl_internal.shared_arguments_of).
+-- applied: the IDs of the findings that an apply has left in place, or that predate the last apply.
+-- needs_first_plan: some finding is about neither a deletion nor a shared argument.
 -- p_blocks: as for kl.commit_refresh. If given, it is used instead of kl_internal.block_arguments.
 create or replace function kl_internal.objects_to_plan(
     p_state_id uuid,
@@ -90,8 +97,9 @@ as $$
             finding.left_no is not null
                 or finding.found_at < (select kl_internal.last_apply_at(p_state_id))
     ) as judged (is_sorted, is_applied)
-    -- For a deletion or a shared argument, a plan can only show adoption. So plan those only after
-    -- an apply, and only if the block may have dropped the instance, or sets the argument.
+    -- For a deletion or a shared argument, a plan can only show adoption, so plan it only after an
+    -- apply. A deletion also needs an instance key, count or for_each, because only then can the
+    -- block have dropped the instance. A shared argument must be set by the block.
     where judged.is_sorted or judged.is_applied and object.names is not null and case
         when finding.kind = 'deleted'
             then strpos(finding.address, '[') > 0 or object.names && '{count,for_each}'
@@ -113,7 +121,8 @@ language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
     select coalesce(jsonb_object_agg(name, case
-        -- From an empty collection, a plan has exactly the elements that the block sets.
+        -- Start the second plan of a shared collection from [], so that the plan has exactly the
+        -- elements that the block sets.
         when not p_is_live and p_shared -> name ? 'key' then '[]'
         when not p_is_live and p_shared ? name and drifted.is_added then 'null'
         else object.attributes -> name

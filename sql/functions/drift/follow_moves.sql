@@ -2,8 +2,9 @@
 -- when it moves, also into another state. The history keeps the old address.
 -- inventory/predecessors.sql tells which objects have moved.
 
--- Follow the moves within a version, and end the findings of the objects that it has removed or
--- replaced. p_source: the kind of write. p_has_watched: the state has findings.
+-- Give the findings and ignore rules of the objects that a version has moved their new addresses,
+-- and end the findings of the objects that it has removed or replaced. p_source: the kind of write.
+-- p_has_watched: the state has findings that are open, or accepted and not yet ended.
 create or replace function kl_internal.follow_moves(
     p_origin      kl_internal.reading_origin,
     p_source      text,
@@ -153,7 +154,8 @@ as $$
             else kl_internal.without_keys(arrived.address)
         end
     ) as target (address)
-    where octet_length(target.address || rule.attribute) <= 2000  -- the limit of an index row
+    -- Skip a rule that is too long for an index row.
+    where octet_length(target.address || rule.attribute) <= 2000
         and not exists (
             select
             from kl_internal.rules_for(p_to_id, arrived.address) as covering
@@ -162,7 +164,8 @@ as $$
     on conflict do nothing;
 $$;
 
--- The link from an object to its predecessor. Forces an index lookup. Inlined.
+-- The row that links an object to its predecessor in an earlier version, and says how the two are
+-- related, such as "updated" or "moved". "offset 0" forces an index lookup. Inlined.
 create or replace function kl_internal.link_to(p_state_id uuid, p_id bigint)
 returns setof kl_internal.predecessors
 language sql stable rows 1

@@ -95,7 +95,7 @@ comment on view kl.drift_rules is
 'One row for each attribute whose changes get the drift kind "ignored".
 
 source: "user" for a rule of kl.ignore_drift, or "configuration" for an entry of ignore_changes, as
-a refresh or an apply in the root module read it. The attribute * stands for all.';
+a refresh or an apply in the root module read it. The attribute * stands for all attributes.';
 
 create or replace function kl.list_drift_rules(p_state text)
 returns setof kl.drift_rules
@@ -118,7 +118,8 @@ comment on function kl.list_drift_rules(text) is
 
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
--- Replace the ignore_changes of the blocks in p_paths. Blocks of other slices keep theirs.
+-- Replace the recorded ignore_changes with p_ignored, such as {"aws_instance.web": ["tags"]}. A
+-- block with objects outside p_paths belongs to another slice, and keeps its recorded entries.
 create or replace function kl_internal.record_ignore_changes(
     p_state_id uuid,
     p_paths    kl_internal.paths,
@@ -154,6 +155,7 @@ as $$
         p_state_id, 'configuration', g.address, g.attribute, 'ignore_changes',
         (select kl_internal.actor())
     from given as g
-    where octet_length(g.address || g.attribute) <= 2000  -- the limit of an index row
+    -- Skip an entry that is too long for an index row.
+    where octet_length(g.address || g.attribute) <= 2000
     on conflict do nothing;
 $$;

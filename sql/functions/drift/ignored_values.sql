@@ -1,7 +1,9 @@
 -- The rule: a finding has the kind "ignored" if no change remains after removing the values that
 -- ignore rules cover. The rules come from users (ignore_drift.sql) and from blocks' ignore_changes.
 
--- "changed", "ignored", "computed", or null if two values of a part do not differ.
+-- Compare two values of a field or element, each given as {argument: value}. Returns the result of
+-- kl_internal.value_change ("changed", "computed", or null for no difference), but "ignored"
+-- instead of "changed" if p_ignored (kl_internal.ignored_pattern) covers the whole change.
 create or replace function kl_internal.part_change(
     p_old     jsonb,
     p_new     jsonb,
@@ -68,7 +70,8 @@ as $$
     updated as (
         update kl_internal.drift as finding
         set kind = classified.kind, is_expected = classified.is_expected,
-            -- Announce a finding that is no longer tolerated: its value may never have been posted.
+            -- Have the webhook post a finding again if it is no longer tolerated. A tolerated field
+            -- is posted only once, so its current value may never have been posted.
             is_announced = finding.is_announced
                 and (classified.old_kind, classified.kind) <> ('tolerated', 'changed')
         from classified
@@ -81,7 +84,7 @@ $$;
 
 -- Remove the fields and elements whose paths match p_pattern. Returns null if p_path, the path of
 -- the value itself, matches. Each step of a path begins with chr(1), followed by chr(3) if the step
--- is the key of a shared collection's element.
+-- is the key of an element, such as "tcp 22 ::/0", in a collection of shared_arguments.sql.
 create or replace function kl_internal.without_ignored(
     p_value   jsonb,
     p_pattern text,
@@ -111,7 +114,8 @@ begin
         return (
             select case
                 when bool_or(rest.value <> 'null') then jsonb_agg(rest.value order by item.no)
-                else '[]'  -- nothing is left but nulls, with which kl_internal.only_at pads a list
+                -- Count a list of only nulls as empty: kl_internal.only_at pads lists with nulls.
+                else '[]'
             end
             from jsonb_array_elements(p_value) with ordinality as item (value, no)
             cross join kl_internal.without_ignored(
@@ -153,7 +157,9 @@ as $$
 begin
     return (
         select '^(' || string_agg(kl_internal.attribute_pattern(
-            -- Findings have the effective tags under the argument's name (judged_values.sql).
+            -- Rewrite tags_all to tags, and effective_labels or effective_annotations likewise,
+            -- because findings use those names (judged_values.sql). An ignore_changes entry for the
+            -- whole of tags_all is not rewritten.
             case
                 when rule.source = 'configuration' and rule.attribute = 'tags_all' then 'tags_all'
                 else regexp_replace(
@@ -202,8 +208,9 @@ $$;
 
 -- Convert an ignore rule's attribute to a regular expression for the paths of
 -- kl_internal.without_ignored. tags.a and tags["a"] give the same result. A selector [name="value"]
--- is encoded as chr(2), name, chr(1), value. The elements of a shared collection have no order, so
--- there rule[0].days matches the field days of any rule.
+-- is encoded as chr(2), name, chr(1), value. The collections of shared_arguments.sql have no order,
+-- so in them rule[0].days matches the field days of any rule.
+-- p_wildcards: * matches any characters within one step, instead of a literal *.
 create or replace function kl_internal.attribute_pattern(p_attribute text, p_wildcards boolean)
 returns text
 language sql immutable

@@ -1,4 +1,7 @@
--- The decision for one part of an object that a provider has read (judge_readings.sql).
+-- These functions open, update or end the finding of one part, which is a field or a collection's
+-- element, after a provider has read its object (judge_readings.sql). The "live" value is the one
+-- that the provider returned, and the "intended" value is the one before the drift. To "announce" a
+-- finding is to post it to the webhook.
 --
 -- Example, for an argument whose stored value is "small":
 --
@@ -11,6 +14,7 @@
 
 -- Open, update or end the finding of one part. Returns whether the part has or had a finding.
 -- p_values: see kl_internal.watched_values.
+-- p_ignored: see kl_internal.ignored_pattern.
 create or replace function kl_internal.judge_part(
     p_origin  kl_internal.reading_origin,
     p_reading kl_internal.reading,
@@ -26,8 +30,8 @@ set search_path = pg_catalog, pg_temp
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
 declare
-    -- The part's watched findings, oldest first. Only the last can be open; the others are
-    -- accepted.
+    -- The part's findings that have not ended, oldest first. Only the last can be open; the others
+    -- are accepted.
     v_watched  constant kl_internal.drift[] := array(
         select finding
         from kl_internal.watched_findings(p_origin.state_id, p_object.path) as finding
@@ -91,6 +95,8 @@ $$;
 
 -- Insert a new finding. p_before_id: the object with the intended value, or null for the stored
 -- one.
+-- p_is_added: the part should not exist at all, such as a firewall rule that was added by hand.
+-- p_is_expected: only fields of kl.tolerated_fields, or ignored fields, differ.
 create or replace function kl_internal.open_finding(
     p_origin      kl_internal.reading_origin,
     p_reading     kl_internal.reading,
@@ -115,7 +121,9 @@ begin
         where accepted.argument = p_part.argument
             and accepted.element is not distinct from p_part.element
     ) then
-        select stored.opened_no into v_left_no  -- an apply has stored the element
+        -- An apply has already stored the added element, so record that version in left_no. The
+        -- finding is then listed as older drift from the start.
+        select stored.opened_no into v_left_no
         from kl_internal.object_of(p_origin.state_id, p_reading.stored_id) as stored;
     end if;
     insert into kl_internal.drift (
@@ -132,10 +140,10 @@ begin
 end;
 $$;
 
--- Choose the before_id for a new finding: that of the argument's oldest open finding, if that
--- object has the same value for this part as the stored object. Otherwise null. The findings may
--- later be merged (widen_findings.sql), and the merged one must not treat earlier drift as
--- intended.
+-- Choose the before_id (the object with the intended value) for a new finding. Returns the
+-- before_id of the argument's oldest open finding, if that object and the stored one agree on this
+-- part, or else null. The findings share a before_id because they may later be merged
+-- (widen_findings.sql), and the merged one must not treat earlier drift as intended.
 create or replace function kl_internal.object_before(
     p_origin kl_internal.reading_origin,
     p_object kl_internal.objects,
@@ -167,8 +175,8 @@ begin
 end;
 $$;
 
--- Update an open finding from a new reading. If the part has drifted to another value, the finding
--- no longer counts as older, and is announced again.
+-- Update an open finding with the part's live value. If the part has drifted to another value, the
+-- finding is announced again, and no longer counts as older (left in place by an apply).
 create or replace function kl_internal.update_finding(
     p_origin  kl_internal.reading_origin,
     p_reading kl_internal.reading,
@@ -203,8 +211,11 @@ begin
     if v_is_new then
         v_before := kl_internal.drifted_places(v_intended, v_earlier, p_schema, p_ignored);
         v_now := kl_internal.drifted_places(v_intended, v_live, p_schema, p_ignored);
-        -- An apply has stored this value, none of the earlier drift remains, and the block is now
-        -- known to set the argument. So the value comes from the configuration (judge_write.sql).
+        -- End the finding if the new value comes from the configuration (judge_write.sql). That is
+        -- the case if:
+        -- - an apply has stored the value;
+        -- - none of the earlier drift remains; and
+        -- - the block is now known to set the argument.
         if p_part.stored = v_live and p_part.element is null and not v_now && v_before
             and p_part.argument = any (
                 kl_internal.arguments_set_for(p_finding.state_id, p_finding.address)
@@ -214,8 +225,10 @@ begin
             return;
         end if;
         v_is_new := v_sorted <> p_finding.kind or not (
-            v_now <@ v_before and not v_before <@ v_now  -- a partial repair
-            -- Earlier drift remains, and the new change is Terraform's, or is in a tolerated field.
+            -- A partial repair does not count as new drift.
+            v_now <@ v_before and not v_before <@ v_now
+            -- While earlier drift remains, a further change does not count as new drift if
+            -- Terraform has stored it, or if it is in a tolerated field.
             or v_now && v_before and (
                 p_part.stored = v_live
                 or kl_internal.is_expected(v_type, p_part.stored, v_live, p_schema, p_ignored)

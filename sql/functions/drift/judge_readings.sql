@@ -5,6 +5,10 @@
 -- The intended value is the stored one, unless the part already has a finding. A refresh stores the
 -- drifted value, so afterwards only the finding's before_id has the intended one. judge_parts.sql
 -- makes the decision for each part.
+--
+-- A "reading" pairs a stored object with what its provider returned. To "judge" it is to apply this
+-- rule. An "owner" is a resource that manages a part of another object, as an aws_route manages one
+-- route in a route table's "shared" collection of routes (shared_arguments.sql).
 
 -- Open, update or end the findings of the objects in p_readings.
 -- p_are_unset: a plan has shown that the blocks set none of the readings' arguments.
@@ -26,8 +30,9 @@ declare
     v_kind     text[];
     v_schema   jsonb;
     v_shared   jsonb;
-    -- When the last successful refresh of the whole state began. An owner that was removed before
-    -- then explains no difference, because that refresh has already stored the removal's effect.
+    -- When the last successful refresh of the whole state began. A missing element is not drift if
+    -- its owner was removed after this time. Earlier removals are disregarded, because that refresh
+    -- has already stored their effect.
     v_last_at  constant timestamptz := (
         select run.started_at
         from kl_internal.refresh_runs as run
@@ -88,7 +93,10 @@ end;
 $$;
 
 -- Judge each part of an object that still exists. If the object has changed, but no finding covers
--- any of the change, record a harmless change.
+-- any of the change, record it as "computed" or "normalized".
+-- p_shared: the result of kl_internal.shared_arguments_of for the object's type.
+-- p_are_unset: treat all arguments as not set by the object's block.
+-- p_last_at: when the last successful refresh of the whole state began.
 create or replace function kl_internal.judge_object(
     p_origin    kl_internal.reading_origin,
     p_reading   kl_internal.reading,
@@ -195,7 +203,8 @@ begin
 end;
 $$;
 
--- Judge an object that is gone. The finding has an after_id while the object stays in the state.
+-- Open or update the "deleted" finding of an object that its provider did not find. The finding has
+-- an after_id only while the deletion is unconfirmed, and the object therefore stays in the state.
 create or replace function kl_internal.judge_deletion(
     p_origin  kl_internal.reading_origin,
     p_reading kl_internal.reading,
@@ -210,8 +219,8 @@ as $$
 declare
     v_kept_id constant bigint := case when p_reading.is_kept then p_stored.id end;
 begin
-    -- The provider may have searched the wrong account or region. So trust the earlier refresh that
-    -- found the object changed, and record no deletion.
+    -- Record no deletion if the provider may have searched the wrong account or region, and an open
+    -- finding shows that an earlier refresh found the object changed.
     if p_reading.is_kept and p_reading.is_doubtful and exists (
         select
         from kl_internal.watched_findings(p_origin.state_id, p_stored.path) as finding
@@ -229,7 +238,8 @@ begin
 
     update kl_internal.drift as finding
     set after_id = v_kept_id,
-        -- The refresh that confirms a deletion reports it again.
+        -- Assign the finding to the refresh that confirms the deletion, so that this refresh
+        -- reports it again.
         run_id = case
             when finding.after_id is not null and v_kept_id is null then p_origin.run_id
             else finding.run_id
@@ -250,8 +260,8 @@ begin
 end;
 $$;
 
--- End the findings p_ids, so that they are no longer watched. An accepted finding keeps the time
--- and the reason of its acceptance. p_by: the value for kl.drift_history.settled_by.
+-- End the findings p_ids, so that later refreshes and writes disregard them. An accepted finding
+-- keeps the time and the reason of its acceptance. p_by: the value for kl.drift_history.settled_by.
 create or replace function kl_internal.end_findings(
     p_origin kl_internal.reading_origin,
     p_ids    bigint[],
@@ -265,7 +275,8 @@ as $$
 declare
     v_id bigint;
 begin
-    foreach v_id in array p_ids loop  -- a generic plan for "= any" may scan the whole state
+    -- Update one row at a time, because a generic plan for "= any" may scan the whole state.
+    foreach v_id in array p_ids loop
         update kl_internal.drift as finding
         set settled_no = p_origin.version_no, settled_by = coalesce(finding.settled_by, p_by),
             settled_at = coalesce(finding.settled_at, p_origin.judged_at)
@@ -274,7 +285,8 @@ begin
 end;
 $$;
 
--- The findings of an object that are open, or accepted and not yet over. Inlined.
+-- An object's "watched" findings: those that are open, or accepted and not yet ended. An accepted
+-- finding is watched so that no refresh reports its value again. Inlined.
 create or replace function kl_internal.watched_findings(p_state_id uuid, p_path text)
 returns setof kl_internal.drift
 language sql stable rows 1

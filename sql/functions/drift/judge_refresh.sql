@@ -1,7 +1,9 @@
--- What kl.commit_refresh does about drift: it turns its arguments into readings, has them judged,
--- and reports what that has changed.
+-- These functions update drift for kl.commit_refresh. They build "readings", each of which pairs a
+-- stored object with the live object that its provider returned. They then "judge" the readings,
+-- which opens, updates or ends findings, and report the result.
 
--- Judge the objects that a refresh has read, and return the origin of those readings.
+-- Judge the objects that a refresh has read. Returns the refresh's state, version, run and times,
+-- with which kl_internal.refresh_changes finds the affected findings.
 -- p_version_no: the version that the refresh has written. It is null after a failure or in a dry
 -- run, and the live objects are then still in the staging table.
 -- p_read: the stored objects that were read. p_kept: the deleted objects that stay in the state.
@@ -93,8 +95,8 @@ end;
 $$;
 
 -- Whether no refresh has judged this state or slice yet. With p_has_configuration, only earlier
--- refreshes that also had the configuration count, because no other can tell which elements need an
--- owner.
+-- refreshes in the root module count. Only they know which arguments a block sets, and so can find
+-- a stored element, such as a firewall rule, that neither its block nor another resource manages.
 create or replace function kl_internal.is_first_reading(
     p_state_id          uuid,
     p_slice             text,
@@ -112,7 +114,9 @@ as $$
     );
 $$;
 
--- Pair the stored objects p_read with those that the providers have returned in their place.
+-- Return a reading for each stored object in p_read, paired with the object in p_live at the same
+-- path, or with itself if there is none. p_gone: the objects that were not found. p_kept: the gone
+-- objects that stay in the state. p_doubtful: those that may have been sought in the wrong account.
 create or replace function kl_internal.refresh_readings(
     p_state_id uuid,
     p_read     bigint[],
@@ -128,7 +132,8 @@ set jit = off
 as $$
     select array(
         select kl_internal.new_reading(
-            -- On a mirror, a removed object may have been restored unchanged, under a new ID.
+            -- If the contents are equal, use the live ID on both sides, so that the object counts
+            -- as unchanged. On a mirror, a removed object may have been restored under a new ID.
             p_stored_id => case when live.digest = stored.digest then live.id else stored.id end,
             p_live_id => case when stored.id not in (select unnest(p_gone)) then
                 coalesce(live.id, stored.id)
@@ -141,7 +146,8 @@ as $$
             from unnest(p_read) as given (id)
             cross join lateral kl_internal.object_of(p_state_id, given.id) as object
         ) as stored
-        full join (  -- only a full join is never a nested loop
+        -- Use a full join, because PostgreSQL never runs one as a nested loop.
+        full join (
             select object.id, object.path, object.digest
             from unnest(p_live) as given (id)
             cross join lateral kl_internal.object_of(p_state_id, given.id) as object

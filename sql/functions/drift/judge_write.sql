@@ -3,14 +3,14 @@
 --
 -- - removes or replaces the object, unless the finding is its deletion;
 -- - gives a field a value that is neither the drifted one, nor the one in the state that
---   Terraform read. On a mirror, Terraform read the previous import. If the finding has several
---   drifted places (drifted_places.sql), none may keep its drifted value;
+--   Terraform read. On a mirror, Terraform read the previous import. If the finding covers several
+--   drifted values in one collection (drifted_places.sql), none of them may remain;
 -- - drops an added element that this state had; or
 -- - creates a deleted object again.
 --
 -- There is one exception. If the block does not set an argument, and no plan changes it, Terraform
 -- can only have read its new value. That value is more drift, unless the block has been edited
--- since kl last read it. So the finding stays open, and the next reading decides.
+-- since kl last read it. So the finding stays open, and the next refresh decides.
 --
 -- A value from a state edit or a rollback ends no finding, because the real object has not changed.
 -- The remaining findings in an apply's scopes stay open, because the apply may have used -target.
@@ -46,7 +46,8 @@ declare
     );
 begin
     if p_version.source = 'refresh' and p_scopes = '{}' then
-        return;  -- kl.commit_refresh knows what was read, and judges it itself
+        -- Do nothing for kl.commit_refresh, which knows what was read and updates the findings.
+        return;
     end if;
     perform kl_internal.follow_moves(v_origin, p_version.source, v_has_watched);
     if p_version.source = 'refresh' then
@@ -55,7 +56,8 @@ begin
         );
         return;
     end if;
-    -- Judge the drift that the plan found first, because it predates the apply's changes.
+    -- First record the drift that the plan of kl apply found (announce_drift.sql), because it
+    -- predates the apply's changes. Stop if there is neither such drift nor an earlier finding.
     if not kl_internal.judge_announced(v_origin) and not v_has_watched then
         return;
     end if;
@@ -78,8 +80,9 @@ begin
 end;
 $$;
 
--- The readings of a state document that is pushed as a refresh. Each object of the previous version
--- is paired with the pushed object at the same path. A new object is paired with itself.
+-- For a state document that is pushed as a refresh, return the pairs of objects ("readings") to
+-- compare. Each object of the previous version is paired with the pushed object at the same path. A
+-- new object is paired with itself.
 create or replace function kl_internal.pushed_readings(
     p_version kl_internal.state_versions,
     p_scopes  kl_internal.paths
@@ -99,7 +102,8 @@ as $$
     );
 $$;
 
--- The objects that a version has written, and that have watched findings.
+-- The objects that a version has written, and that have findings which are open, or accepted and
+-- not yet ended.
 create or replace function kl_internal.written_with_findings(p_version kl_internal.state_versions)
 returns table (state_id uuid, id bigint, path text, address text)
 language plpgsql stable rows 2
@@ -116,7 +120,7 @@ begin
 end;
 $$;
 
--- The findings to which a version has given a new value.
+-- The IDs of the findings that end because of the objects that a version has written.
 create or replace function kl_internal.rewritten_findings(p_version kl_internal.state_versions)
 returns bigint[]
 language plpgsql stable
@@ -152,7 +156,8 @@ begin
                 ) and (written.relation = 'successor' or not kl_internal.is_only_stored(
                     finding, written.id, written.values, written.schema, written.shared
                 ))
-                -- A deletion, or a harmless change of the whole object.
+                -- The remaining findings are about a whole object: a deletion or a harmless change.
+                -- They end if the object is new or replaced, or if its attributes were updated.
                 when written.relation is null or written.relation = 'successor' then true
                 else written.relation <> 'restored' and kl_internal.value_change(
                     kl_internal.real_attributes(p_version.state_id, written.previous_id),
@@ -163,8 +168,11 @@ begin
 end;
 $$;
 
--- Whether a write ends the finding of a part. p_read_id: the object in the state before the write.
--- p_written_id: the object after it.
+-- Whether a write ends the finding of a field or element.
+-- p_read_id, p_written_id: the object in the state before and after the write.
+-- p_is_by_terraform: false for a version whose source is "move".
+-- p_values: see kl_internal.watched_values.
+-- p_schema, p_shared, p_ignored: see kl_internal.comparison_for.
 create or replace function kl_internal.is_rewritten(
     p_finding         kl_internal.drift,
     p_read_id         bigint,
@@ -195,9 +203,10 @@ begin
     v_keeps_drift := (
         kl_internal.part_change(v_drifted, v_written, p_schema, p_ignored) = any (v_counts)
     ) is not true;
-    -- If the finding covers a whole collection, the write may have changed other values in it and
-    -- kept the drift. A finding in tolerated fields skips this check. If it stayed open, it would
-    -- include Terraform's own change, and would no longer be tolerated.
+    -- Check whether any drifted value remains, because the write may have changed only other values
+    -- of the finding's collection. Skip the check for a finding in tolerated fields: if that
+    -- finding stayed open, it would include Terraform's own change, and would no longer be
+    -- tolerated.
     if not v_keeps_drift and (p_shared ? p_finding.argument) is not true
         and not kl_internal.is_named_once(p_finding)
     then
@@ -207,8 +216,9 @@ begin
         );
     end if;
     if v_keeps_drift then
-        -- An accepted finding ends once Terraform stores its value, which is then the intended one.
-        -- A policy without an owner stays watched, or the next refresh would report it again.
+        -- End an accepted finding once Terraform stores its value, because later refreshes compare
+        -- with that value. Keep the finding of a policy that no resource manages, such as a
+        -- hand-made bucket policy: a refresh would report that again, even though it is stored.
         return p_finding.settled_at is not null and p_is_by_terraform and (
             kl_internal.is_plain_policy(p_finding.argument, p_shared -> p_finding.argument)
         ) is not true;
@@ -219,9 +229,9 @@ begin
 end;
 $$;
 
--- Whether Terraform can only have read, and not set, the finding's value in the object
--- p_written_id, and that value still differs from the intended one. See the exception at the top of
--- this file.
+-- Whether the object p_written_id only stores more drift, so that the finding must stay open. That
+-- is the case if Terraform can only have read the value, because the block does not set the
+-- argument, and the value still differs from the one before the drift.
 create or replace function kl_internal.is_only_stored(
     p_finding    kl_internal.drift,
     p_written_id bigint,

@@ -1,15 +1,17 @@
--- Judged values are the form in which objects are compared for drift. They are an object's unmasked
--- attributes, with three differences:
+-- "Judged values" are an object's unmasked attributes, normalized for the detection of drift in
+-- three ways:
 --
--- 1. Tags have their effective value. A provider derives `tags` from the cloud's tags and its own
---    default tags, so `tags` can change while the cloud does not.
--- 2. A shared collection is a map from each element's key to the element.
--- 3. A firewall rule for all protocols has no ports. A provider may store any port, and then
---    return 0 in a refresh.
+-- 1. `tags` gets the value of `tags_all`. A provider derives `tags` from the cloud's tags and its
+--    own default tags, so `tags` can change while the cloud does not.
+-- 2. A shared collection, whose elements other resources can manage (shared_arguments.sql), becomes
+--    a map from each element's key to the element.
+-- 3. A firewall rule for all protocols loses its ports, because a provider may store any port, and
+--    then return 0 in a refresh.
 --
 -- Example: {"tags": {}, "tags_all": {"a": "b"}, "route": [{"cidr_block": "::/0", "via": "x"}]}
 -- becomes {"tags": {"a": "b"}, "route": {"::/0": {"(key)": "::/0", "via": "x"}}}.
 
+-- Convert an object's attributes to judged values.
 -- p_shared: the result of kl_internal.shared_arguments_of for the object's type.
 create or replace function kl_internal.judged_values(p_attributes jsonb, p_shared jsonb)
 returns jsonb
@@ -65,7 +67,8 @@ as $$
     end;
 $$;
 
--- One part of judged values, as {argument: value}. See kl_internal.only_at. Inlined.
+-- Reduce judged values to one "part", a field or element of p_argument, and return it as {argument:
+-- value}. kl_internal.only_at explains the last three parameters. Inlined.
 create or replace function kl_internal.part_of(
     p_values   jsonb,
     p_argument text,
@@ -82,9 +85,10 @@ as $$
 $$;
 
 -- A map from object ID to judged values, for p_more_ids and for the before_id and after_id of the
--- watched findings at p_path. A large collection can have a finding for each element, so callers
--- compute this map once for all of them. The extra key "ignored" has the object's
--- kl_internal.ignored_pattern, if any finding is about a nested field or an element.
+-- findings at p_path that are "watched": open, or accepted and not yet ended. A large collection
+-- can have a finding for each element, so callers compute this map once for all of them. The extra
+-- key "ignored" has the object's kl_internal.ignored_pattern, if any finding is about a nested
+-- field or an element.
 create or replace function kl_internal.watched_values(
     p_state_id uuid,
     p_path     text,

@@ -1,5 +1,8 @@
--- The parts of an object that need a decision (judge_parts.sql): those that differ from the stored
--- ones, that have a finding, or that may lack an owner.
+-- Return the parts (fields or elements) of an object for which judge_parts.sql may have to open,
+-- update or end a finding: those that differ from the state, have a finding, or may lack an owner.
+--
+-- An "owner" is another resource that manages all or one element of a "shared" argument
+-- (shared_arguments.sql). For example, an aws_route owns one route of its route table.
 create or replace function kl_internal.parts_to_judge(
     p_origin kl_internal.reading_origin,
     p_object kl_internal.compared_object
@@ -17,7 +20,8 @@ begin
         select member.name
         from kl_internal.member_names(p_object.stored, p_object.live) as member (name)
         where p_object.stored -> member.name is distinct from p_object.live -> member.name
-            -- An argument that a newer provider has introduced has no value to compare with.
+            -- Skip an argument that the stored object lacks, if the schema is known. A newer
+            -- provider has introduced it, so there is no value to compare with.
             and (p_object.stored ? member.name or p_object.schema is null)
         union
         select shared.key
@@ -46,8 +50,8 @@ begin
 end;
 $$;
 
--- The changed or watched parts of an argument that is not shared. If a whole collection already has
--- a finding, changes inside it are not separate parts.
+-- For an argument that is not shared, return the parts that have changed or have a finding that has
+-- not ended. If a whole collection already has a finding, changes inside it are not separate parts.
 create or replace function kl_internal.field_parts(
     p_object   kl_internal.compared_object,
     p_argument text
@@ -121,7 +125,8 @@ declare
         and (kl_internal.parsed_document(p_object.live -> p_argument) ? 'Statement') is true;
     v_is_delegated constant boolean := case
         when p_ownership.is_owned then true
-        -- An empty value is expected if the block sets none, or if its owner was recently removed.
+        -- An empty value does not count as drift if the block sets none, or if its owner was
+        -- removed or changed since the object was last read.
         when kl_internal.is_empty(p_object.live -> p_argument)
             then p_ownership.is_unset or p_ownership.was_owned
         else p_ownership.was_owned and not v_is_policy
@@ -158,7 +163,8 @@ as $$
 declare
     v_stored       constant jsonb := p_object.stored -> p_argument;
     v_live         constant jsonb := p_object.live -> p_argument;
-    -- Neither the block nor the cloud adds elements, so each one needs an owner.
+    -- Whether each element without an owner is drift. That is so if the block does not set the
+    -- argument, and the cloud adds no default elements.
     v_needs_owners constant boolean := p_ownership.is_unset
         and not p_object.shared -> p_argument ? 'has_defaults';
 begin
@@ -184,7 +190,8 @@ begin
         select case
             when p_ownership.is_owned or id = any (p_ownership.owned) then true
             when present.is_live then false
-            -- A missing element is expected if the block sets none, or if its owner was removed.
+            -- A missing element does not count as drift if the block sets none, or if its owner was
+            -- removed or changed since the object was last read.
             else p_ownership.is_unset or p_ownership.was_owned or id = any (p_ownership.once_owned)
         end
     ) as judged (is_delegated)
@@ -208,8 +215,8 @@ begin
         with claims as (
             select
                 claim.element, claim.ended_at > p_origin.read_at as is_current,
-                -- An owner removed or changed since the object's last read explains a missing
-                -- value.
+                -- Whether the owner still existed when the object was last refreshed or written. If
+                -- so, a value that has disappeared with the owner does not count as drift.
                 claim.ended_at >= greatest(p_object.last_read_at, written.created_at) as is_recent
             from kl_internal.object_of(p_object.state_id, p_object.stored_id) as stored
             cross join lateral kl_internal.version_of(p_object.state_id, stored.opened_no)

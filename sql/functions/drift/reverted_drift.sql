@@ -1,6 +1,6 @@
--- The rule: a planned value overwrites drift if it changes a part in which the current value
--- differs from its origin, the one before the drift. Maps and JSON documents are compared by key.
--- Lists and sets are compared by their elements, because a new one shifts the others' indexes.
+-- The rule: a plan overwrites drift if it changes a field or element whose current value differs
+-- from its "origin", the value before the drift. Maps and JSON documents are compared by key. Lists
+-- and sets are compared by their elements' contents, because a new element shifts the indexes.
 --
 -- Example: the origin is {"owner": "ops", "team": "web"}, and owner has drifted to "oncall". A plan
 -- for {"owner": "oncall", "team": "api"} keeps the drift. One for "ops", or for a third owner,
@@ -64,7 +64,8 @@ arguments: the names that its block sets. Both the drift that the plan''s refres
 open findings are checked. Nothing is stored.
 Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
 
--- The judged values of planned attributes. A shared collection with unknown keys is unknown.
+-- Normalize planned attributes with kl_internal.judged_values, which turns the collections in
+-- p_shared into maps by element key. If any key is unknown, the whole collection becomes unknown.
 create or replace function kl_internal.planned_arguments(p_planned jsonb, p_shared jsonb)
 returns jsonb
 language sql immutable
@@ -88,9 +89,9 @@ as $$
     )) as judged;
 $$;
 
--- Whether p_planned changes a part in which p_current differs from p_origin. An unknown planned
--- value counts only if the block sets the argument (p_is_argument). Otherwise the provider computes
--- the value, like an ETag.
+-- Whether p_planned changes a field or element in which p_current differs from p_origin. An unknown
+-- planned value counts only if the block sets the argument (p_is_argument). If the block does not,
+-- the value is unknown only because the provider computes it, like an ETag.
 create or replace function kl_internal.overwrites(
     p_origin      jsonb,
     p_current     jsonb,
@@ -110,7 +111,8 @@ as $$
     );
 $$;
 
--- The same for values in the form of kl_internal.overwritten_form.
+-- The recursive step of kl_internal.overwrites, with the same result. The three values must already
+-- be normalized by kl_internal.overwritten_form.
 create or replace function kl_internal.overwrites_form(
     p_origin      jsonb,
     p_current     jsonb,
@@ -152,6 +154,7 @@ begin
 end;
 $$;
 
+-- Whether the list p_planned overwrites any of the drift from the list p_origin to p_current.
 create or replace function kl_internal.overwrites_list(
     p_origin      jsonb,
     p_current     jsonb,
@@ -194,7 +197,8 @@ begin
                 )
             );
     end if;
-    -- A removed element may return in another form: as an edited block, or as an unknown value.
+    -- If the drift has shortened the list, and the plan lengthens it with a block or an unknown
+    -- value, count that as overwriting: the new element may be the removed one, edited or unknown.
     return v_length < least(jsonb_array_length(p_origin), jsonb_array_length(p_planned))
         and exists (select from unnest(v_to_add) as item where jsonb_typeof(item) = 'object');
 end;

@@ -12,9 +12,10 @@
 --     known_as      the object's attribute that an owner may name, besides id and arn
 --     is_name       owners use a name, which is unique only within an account
 --     set_by        another argument that sets this one, too
---     has_defaults  it may have elements that nothing claims, so only new ones are findings.
+--     has_defaults  the argument may have elements without an owner, so only new ones are findings.
 --                   A policy with this option gets a default when its owner is removed.
---     exempt        a JSON path predicate for harmless elements; $object has the attributes
+--     exempt        a JSON path predicate for elements that never count as drift. In it, $object
+--                   has the object's attributes.
 create or replace view kl_internal.shared_arguments as
 select
     type, argument, split_part(shared.types, ' ', 1) || '.' || argument as name,
@@ -40,7 +41,8 @@ from (
         '{}'::jsonb
     from unnest('{ingress,egress}'::text[]) as direction
 
-    -- Network ACLs. Their default entries deny the rest.
+    -- Network ACLs. Rule numbers from 32767 are exempt: they are the default entries, which deny
+    -- all other traffic.
     union all
     select
         'aws_network_acl aws_default_network_acl', direction, 'rule_no',
@@ -68,7 +70,8 @@ from (
         ('website', 'website_configuration')
     ) as bucket (arguments, owner)
 
-    -- The same for queues and storage accounts. The owner's type is named TYPE_ARGUMENT.
+    -- The settings of queues and storage accounts that a separate resource type can manage, each as
+    -- a single value. The owner's type is named TYPE_ARGUMENT, such as aws_sqs_queue_policy.
     union all
     select object.type, argument, '', array[[object.type || '_' || argument, object.link, '']], '{}'
     from (values
@@ -82,7 +85,8 @@ from (
 
     union all
     values
-    -- Local and VPC endpoint routes do not count as drift. The provider omits propagated routes.
+    -- Route tables. Local and VPC endpoint routes are exempt. Propagated routes need no exemption,
+    -- because the provider omits them.
     ('aws_route_table aws_default_route_table', 'route',
         'cidr_block|ipv6_cidr_block|destination_prefix_list_id',
         array[[
@@ -96,7 +100,7 @@ from (
     ('aws_route_table aws_default_route_table', 'propagating_vgws', '.',
         '{{aws_vpn_gateway_route_propagation, route_table_id, vpn_gateway_id}}', '{}'),
 
-    -- The rest of a VPC.
+    -- Other VPC resources.
     ('aws_network_acl', 'subnet_ids', '.',
         '{{aws_network_acl_association, network_acl_id, subnet_id}}', '{}'),
     ('aws_default_network_acl', 'subnet_ids', '.', '{{aws_subnet, vpc_id, id}}',
@@ -191,7 +195,7 @@ from (
     -- Servers and databases.
     ('aws_instance', 'ebs_block_device', 'device_name',
         '{{aws_volume_attachment, instance_id, device_name}}', jsonb_build_object(
-            -- When the last volume goes, the provider lists the root device instead.
+            -- Exempt the root device, which the provider lists here once the last volume is gone.
             'has_defaults', true, 'exempt', '$.volume_id == $object.root_block_device[*].volume_id'
         )),
     ('aws_instance', 'vpc_security_group_ids', '.',
@@ -267,7 +271,7 @@ from (
         '{{azurerm_virtual_machine_scale_set_extension, virtual_machine_scale_set_id, name}}',
         '{"has_defaults": true}'),
 
-    -- Google. Every security policy has a default rule.
+    -- Google. Priority 2147483647 is exempt, because it is every security policy's default rule.
     ('google_compute_security_policy', 'rule', 'priority',
         '{{google_compute_security_policy_rule, security_policy, priority}}',
         '{"known_as": "name", "is_name": true, "exempt": "$.priority == 2147483647"}'),
@@ -302,7 +306,8 @@ select distinct
 from kl_internal.shared_arguments as shared
 cross join generate_subscripts(shared.owners, 1) as no;
 
--- The shared arguments of a type, each with its name, its key and its options. Null if it has none.
+-- The shared arguments of a resource type, as {argument: {"name", "key", options...}}, or null if
+-- it has none. Only a collection has "key", the pattern of its elements' keys.
 create or replace function kl_internal.shared_arguments_of(p_type text)
 returns jsonb
 language plpgsql stable
@@ -343,5 +348,5 @@ comment on function kl.list_shared_arguments() is
 
 An element that an object of one of the owner_types manages does not count as drift of the object
 that reports the element.
-is_collection: each element is judged by itself.
+is_collection: each element is compared separately, and can have its own finding.
 Raises: KL101, KL102.';

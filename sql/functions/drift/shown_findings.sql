@@ -3,10 +3,11 @@
 --
 --     changes       masked, as in kl.findings
 --     name          the field, without indexes and keys of maps
---     is_hidden     no plan shows it
+--     is_hidden     whether the drift is invisible in Terraform's plans
 --     plan_problem  why a finding that needs a plan has had none
 --
--- p_settled_at: see kl_internal.sibling_findings. A deletion has no entry.
+-- p_settled_at selects the findings that ended at that time, or the open ones if it is null. A
+-- deletion has no entry.
 create or replace function kl_internal.shown_findings(
     p_state_id   uuid,
     p_path       text,
@@ -35,7 +36,8 @@ begin
 end;
 $$;
 
--- kl_internal.shown_findings for findings that have the same before_id and after_id.
+-- Format findings that have the same before_id and after_id, so that the two objects are read only
+-- once. Returns each finding's ID and its entry for kl_internal.shown_findings.
 create or replace function kl_internal.show_together(p_findings kl_internal.drift[])
 returns table (id bigint, shown jsonb)
 language plpgsql stable rows 2
@@ -86,7 +88,8 @@ begin
 end;
 $$;
 
--- Format the findings of one argument that is not shared.
+-- Return the entries of kl_internal.shown_findings for the findings of one ordinary argument, which
+-- no other resource can manage.
 -- p_old, p_new: pairs [unmasked attributes, masked attributes].
 create or replace function kl_internal.show_fields(
     p_findings kl_internal.drift[],
@@ -132,7 +135,10 @@ begin
 end;
 $$;
 
--- The same for a shared argument.
+-- Return the entries of kl_internal.shown_findings for the findings of one shared argument, whose
+-- contents other resources (its owners) can manage.
+-- p_old, p_new: pairs [unmasked attributes, masked attributes].
+-- p_shared: the result of kl_internal.shared_arguments_of for the object's type.
 create or replace function kl_internal.show_shared(
     p_findings kl_internal.drift[],
     p_old      jsonb,
@@ -174,6 +180,7 @@ end;
 $$;
 
 -- The masked changes of a whole argument.
+-- p_old, p_new: pairs [unmasked attributes, masked attributes].
 create or replace function kl_internal.argument_changes(
     p_argument text,
     p_old      jsonb,

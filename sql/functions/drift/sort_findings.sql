@@ -1,9 +1,10 @@
 -- The rule: Terraform plans classify ("sort") the findings, because a provider's schema cannot tell
 -- whether an apply would undo a change. about_drift.sql has the table of results.
 --
--- 1. The first plan starts from the live values. If it would undo the finding, that is "changed".
--- 2. Otherwise the block may have adopted the live value, or may leave the field alone. A second
---    plan tells which, because it starts from the value before the drift.
+-- 1. The first plan starts from the live values, which the provider has returned. If it would undo
+--    the drift, the verdict is "undone", and the finding's kind is "changed".
+-- 2. If the first plan keeps the live value, the block either sets that value ("adopted") or leaves
+--    the field alone ("left"). A second plan, from the value before the drift, tells which.
 --
 -- Example: retention drifts from 30 to 90.
 --
@@ -13,7 +14,8 @@
 --     no retention     90          30           left
 --
 -- A finding with the verdict "left" can be tolerated (tolerated_fields.sql). A deletion and a
--- shared argument are never tolerated, so they get only the second plan.
+-- shared argument (one that other resources can manage, see shared_arguments.sql) are never
+-- tolerated, so they get only the second plan.
 
 create or replace function kl.sort_findings(p_state text, p_plans jsonb, p_slice text default '')
 returns table (address text, kind text, needs_second_plan boolean)
@@ -82,7 +84,8 @@ declare
     v_with        constant record := kl_internal.comparison_for(
         v_first.state_id, v_first.before_id, v_first.address
     );
-    -- The values of the objects by ID, and those of the plans by name.
+    -- A map of normalized attributes. Its keys are the IDs of the findings' objects, and "earlier",
+    -- "from_live" and "from_earlier" (kl_internal.judged_plans).
     v_values      constant jsonb := coalesce(
         kl_internal.watched_values(v_first.state_id, v_first.path, v_with.shared) - 'ignored', '{}'
     ) || kl_internal.judged_plans(p_findings, p_plans, v_with.shared);
@@ -96,7 +99,8 @@ begin
             else kl_internal.plan_verdict(v_finding, v_values, v_with.schema, v_with.shared)
         end;
         if v_verdict = 'adopted' and v_finding.id = any (p_applied) then
-            perform kl_internal.end_findings(p_origin, array(  -- also the part's accepted findings
+            -- End the finding, and the accepted findings of the same field or element.
+            perform kl_internal.end_findings(p_origin, array(
                 select same.id
                 from kl_internal.watched_findings(v_finding.state_id, v_finding.path) as same
                 where (same.argument, same.field) = (v_finding.argument, v_finding.field)
@@ -108,8 +112,9 @@ begin
         v_is_complete := v_is_complete and coalesce(v_verdict, p_plans ->> 'problem') is not null;
     end loop;
 
-    -- A block may turn out to set no element of a collection, as with an empty dynamic block. Then
-    -- the stored elements need owners, too.
+    -- Check a shared collection again if the second plan shows that the block sets no element of
+    -- it, as with an empty dynamic block. Each element that no other resource manages is then
+    -- drift, even if it is stored.
     perform kl_internal.judge_readings(p_origin, array[kl_internal.new_reading(
         p_stored_id => max(finding.after_id),
         p_live_id => max(finding.after_id),
@@ -123,7 +128,8 @@ begin
 end;
 $$;
 
--- The judged values of the plans "from_live" and "from_earlier", if they were made. The key
+-- A map of attributes, normalized by kl_internal.judged_values. The keys "from_live" and
+-- "from_earlier" have the results of the first and the second plan, if they were made. The key
 -- "earlier" has the values before the drift, from which the second plan starts.
 create or replace function kl_internal.judged_plans(
     p_findings kl_internal.drift[],
@@ -148,6 +154,7 @@ as $$
 $$;
 
 -- The verdict on one finding: "undone", "adopted", "left", or null if a plan is missing.
+-- p_values: the maps of kl_internal.watched_values and kl_internal.judged_plans, merged.
 create or replace function kl_internal.plan_verdict(
     p_finding kl_internal.drift,
     p_values  jsonb,
@@ -162,7 +169,8 @@ declare
     v_argument  constant text := p_finding.argument;
     v_is_shared constant boolean := (p_shared ? v_argument) is true;
     v_has_first constant boolean := p_values ? 'from_live' and not v_is_shared;
-    -- Without the first plan, as from an older client, only a whole argument can be adopted.
+    -- Choose what to compare with the plans. Without the first plan, which an older client does not
+    -- send, compare the whole argument instead of the finding's field.
     v_part      constant kl_internal.drift := kl_internal.planned_part(
         p_finding, p_shared, p_is_whole => not v_has_first
     );
@@ -193,7 +201,8 @@ begin
             kl_internal.part_of(p_values -> 'earlier', v_argument, v_part.field, null), v_second,
             p_schema
         ) is distinct from 'changed' then false
-        -- The block sets the collection, and the first plan has kept its live elements.
+        -- An element is adopted: the second plan shows that the block sets the collection, and the
+        -- first plan has kept its live elements.
         when p_finding.element is not null and v_has_first then true
         else kl_internal.gives_live_value(v_intended, v_live, v_second, p_schema)
     end;
@@ -205,8 +214,9 @@ begin
 end;
 $$;
 
--- A deletion is adopted if the block no longer has that instance. The verdict stays "undone" while
--- Terraform's state has the object, because the next refresh would report the deletion again.
+-- The verdict on a deletion: "adopted" if the block no longer has that instance, "undone" if it
+-- does, or null without the second plan. The verdict also stays "undone" while Terraform's state
+-- has the object, because the next refresh would report the deletion again.
 create or replace function kl_internal.deletion_verdict(p_finding kl_internal.drift, p_plans jsonb)
 returns text
 language sql stable
@@ -260,8 +270,8 @@ as $$
     where finding.state_id = p_finding.state_id and finding.id = p_finding.id;
 $$;
 
--- A finding's kind: p_kind, except that "changed" becomes "tolerated" if the plan leaves the change
--- and it is expected (tolerated_fields.sql). Inlined.
+-- Return p_kind, except that "changed" becomes "tolerated" if the verdict is "left" and only fields
+-- of kl.tolerated_fields or ignored fields differ (p_is_expected). Inlined.
 create or replace function kl_internal.sorted_kind(
     p_kind        text,
     p_verdict     text,
@@ -276,9 +286,10 @@ as $$
     end;
 $$;
 
--- Widen a finding to the part that can be compared with a plan. An element is identified by its
--- content, which a plan may know only in part. So its whole collection is compared, unless that is
--- a shared collection, whose elements have keys. p_is_whole: compare the whole argument.
+-- Return a copy of a finding, widened to a value that can be compared with a plan. An element is
+-- widened to its collection, because it is identified by its content, which a plan may not fully
+-- know. The elements of a shared collection have keys, and are not widened.
+-- p_is_whole: also widen a nested field to its whole argument.
 create or replace function kl_internal.planned_part(
     p_finding  kl_internal.drift,
     p_shared   jsonb,
@@ -300,7 +311,8 @@ begin
 end;
 $$;
 
--- Whether p_given keeps every change from p_intended to p_live, and differs from p_intended.
+-- Whether the planned value p_given keeps every change from p_intended, the value before the drift,
+-- to p_live, and differs from p_intended.
 create or replace function kl_internal.gives_live_value(
     p_intended jsonb,
     p_live     jsonb,

@@ -1,5 +1,6 @@
--- Before 0.10, a row of kl_internal.drift was about a whole object. The installer divides the open
--- and the accepted rows into findings, once. Settled rows stay as they are.
+-- Before release 0.10, a row of kl_internal.drift was about a whole object. The installer calls
+-- this once to split each open or accepted row into one finding for each changed argument or
+-- element. Settled rows stay as they are. It also ends accepted findings that no longer apply.
 create or replace function kl_internal.split_stored_drift()
 returns void
 language plpgsql volatile
@@ -50,7 +51,10 @@ begin
         if found then
             delete from kl_internal.drift as old
             where old.state_id = v_row.state_id and old.id = v_row.id;
-        elsif v_row.settled_at is null then  -- such as a change of the default tags
+        elsif v_row.settled_at is null then
+            -- The open row yielded no finding, because none of its differences counts as drift any
+            -- more, as when only the provider's default tags changed. Keep it with the harmless
+            -- kind "computed".
             update kl_internal.drift as old
             set kind = 'computed'
             where old.state_id = v_row.state_id and old.id = v_row.id;
@@ -117,9 +121,15 @@ begin
 end;
 $$;
 
--- Whether a finding that was accepted in an earlier release still applies to the current object. An
--- added element stays accepted until a refresh finds it gone. On a mirror, the state may also have
--- the value before the drift, because an import restores that value.
+-- Whether a finding that was accepted in an earlier release still applies. If the state no longer
+-- has the object, only a deletion applies. If the state has it, the first matching case decides:
+--
+-- - A deletion applies if the object's attributes are the same as before the deletion.
+-- - Any other finding about the whole object does not apply.
+-- - An added element applies. It stays accepted until a refresh finds it gone.
+-- - On a mirror, the finding applies if the state has the accepted value or the value before the
+--   drift, because an import restores the earlier value.
+-- - In any other state, it applies if the object has not been written since the drift was stored.
 create or replace function kl_internal.still_holds(p_accepted kl_internal.drift)
 returns boolean
 language sql stable

@@ -4,7 +4,7 @@
 -- difference.
 --
 -- A field belongs here if its service changes it by design, or if it only repeats another argument.
--- One that can be the only sign of a change, such as an etag, does not.
+-- Do not add a field such as an etag, which can be the only sign that something else has changed.
 create or replace view kl.tolerated_fields as
 select string_to_array(known.types, ' ') as types, known.field, known.reason
 from (values
@@ -68,7 +68,9 @@ comment on view kl.tolerated_fields is
 
 field is written as in an ignore rule. To ignore changes of other fields, use kl.ignore_drift.';
 
--- Whether two values of a part differ only in tolerated fields of the type, and in ignored ones.
+-- Whether two values, each given as {argument: value}, differ, but only in tolerated fields of the
+-- resource type p_type and in paths that match p_ignored (kl_internal.ignored_pattern). Always
+-- false for a type without tolerated fields.
 create or replace function kl_internal.is_expected(
     p_type    text,
     p_old     jsonb,

@@ -4,7 +4,8 @@
 -- like any other. It has no Terraform version, so masking assumes that its sensitive marks are
 -- missing.
 
--- Turn the staged objects into unstored objects. Returns their IDs.
+-- Move this transaction's rows of kl_internal.staged_objects, which hold what the providers
+-- returned, to kl_internal.objects as unstored objects. Returns their IDs.
 create or replace function kl_internal.keep_staged_unstored(p_state_id uuid)
 returns bigint[]
 language plpgsql volatile

@@ -1,7 +1,7 @@
 -- The rule: a finding inside a list is identified by an index or by an element's content. If a
--- reading or a write changes the list so that this becomes ambiguous, its findings are merged into
--- one for the whole list. That finding keeps the oldest one's before_id, so it lasts until all of
--- their drift is gone.
+-- refresh or a write changes the list so that this becomes ambiguous, its findings are merged into
+-- one for the whole list. That finding keeps the oldest one's before_id (the object before the
+-- drift), so it lasts until all of their drift is gone.
 --
 -- Example, for a set whose stored value is [a]:
 --
@@ -34,7 +34,8 @@ begin
         order by depth desc
     loop
         with merged as materialized (
-            -- The open findings become one, and so do those that were accepted together.
+            -- Merge the list's open findings into one. Merge accepted findings only with those that
+            -- were accepted at the same time.
             select
                 (array_agg(finding.id order by finding.kind = 'computed', finding.id))[1] as id,
                 (array_agg(finding order by kl_internal.kind_rank(finding.kind)))[1] as worst,
@@ -80,7 +81,9 @@ begin
         return;
     end if;
     v_with := kl_internal.comparison_for(v_any.state_id, p_id, v_any.address);
-    if v_with.shared ? v_any.argument then  -- keys identify its elements in any order
+    -- Never merge the findings of an argument in shared_arguments.sql, because keys identify its
+    -- elements in any order.
+    if v_with.shared ? v_any.argument then
         return;
     end if;
     return query
@@ -92,8 +95,10 @@ begin
     cross join unnest(p_findings) as finding
     cross join least(cardinality(change.field), cardinality(finding.field)) as common (depth)
     where change.is_part and change.field[:common.depth] = finding.field[:common.depth] and (
-        cardinality(change.field) < cardinality(finding.field)  -- a list around it has changed
-        -- Its list has changed in another way than by gaining or losing elements.
+        -- Merge if a list that contains the finding's field has changed as a whole.
+        cardinality(change.field) < cardinality(finding.field)
+        -- Also merge if the finding is about an element, and its list has changed in another way
+        -- than by gaining or losing elements.
         or finding.element is not null and (change.element is null or change.field <> finding.field)
     );
 end;
