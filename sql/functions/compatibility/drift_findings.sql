@@ -112,7 +112,8 @@ returns bigint
 language sql volatile
 set search_path = pg_catalog, pg_temp
 as $$
-    -- A null address must select nothing.
+    -- Pass null instead of {null} for a null address. kl.accept_drift then selects no finding, and
+    -- raises KL203.
     select kl.accept_drift(p_state, nullif(array[p_address], '{null}'), p_reason);
 $$;
 

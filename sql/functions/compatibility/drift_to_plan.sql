@@ -1,6 +1,7 @@
--- A client of release 0.10 plans before its refresh, only from the values before the drift, and
--- passes that plan to kl.commit_refresh. That plan can end a finding whose value the configuration
--- has adopted, but cannot classify other findings.
+-- These functions serve clients of release 0.10. Such a client makes one Terraform plan before its
+-- refresh, starting from the values before the drift, and passes the plan to kl.commit_refresh. The
+-- plan can end a finding that is adopted, which means that the configuration now sets the drifted
+-- value. It cannot classify other findings.
 create or replace function kl.drift_to_plan(p_state text, p_blocks jsonb, p_slice text default '')
 returns table (address text, attributes jsonb)
 language plpgsql stable security definer
@@ -24,8 +25,9 @@ comment on function kl.drift_to_plan(text, jsonb, text) is
 'An older form of kl.findings_to_plan: the objects whose drift the configuration may have adopted.
 
 p_blocks: the arguments that each resource block sets, as for kl.commit_refresh. attributes: the
-drifted arguments with their values before the drift. It is empty for a deleted object, whose block
-may no longer have that instance. Nothing is masked, so this needs the permission to write.
+drifted arguments with their values before the drift. A deleted object is listed with empty
+attributes, so that the plan can show whether its block still has that instance.
+Nothing is masked, so this needs the permission to write.
 Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
 
 -- End the findings that the configuration has adopted, according to the plan of a 0.10 client.
