@@ -7,7 +7,8 @@ returns boolean
 language plpgsql immutable parallel safe
 as $$
 declare
-    -- A name such as xapp-prod-logs has a token's prefix too, so the rest must look random.
+    -- Match a token prefix only if the text after it looks random, because an ordinary name such as
+    -- xapp-prod-logs can have the same prefix.
     v_prefixed constant text := '(?x) (?:' || kl_internal.token_prefixes() || ')' || $pattern$
         (?= [\w.-]{20} ) (?! [a-z]{4,}[_-][A-Za-z0-9]{2} )
         [\w.-]{0,19} (?: [A-Z] | [a-z0-9]{14} | \d{9} )
@@ -33,14 +34,15 @@ $$;
 -- Whether a string has a literal token after "Bearer". What counts as one depends on the context:
 --
 --     Bearer sunshine                  the whole string: anything but a placeholder
---     Authorization: Bearer sunshine   a header in a text: likewise
+--     Authorization: Bearer sunshine   a header in a text: anything but a placeholder
 --     send Bearer k3Jd9Qx7Z2 with it   anywhere else: only what looks like a token
 create or replace function kl_internal.has_bearer_token(p_text text)
 returns boolean
 language plpgsql immutable parallel safe
 as $$
 declare
-    -- The space may be escaped. A variable, such as $TOKEN or <token>, does not match.
+    -- Capture the word after "Bearer" and a space, which may be escaped, as in Bearer%20x. A
+    -- variable, such as $TOKEN or <token>, does not match.
     v_bearer      constant text := 'bearer(?:\\?[ \t]+|%20|\+)(\w[^\s"''\\,;]*)';
     v_header      constant text := 'authorization[]\\"'' ]*(?:[:=,]|=>)[\s\\"'']*';
     v_placeholder constant text := '(?x) ^(?:

@@ -25,8 +25,9 @@
 
 -- Every current and past revision of every object, with its masked attributes for analysts. All
 -- views, functions and diffs that show objects start from here.
--- - compared: the unmasked and the masked attributes, only for kl_internal.value_changes.
--- - is_unmarked: the object's marks may be incomplete, so step 5 applies.
+-- - compared: the array [unmasked attributes, masked attributes]. It contains secrets, so pass it
+--   only to kl_internal.value_changes.
+-- - is_unmarked: the object's marks may be incomplete, so step 5 of the overview applies.
 -- - hidden_cause: why the object has hidden strings, or null. It is no_schema (unknown_strings.sql)
 --   or old_terraform (untraced_secrets.sql).
 -- - hidden_paths: the paths of the hidden strings.
@@ -52,13 +53,15 @@ cross join lateral (
         coalesce(o.provider, b.provider) as provider,
         case b.mode when 'output' then b.name else '' end as output,
         o.unmarked or o.untraced or kl_internal.omits_marks(v.terraform_version) or (
-            -- For a data source, OpenTofu does not store the marks of the provider's schema.
+            -- Treat the marks of an OpenTofu data source as incomplete, because OpenTofu does not
+            -- store the marks of the provider's schema for data sources.
             b.mode = 'data'
             and coalesce(o.provider, b.provider, '') like '%"registry.opentofu.org/%'
         ) as is_unmarked,
         coalesce(o.abbreviated, kl_internal.projected(o.body)) as document,
-        -- A schema's marks apply by type name, whichever provider the object has. A data source
-        -- also gets the marks of the resource type, because its own schema often lacks them.
+        -- Collect the marks that are stored for the object's block, and those of every schema with
+        -- the same type name, whichever provider the object has. A data source also gets the marks
+        -- of the resource type of the same name, because its own schema often lacks them.
         array(
             select stored.marks
             from kl_internal.sensitive_marks as stored
@@ -108,7 +111,8 @@ cross join lateral (
         from (
             select
                 parsed.is_unmarked, coalesce(parsed.document, given.document) as document,
-                -- The format of Terraform 0.11, which only the provider can decode.
+                -- is_flat: the attributes are in the format of Terraform 0.11, which only the
+                -- provider can decode.
                 parsed.document ? 'attributes_flat' as is_flat,
                 case when parsed.is_unmarked then kl_internal.masked_attributes(
                     parsed.document, b.type, given.marks, given.output
@@ -144,7 +148,7 @@ select s.name as state_name, s.environment_id, c.*
 from kl_internal.clear_states as s
 join kl_internal.contents as c on c.state_id = s.id and c.closed_no is null;
 
--- The visible states that their clients do not encrypt.
+-- The states that the caller may read, except those whose current version the client encrypted.
 create or replace view kl_internal.clear_states as
 select s.id, s.name, s.environment_id
 from kl_internal.visible_states as s

@@ -7,7 +7,9 @@ declare
     v_added integer;
 begin
     perform kl_internal.require_permission('state:write', p_everywhere => true);
-    perform kl_internal.require_read_committed();  -- an older snapshot would miss cached rows
+    -- Require READ COMMITTED. The import invalidates the cache, and an older snapshot would miss
+    -- recently cached rows.
+    perform kl_internal.require_read_committed();
     perform kl_internal.require_shapes(p_types);
     v_added := kl_internal.add_shapes(p_types, p_is_imported => true);
     perform kl_internal.record_event(null, 'import_provider_schemas', json_build_object(
@@ -36,6 +38,7 @@ or set), {"NAME": TYPE, ...} (an object), [{"NAME": TYPE, ...}] (a list of one b
 Needs state:write for the whole installation, and is recorded in kl.events.
 Raises: KL001, KL002, KL101, KL102.';
 
+-- Raise KL001 unless p_types has the format that kl.import_provider_schemas documents.
 create or replace function kl_internal.require_shapes(p_types jsonb)
 returns void
 language plpgsql immutable
@@ -109,7 +112,8 @@ begin
 end;
 $$;
 
--- The sensitive paths of a shape, as kl_internal.schema_marks writes them.
+-- Return the path of each sensitive attribute in a shape (see kl.import_provider_schemas). The
+-- format is that of Terraform's sensitive paths, with the step {} for any element.
 create or replace function kl_internal.sensitive_paths(p_shape jsonb)
 returns setof jsonb
 language sql immutable

@@ -3,7 +3,8 @@
 -- that its marks may be incomplete. upstream_secrets.sql adds further marks, and likely_secrets.sql
 -- flags further objects.
 
--- Store the marks of the staged objects.
+-- Store the marks that this transaction has put into the staging table staged_lists. If a mark is
+-- new, invalidate the cached objects of its block, and propagate it with follow_marks.
 create or replace function kl_internal.keep_marks(p_state_id uuid)
 returns void
 language plpgsql volatile
@@ -50,7 +51,8 @@ select distinct mark.state_id, split_part(mark.config_path, E'\x02', -2) as type
 from kl_internal.sensitive_marks as mark
 where not kl_internal.is_data_path(mark.config_path);
 
--- Whether a configuration path is that of a data source. Inlined.
+-- Whether a configuration path (a block's address, encoded with \x02 as the separator) belongs to a
+-- data source. Inlined.
 create or replace function kl_internal.is_data_path(p_config_path text)
 returns boolean
 language sql immutable parallel safe
@@ -85,8 +87,8 @@ as $$
     select kl_internal.text_digest(p_marks::text || coalesce(p_upstream || E'\n' || p_output, ''));
 $$;
 
--- Copy the marks of configuration paths to every other address that their objects have had.
--- Returns p_paths, and the other paths of this state that got a mark.
+-- Copy the marks of the blocks at p_paths to every other address that their objects have had, in
+-- this state or another. Returns p_paths, and the other paths of this state that got a mark.
 create or replace function kl_internal.share_marks(p_state_id uuid, p_paths text[])
 returns text[]
 language plpgsql volatile
@@ -110,8 +112,9 @@ begin
     if v_crosses_states is null and v_namesakes = '{}' then
         return p_paths;
     elsif v_crosses_states or v_namesakes <> '{}' then
-        -- We do not hold the other states' row locks, and a mark must not miss a concurrent rename
-        -- there. This mode blocks neither reads nor inserts.
+        -- Serialize the transactions that copy marks between states. We do not hold the other
+        -- states' row locks, so a mark could otherwise miss a concurrent rename there. This lock
+        -- mode blocks neither reads nor inserts.
         lock table kl_internal.renames in share update exclusive mode;
     end if;
     with recursive shared (state_id, config_path, marks, upstream, output) as (
@@ -186,7 +189,9 @@ begin
         perform kl_internal.follow_marks(p_state_id, p_paths);
         perform kl_internal.follow_marks(p_other_state_id, p_other_paths);
     end if;
-    if p_other_state_id <> p_state_id then  -- the objects may have secrets that are not marked yet
+    -- If the objects move to another state, give that state this state's upstreams too. The objects
+    -- may hold upstream secrets that are not marked yet.
+    if p_other_state_id <> p_state_id then
         perform kl_internal.record_upstreams(p_other_state_id, array(
             select u.place || u.name from kl_internal.upstreams as u where u.state_id = p_state_id
         ));
@@ -207,7 +212,9 @@ declare
     v_renamed  text[];
     v_unmarked text[];
 begin
-    -- Most writes change objects in place. Their bodies need not be parsed.
+    -- First find the resource types that may have a renamed object, or that had an object with
+    -- incomplete marks. Only objects of these types are parsed below. Most writes change objects in
+    -- place, and need no parsing.
     select
         array_agg(t.type) filter (where t.renamed), array_agg(t.type) filter (where t.unmarked)
     into v_renamed, v_unmarked
@@ -229,8 +236,9 @@ begin
         perform kl_internal.find_renames(p_version.state_id, p_version.version_no, v_renamed);
     end if;
     if v_unmarked is not null and not kl_internal.omits_marks(p_version.terraform_version) then
-        -- An object with the same attributes and marks keeps the flag. terraform state mv and taint
-        -- rewrite an object without adding the marks of its schema.
+        -- Set the flag unmarked on a new object if a removed object with incomplete marks had the
+        -- same attributes and marks. The newer Terraform version proves nothing here, because
+        -- terraform state mv and taint rewrite an object without adding the marks of its schema.
         update kl_internal.objects as o
         set unmarked = true
         where o.state_id = p_version.state_id and o.id = any (array(
@@ -281,7 +289,8 @@ as $$
     ) as r (one, other);
 $$;
 
--- The objects that a version closed (side -1) and opened (side 1). Inlined.
+-- The object rows that a version removed (side -1) and added (side 1). A changed object has one of
+-- each. unmarked is true only for a removed row whose marks may be incomplete. Inlined.
 create or replace function kl_internal.written_objects(p_state_id uuid, p_version_no bigint)
 returns table (
     side integer, id bigint, path text, body json, unmarked boolean, mode text, type text,
@@ -319,7 +328,8 @@ as $$
     ));
 $$;
 
--- Terraform before 1.8 does not record the sensitive marks of the provider's schema. Inlined.
+-- Whether a Terraform version is older than 1.8, unrecognized or null. Releases before 1.8 do not
+-- record the sensitive marks of the provider's schema in the state. Inlined.
 create or replace function kl_internal.omits_marks(p_terraform_version text)
 returns boolean
 language sql immutable parallel safe

@@ -1,13 +1,14 @@
--- An object is known if it comes from a configuration that kl has read, so that the list of used
--- outputs (used_outputs.sql) applies to it.
+-- An object is *known* if it comes from a configuration that kl has read. kl has then recorded
+-- which outputs of other states the object can have used (used_outputs.sql).
 --
 -- If a known object has the same string as a sensitive output that its state does not use, that is
--- a coincidence, and needs no mark. Any other object may have copied any output.
+-- a coincidence, and the string is not marked. An object that is not known may have copied any
+-- output, so a match in it is marked.
 
--- Record which of a version's new objects are known. They are known if kl applied them after it
--- recorded the outputs that the configuration uses, or if a move, a refresh or a rollback derived
--- them from known objects. p_is_native is true if the database built the objects itself, and false
--- if a client sent them.
+-- Record which of a version's new objects, whose IDs are p_opened, are known. They are known if:
+-- - kl applied them after it recorded the outputs that the configuration uses; or
+-- - a move, a refresh or a rollback derived them from known objects.
+-- p_is_native is true if the database built the objects itself, and false if a client sent them.
 create or replace function kl_internal.record_known_objects(
     p_version   kl_internal.state_versions,
     p_opened    bigint[],
@@ -23,8 +24,8 @@ begin
     ) then
         return;
     elsif p_is_native and p_version.source in ('move', 'refresh') then
-        -- A new object (side 1) is known if all its predecessors (side -1) are. A move keeps the
-        -- body, and a refresh keeps the path.
+        -- A new row (side 1) is known if all the rows that it replaces (side -1) are. Match the
+        -- rows by what stays the same: the body in a move, and the path in a refresh.
         insert into kl_internal.known_objects (state_id, id)
         select p_version.state_id, unnest(array_agg(written.id) filter (where written.side > 0))
         from kl_internal.written_objects(p_version.state_id, p_version.version_no) as written
@@ -45,7 +46,8 @@ begin
             where known.state_id = p_version.state_id
         );
     elsif (kl_internal.writing_run(p_version)).has_reads then
-        -- kl recorded the outputs that this run uses before the run wrote anything.
+        -- All new objects are known, because kl recorded the outputs that this run uses before the
+        -- run wrote anything.
         insert into kl_internal.known_objects (state_id, id)
         select p_version.state_id, unnest(p_opened);
     end if;
@@ -53,7 +55,7 @@ end;
 $$;
 
 -- The run of kl apply that wrote a version, or null. A run counts only if it took a lock or has its
--- own slice. Otherwise another Terraform process may have written the version.
+-- own slice. If it has neither, another Terraform process may have written the version.
 create or replace function kl_internal.writing_run(p_version kl_internal.state_versions)
 returns kl_internal.apply_runs
 language sql stable
@@ -66,9 +68,9 @@ as $$
         and (run.lane = 'native-slice' or run.who is not null);
 $$;
 
--- After a write by a client other than kl apply, the objects in p_scopes are no longer known. That
--- client may use any output in any object that it can write, even in an unchanged one. Returns the
--- IDs of the objects that were known until now, or null.
+-- After a write by a client other than kl apply, remove the objects in p_scopes (the paths that the
+-- client could write) from known_objects. That client may use any output in any of these objects,
+-- even in an unchanged one. Returns the IDs that were removed, or null.
 create or replace function kl_internal.forget_known_objects(
     p_version kl_internal.state_versions,
     p_scopes  kl_internal.paths

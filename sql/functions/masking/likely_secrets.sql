@@ -38,9 +38,10 @@ as $$
     }'::jsonb;
 $$;
 
--- If an attribute from known_secrets lacks its mark, other marks may be missing too. So set the
--- flag unmarked on all objects that the same version wrote. Data sources are not checked, because
--- OpenTofu does not store the marks of their schemas. Returns whether any object was flagged.
+-- Check the versions p_from_no to p_to_no for an attribute from known_secrets that lacks its mark.
+-- If a version wrote one, set the flag unmarked (the marks may be incomplete) on all objects that
+-- it wrote, because other marks may be missing too. Data sources are not checked, because OpenTofu
+-- does not store the marks of their schemas. Returns whether any object was flagged.
 create or replace function kl_internal.flag_unmarked(
     p_state_id uuid,
     p_from_no  bigint,
@@ -111,8 +112,9 @@ as $$
     }'::jsonb;
 $$;
 
--- Mask the copies that reformatted_inputs lists, if any part of their inputs is masked. A dotted
--- name, such as metadata.values, is a field of a nested block.
+-- Return p_shown with the copies that reformatted_inputs lists masked, if any part of their inputs
+-- is masked. p_clear has the unmasked attributes, and p_shown the attributes as masked so far. A
+-- dotted name, such as metadata.values, is a field of a nested block.
 create or replace function kl_internal.mask_reformatted(p_clear jsonb, p_shown jsonb, p_type text)
 returns jsonb
 language plpgsql immutable parallel safe

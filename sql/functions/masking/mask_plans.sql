@@ -44,7 +44,8 @@ begin
         (select d.key from objects as d where d.is_change group by 1 having count(*) > 1 limit 1)
     into v_objects, v_repeated
     from (
-        -- Two plans of one state may both have refreshed an object.
+        -- Keep one row for each object, and prefer the row with a change. Two plans of one state
+        -- may both have refreshed the object.
         select distinct on (o.key) o.object from objects as o order by o.key, o.is_change desc
     ) as o;
     if v_repeated is not null then
@@ -54,7 +55,9 @@ begin
     end if;
     return v_objects;
 exception
-    when data_exception or program_limit_exceeded then  -- PostgreSQL would log the value
+    -- Replace these errors, because PostgreSQL would log the offending value, which may be a
+    -- secret.
+    when data_exception or program_limit_exceeded then
         raise exception using
             errcode = 'KL001', detail = '{}',
             message = format('a plan is malformed or nested too deeply (SQLSTATE %s)', sqlstate);
@@ -62,15 +65,16 @@ end;
 $$;
 
 comment on function kl.mask_plans(text) is
-'Mask the objects of some plans of one environment, and return them as JSON. For servers.
+'Mask the objects of some plans of one environment, and return them as JSON (called by the server).
 
 The result is the value of the setting kl.plan, which kl.planned_changes reads. Nothing is stored.
 Raises: KL001, KL101, KL102, KL206, KL310.';
 
--- The rows of kl_internal.plan_objects for one plan. As in a state, a mark applies to all instances
--- of a resource, and to their values before and after the change.
+-- Return the masked objects of one plan, each as the JSON for a row of kl_internal.plan_objects.
+-- p_secrets has the secrets of other states, whose copies are masked too. As in a state, a mark
+-- applies to all instances of a resource, and to their values before and after the change.
 --
--- A reviewer must see what changes, so is_review narrows the masks in two ways:
+-- A reviewer must see what changes, so the key is_review in p_plan narrows the masks in two ways:
 -- - As in Terraform, a mark covers only the marked element of a list, or part of a dynamic value.
 -- - If an attribute once held an upstream secret, only its old value is masked for that reason. The
 --   client reports whether the new value depends on a secret.
@@ -202,8 +206,9 @@ as $$
     ) as masked;
 $$;
 
--- Mask the old or the new value of a change. A plan has all marks of the provider's schema from
--- Terraform 1.5 on (a state only from 1.8). Older releases dropped the nested marks.
+-- Return the masked attributes of p_document, the old or the new value of a change. For Terraform
+-- before 1.5, whose plans lack the nested marks of the provider's schema, also apply mask_unknown.
+-- A plan has all of the schema's marks from 1.5 on, although a state has them only from 1.8.
 create or replace function kl_internal.mask_planned(
     p_document          jsonb,
     p_state_id          uuid,
@@ -231,7 +236,8 @@ begin
 end;
 $$;
 
--- The secrets of the states that a state has read so far, or that its plan reads.
+-- Return the secrets in the outputs of every upstream that the state has read so far, or that
+-- p_plan reads. p_origin is the location from which the state was imported, if any.
 create or replace function kl_internal.secrets_read_by_plan(
     p_state_id uuid,
     p_origin   text,
@@ -250,7 +256,8 @@ as $$
     ) || kl_internal.planned_secrets(null, p_plan -> 'upstream_outputs');
 $$;
 
--- The states that the terraform_remote_state blocks of a plan read. Inlined.
+-- The IDs of the states that the terraform_remote_state blocks of a plan read. p_origin is the
+-- location from which the plan's state was imported, and resolves relative paths. Inlined.
 create or replace function kl_internal.states_read_by_plan(p_origin text, p_plan jsonb)
 returns setof uuid
 language sql stable
@@ -268,8 +275,10 @@ as $$
     );
 $$;
 
--- The long strings of planned outputs that are or were sensitive. Only the applied state shows
--- which are secrets (output_secrets.sql), so all count, except those already stored as non-secret.
+-- Return the possible secrets in planned outputs that are or were sensitive: their strings of 8 or
+-- more characters. Only the applied state shows which strings are secrets (output_secrets.sql). So
+-- a string is omitted only if it is already stored as a non-secret, and long_strings does not
+-- classify it as a secret.
 create or replace function kl_internal.planned_secrets(p_state_id uuid, p_outputs jsonb)
 returns text[]
 language sql stable
@@ -290,7 +299,8 @@ as $$
     ));
 $$;
 
--- The paths of the strings that contain a secret.
+-- Return a JSON array of marks: the paths of the strings in p_attributes that contain a secret.
+-- p_forms has the secrets in their plain and escaped spellings (see secret_forms).
 create or replace function kl_internal.marks_of_secrets(p_attributes jsonb, p_forms text[])
 returns jsonb
 language plpgsql stable
@@ -313,8 +323,9 @@ begin
 end;
 $$;
 
--- The dynamically typed attributes of a resource type. A state stores them as {"type", "value"},
--- but a plan does not identify them. Two types are listed; for others, sample 20 stored objects.
+-- The names of a resource type's dynamically typed attributes. A plan does not identify them, but a
+-- state wraps them as {"type", "value"}. So look for that wrapper in up to 20 stored objects,
+-- except for two types whose attributes are hard-coded.
 create or replace function kl_internal.dynamic_attributes(p_type text)
 returns text[]
 language sql stable
@@ -326,7 +337,7 @@ as $$
         else array(
             select distinct a.key
             from (
-                -- Read the objects, because the cache may not have a recent upload yet.
+                -- Read kl_internal.objects, because the cache may not have a recent upload yet.
                 select object.body, object.abbreviated
                 from kl_internal.blocks as block
                 cross join lateral (
@@ -351,7 +362,8 @@ as $$
     end;
 $$;
 
--- Convert planned attributes to the format of a stored object, so that one expression reads both.
+-- Convert planned attributes to the format of a stored object, so that the same SQL expression
+-- works on both. The attributes named in p_dynamic get the wrapper {"type", "value"}.
 create or replace function kl_internal.as_stored(p_attributes jsonb, p_dynamic text[])
 returns jsonb
 language plpgsql stable strict
@@ -369,7 +381,9 @@ begin
             'type', case
                 when v_kind in ('string', 'number') then v_kind
                 when v_kind = 'boolean' then 'bool'
-                else 'dynamic'  -- a plan does not tell a list from a set, or a map from an object
+                -- The exact type is unknown: a plan does not tell a list from a set, or a map from
+                -- an object.
+                else 'dynamic'
             end
         ));
     end loop;
@@ -377,8 +391,8 @@ begin
 end;
 $$;
 
--- The names of the attributes that a change sets to another or to an unknown value. A policy cannot
--- compare two masked values itself.
+-- The names of the attributes that a change sets to a different or unknown value. p_unknown has the
+-- paths of the unknown values. Policies need this list, because they cannot compare masked values.
 create or replace function kl_internal.changed_by_plan(
     p_before  jsonb,
     p_after   jsonb,
@@ -399,7 +413,8 @@ as $$
 $$;
 
 -- The paths of unknown values in dotted form: ["tags", "Name"] becomes tags.Name. A path into a
--- masked value would reveal that value's keys, so it is cut to the attribute's name.
+-- masked value would reveal that value's keys, so it is cut to the attribute's name. p_masked has
+-- the masked new attributes, and p_dynamic the names of the dynamically typed ones.
 create or replace function kl_internal.unknown_paths(
     p_unknown jsonb,
     p_masked  jsonb,

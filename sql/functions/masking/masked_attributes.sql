@@ -24,10 +24,11 @@ begin
         for v_no in 0 .. jsonb_array_length(v_marks) - 1 loop
             v_path := v_marks -> v_no;
             if v_path = '[]' or jsonb_typeof(v_path) <> 'array' then
-                -- Everything is sensitive: the whole output, or each attribute.
+                -- An empty or malformed path masks everything: the whole output, or each attribute.
                 v_path := case p_type when '' then '[]' else '[{}]' end;
             end if;
-            -- A shortcut: most sensitive attributes of a schema are unset, or already masked.
+            -- Skip an attribute that is unset or already masked. This saves time, because it is
+            -- true of most sensitive attributes of a schema.
             continue when v_path #>> '{0,type}' = 'get_attr'
                 and v_value -> (v_path #>> '{0,value}') in ('null', '""', '"(sensitive value)"');
             v_value := case
@@ -49,8 +50,9 @@ begin
                 'type', 'get_attr', 'value', kl_internal.known_secrets() -> p_type
             )));
         end if;
-        -- The provider marks the value of every SSM parameter as sensitive. Search for copies only
-        -- for a SecureString, or a value such as "production" would mask the name and tags too.
+        -- Do not search for copies of the value of an SSM parameter that is not a SecureString. The
+        -- provider marks every parameter's value as sensitive, so a value such as "production"
+        -- would mask the name and tags too. Mask only its copy in insecure_value.
         if p_type = 'aws_ssm_parameter' and v_clear ->> 'type' in ('String', 'StringList')
             and v_clear ->> 'value' <> ''
         then
@@ -76,8 +78,8 @@ begin
 end;
 $$;
 
--- Remove the digests from the placeholders of abbreviated (very large) values. A reader could use a
--- digest to test guesses of a secret. Inlined.
+-- Remove the digests from the placeholders of abbreviated (very large) values. Anyone who sees a
+-- digest could use it to test guesses of a secret. Inlined.
 create or replace function kl_internal.without_digests(p_value jsonb)
 returns jsonb
 language sql immutable parallel safe
@@ -108,7 +110,9 @@ begin
     elsif v_step is null
         or (v_type = 'array' and v_key is not null)
         or v_type not in ('array', 'object')
-        or kl_internal.is_dynamic(p_value)  -- a mark's path omits the {"type", "value"} wrapper
+        -- Mask a dynamic value as a whole, because a mark's path omits its {"type", "value"}
+        -- wrapper.
+        or kl_internal.is_dynamic(p_value)
     then
         return '"(sensitive value)"';
     elsif v_type = 'array' and v_step ? 'element' then
@@ -138,9 +142,9 @@ begin
 end;
 $$;
 
--- Providers copy secrets to attributes that are not marked: tags to tags_all, a password into a
--- URL. Mask the values that equal a hidden value, and the strings that contain one of 8 or more
--- characters.
+-- Return p_shown with the copies of the secrets p_hidden masked. A copy is a value that equals a
+-- secret, or a string that contains a secret of 8 or more characters. Providers copy secrets to
+-- attributes that are not marked: tags to tags_all, or a password into a URL.
 create or replace function kl_internal.mask_copies(p_shown jsonb, p_hidden jsonb[])
 returns jsonb
 language plpgsql immutable parallel safe
@@ -207,7 +211,8 @@ as $$
 $$;
 
 -- Mask the strings and numbers that p_only lists as {"values": [...]}, or all strings if p_only is
--- null. A value below p_levels levels, which is deeper than providers nest, is masked as a whole.
+-- null. At the depth p_levels, the recursion stops and masks the remaining value as a whole. The
+-- default is deeper than providers nest.
 create or replace function kl_internal.mask_values(
     p_value   jsonb,
     p_only    jsonb default null,
@@ -258,7 +263,7 @@ as $$
     select p_only is null or jsonb_path_exists(p_value, '$.** ? (@ == $values[*])', p_only);
 $$;
 
--- The strings and numbers that are masked in p_shown.
+-- Return the strings and numbers of p_clear that its masked copy, p_shown, hides.
 create or replace function kl_internal.hidden_values(p_clear jsonb, p_shown jsonb)
 returns setof jsonb
 language plpgsql immutable parallel safe
@@ -299,8 +304,8 @@ as $$
     select p_value ?& '{type,value}' and p_value - '{type,value}'::text[] = '{}';
 $$;
 
--- terraform_remote_state: mask the outputs of the other state, and its credentials. The location of
--- that state stays visible.
+-- Return the attributes of a terraform_remote_state with everything masked except the location of
+-- the other state. This hides that state's outputs and the backend's credentials.
 create or replace function kl_internal.mask_remote_state(p_value jsonb)
 returns jsonb
 language sql immutable parallel safe
@@ -312,7 +317,8 @@ as $$
             m.value, '{value}', kl_internal.mask_values(m.value -> 'value') || (
                 select coalesce(jsonb_object_agg(c.key, case c.key
                     when 'address' then to_jsonb(substring(
-                        -- Remove the credentials before the query: a password may contain / ? or #.
+                        -- Remove the URL's credentials first, and its query string second, because
+                        -- a password may contain / ? or #.
                         regexp_replace(c.value #>> '{}', '//(?:[^/]*|[^/:]*:(?!\d+/)[^@]*)@', '//')
                         from '^[^?#]*'
                     ))

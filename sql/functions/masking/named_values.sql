@@ -7,8 +7,8 @@
 --     DB_PASS=x, db_pass: x, pg://app:x@db        the whole string
 --     Bearer x, under any name                    the whole string (announced_secrets.sql)
 --
--- This applies even if the provider's schema does not call the value sensitive, because no schema
--- flags a single key of a map, or a field of a computed block.
+-- These values are masked even if the provider's schema does not call them sensitive, because no
+-- schema flags a single key of a map, or a field of a computed block.
 
 -- Mask the values that are named like a secret, and their copies. p_name is the name of an output,
 -- or '' for the attributes of a resource.
@@ -20,7 +20,8 @@ set plan_cache_mode = force_generic_plan  -- planning would take longer than the
 set jit = off
 as $$
 declare
-    -- In these objects, one field only names a secret that is stored elsewhere.
+    -- The field that is exempt from masking by name. In an ExternalSecret or a Google resource,
+    -- this field holds only the name of a secret that is stored elsewhere.
     v_naming_field constant text := case
         when p_value #>> '{manifest,value,kind}' in ('ExternalSecret', 'ClusterExternalSecret')
             then 'secretKey'
@@ -48,7 +49,8 @@ language sql immutable parallel safe
 as $$
     select replace(replace(replace(
         lower(p_text collate "C"), '": "(sensitive value)"', 'x'),
-        '"key": ', 'x'), 'http_tokens', 'x'  -- frequent, and never the name of a secret
+        -- Ignore these two names, which are frequent and never name a secret.
+        '"key": ', 'x'), 'http_tokens', 'x'
     ) ~ (
         '(?x)' || kl_internal.hinted_name()
         -- The name must end here. Skip a JSON key whose value is null, a Boolean or empty.
@@ -58,9 +60,9 @@ as $$
     );
 $$;
 
--- A coarser and much faster prefilter than may_name_secret, which looks only for fragments of
--- words. One regular expression scans the text once, whereas LIKE ANY scans it for each pattern.
--- Inlined.
+-- Whether a text has a fragment, such as "pass" or "xox", of a secret's name or of a credential.
+-- This prefilter is coarser and much faster than may_name_secret. It uses one regular expression,
+-- which scans the text once, whereas LIKE ANY would scan it for each pattern. Inlined.
 create or replace function kl_internal.has_stem(p_text text)
 returns boolean
 language sql immutable parallel safe
@@ -82,7 +84,10 @@ $$;
 
 -- The recursive step of mask_named, for one value and its name. Returns the masked value in shown,
 -- and the values whose copies must be masked too in secrets.
--- p_is_attribute is true if p_name is the value's own key, outside outputs and JSON strings.
+-- - p_is_attribute: p_name is the value's own key, and the value is in neither an output nor a JSON
+--   string.
+-- - p_naming_field: a field name that does not indicate a secret in this object, or null.
+-- - p_levels: how many more levels of nesting to descend.
 -- This runs for every field that may hold a secret, so it uses loops and inherits the search_path
 -- of mask_named. Starting a query or setting search_path would take longer than the work.
 create or replace function kl_internal.mask_named_part(
@@ -108,7 +113,8 @@ declare
 begin
     shown := p_value;
     secrets := '{}';
-    if p_levels = 0 then  -- nested more deeply than providers nest
+    -- Stop at a depth that providers do not reach, and mask the remaining value as a whole.
+    if p_levels = 0 then
         shown := '"(sensitive value)"';
         secrets := array(select kl_internal.hidden_values(p_value, shown));
     elsif v_kind = 'object' then
@@ -135,8 +141,8 @@ begin
         for v_no in 0 .. jsonb_array_length(p_value) - 1 loop
             v_element := p_value -> v_no;
             if kl_internal.has_stem(p_name || v_element::text) then
-                -- A string inherits the name of its list. An object is a nested block, and does
-                -- not.
+                -- Classify a string by the name of its list. An object is a nested block, so only
+                -- the names of its own fields count.
                 v_part := kl_internal.mask_named_part(
                     v_element, case jsonb_typeof(v_element) when 'object' then '' else p_name end,
                     p_is_attribute and jsonb_typeof(v_element) <> 'string',
@@ -153,7 +159,8 @@ begin
     elsif kl_internal.is_named_secret(p_name, p_value, p_is_attribute) then
         shown := '"(sensitive value)"';
         -- Do not search for copies of a short or word-like value, such as "postgres", which would
-        -- mask images and ARNs. The exception is an attribute with a core name, such as password.
+        -- mask images and ARNs. The exception is an attribute with a name that providers use for
+        -- secrets (a "core" name), such as password.
         if length(p_value #>> '{}') >= 8 and not kl_internal.is_like_name(p_value #>> '{}')
             or p_is_attribute and lower(p_name collate "C") ~ kl_internal.name_ending('core')
         then
@@ -180,7 +187,8 @@ as $$
     select jsonb_typeof(p_value) in ('string', 'number') and p_value <> '"(sensitive value)"'
         and kl_internal.has_stem(p_name)
         and kl_internal.secrecy(p_name, p_value #>> '{}') >= case
-            -- A number under a name such as "token" is a limit or a lifetime.
+            -- Mask a number only if it is named like a password. Under a name such as "token", a
+            -- number is a limit or a lifetime.
             when jsonb_typeof(p_value) = 'number' then kl_internal.level('password')
             when p_is_attribute then kl_internal.level('probable')
             else kl_internal.level('secret')
@@ -188,7 +196,8 @@ as $$
 $$;
 
 -- Whether an object is a map of secrets, such as passwords = {ann = "x"}. If its name is singular,
--- all keys must be neutral (secrecy.sql). So secret = {secretName = "db"} is not such a map.
+-- no key may suggest either a secret or an identifier (the level neutral in secrecy.sql). So secret
+-- = {secretName = "db"} is not a map of secrets.
 create or replace function kl_internal.is_map_of_secrets(p_object jsonb, p_name text)
 returns boolean
 language plpgsql immutable parallel safe
@@ -236,7 +245,8 @@ $$;
 
 -- Mask the secrets inside a string whose own name does not suggest one. In JSON, only the secret
 -- fields are masked, which changes the white space and the order of keys. Any other string with a
--- secret is masked as a whole.
+-- secret is masked as a whole. Returns the masked string in shown, and the values whose copies must
+-- be masked too in secrets.
 create or replace function kl_internal.mask_named_string(
     p_text      text,
     p_levels    integer,
@@ -279,7 +289,8 @@ returns boolean
 language plpgsql immutable parallel safe
 as $$
 declare
-    -- Neither a port nor the tag of an image is a password.
+    -- Capture the password in ://USER:PASSWORD@. Do not match after a port, as in
+    -- ://host:5000/app:v1@sha256, because neither a port nor the tag of an image is a password.
     v_in_url constant text := '://[^/:\s"]*:(?!\d+[/?,;])([^@\s"]+)@';
 begin
     return exists (
@@ -287,7 +298,8 @@ begin
         from kl_internal.assignments(p_text) as outermost
         cross join lateral (
             select outermost.name, outermost.value
-            union all  -- as in DSN="host=db password=x"
+            -- Also check the assignments inside a value, as in DSN="host=db password=x".
+            union all
             select nested.name, nested.value from kl_internal.assignments(outermost.value) as nested
         ) as assignment
         where assignment.value <> '' and assignment.name <> 'key'

@@ -5,9 +5,9 @@
 -- terraform_remote_state drops an output's sensitivity, so Kilolock searches the reading states for
 -- these strings. A mark is the record that a value is sensitive.
 
--- Store the secrets and candidates that the objects p_ids reveal. Returns the strings that are new
--- or have become secrets, joined by newlines. mark_secrets starts another round only if there are
--- any.
+-- Store the secrets and candidates of the marked outputs among the objects p_ids, and promote the
+-- candidates that prove to be secrets. Returns the strings that are new or have become secrets,
+-- joined by newlines. mark_secrets searches the state's readers only if the result is not empty.
 create or replace function kl_internal.learn_secrets(p_state_id uuid, p_ids bigint[])
 returns text
 language plpgsql volatile
@@ -17,7 +17,8 @@ set plan_cache_mode = force_generic_plan  -- planning would take longer than the
 as $$
 declare
     v_added    text;
-    v_since_no bigint;  -- null unless there is a new candidate
+    -- The earliest version that wrote one of the outputs. Null unless there is a new candidate.
+    v_since_no bigint;
 begin
     with outputs as (
         select output.* from kl_internal.marked_outputs(p_state_id, p_ids) as output
@@ -46,8 +47,8 @@ begin
         end
     into v_added, v_since_no
     from added;
-    -- A new candidate may have its value from any object that has existed since its output was
-    -- written, so those objects are read too.
+    -- If there is a new candidate, check it against every object that has existed since its output
+    -- was written. Its value may come from a masked attribute of any of these objects.
     if v_since_no is not null then
         p_ids := array(
             select unnest(p_ids)
@@ -62,8 +63,9 @@ begin
 end;
 $$;
 
--- The marked outputs among the objects p_ids. Also the outputs that are private to a slice, if they
--- are sensitive or contain a secret of an upstream state. Inlined.
+-- Return the marked outputs among the objects p_ids. Also return the outputs that a slice stores
+-- privately because another slice owns their name, if they are sensitive or contain a secret of an
+-- upstream state. Inlined.
 create or replace function kl_internal.marked_outputs(p_state_id uuid, p_ids bigint[])
 returns table (name text, value jsonb, opened_no bigint)
 language sql stable
@@ -79,8 +81,8 @@ as $$
         offset 0
     )
     union all
-    -- An output is private to a slice if another slice owns its name. It has no row in
-    -- kl_internal.objects, so mark_objects misses it, and it is searched here.
+    -- Search the private outputs of slices for upstream secrets here. They have no row in
+    -- kl_internal.objects, so mark_objects misses them.
     select output.name, parsed.document -> 'value', coalesce(slice.serial_no, 0)
     from kl_internal.slices as slice
     cross join unnest(slice.clashing, slice.clashing_bodies) as output (name, body)
@@ -110,13 +112,15 @@ as $$
         select coalesce(child.key, field.name), child.value, case
             -- An array element inherits from its array.
             when child.key is null then field.is_named
-            -- A field goes by its own name, unless it is a string in a parent named like a secret.
+            -- Classify a field by its own name, unless it is a string whose parent is named like a
+            -- secret.
             when field.is_named is not true or jsonb_typeof(child.value) <> 'string'
                 then child.is_named
             -- Under a plural such as "passwords", every string is a secret, whatever its key.
             when lower(field.name) ~ kl_internal.name_ending('plural') then true
-            -- Under a singular such as "secret", a string with a neutral key is a secret, unless a
-            -- sibling is named like a secret.
+            -- Under a singular such as "secret", a string whose key gives no indication is a
+            -- secret, unless a sibling is named like one. So x is a secret in secret = {data = x},
+            -- but not in secret = {data = x, password = y}.
             else coalesce(child.is_named, child.has_named is not true)
         end
         from fields as field
@@ -186,7 +190,7 @@ begin
     with masked as materialized (
         select distinct encoded.form
         from (
-            -- The values that these objects mask.
+            -- The secrets that are masked in the objects p_ids.
             select hidden.value from kl_internal.masked_strings(p_state_id, p_ids) as hidden (value)
             union all
             -- The secrets in the state's own outputs.
@@ -218,7 +222,7 @@ begin
 end;
 $$;
 
--- The secrets among the values that marks or schemas hide in resource objects.
+-- Return the masked strings of the resource objects p_ids that count as secrets (see long_strings).
 create or replace function kl_internal.masked_strings(p_state_id uuid, p_ids bigint[])
 returns setof text
 language sql stable
@@ -246,7 +250,8 @@ as $$
             jsonb_build_object('attributes', attributes.clear), content.type, content.marks
         ))
         union all
-        -- A string that no schema knows may be a secret, unless it is named like an identifier.
+        -- Add the strings that are masked because no provider schema has their attribute. They may
+        -- be secrets, unless they are named like an identifier.
         select content.document -> 'attributes'
             #> array(select jsonb_array_elements_text(path.steps))
         from jsonb_array_elements(content.hidden_paths) as path (steps)
@@ -270,8 +275,9 @@ as $$
     where attribute.key is not null;
 $$;
 
--- Whether a path leads to a tag, to an identifier, or into a list of identifiers. As a secret, a
--- word such as "production" would mask the names and tags of all readers.
+-- Whether an attribute path leads to a tag, to an identifier, or into a list of identifiers.
+-- masked_strings skips these values. If a word such as "production" counted as a secret, it would
+-- mask the names and tags in every state that reads this one.
 create or replace function kl_internal.names_identifier(p_steps jsonb)
 returns boolean
 language sql immutable
@@ -279,15 +285,17 @@ set search_path = pg_catalog, pg_temp
 as $$
     select p_steps ->> 0 in ('tags', 'tags_all', 'labels') or (
         attribute.name ~ kl_internal.name_ending('setting')
-        and attribute.name <> 'secret_id'  -- the password of a role in Vault
+        -- secret_id is not an identifier: it is the password of a role in Vault.
+        and attribute.name <> 'secret_id'
     )
     from (
         select p_steps ->> case when p_steps ->> -1 ~ '^\d+$' then -2 else -1 end
     ) as attribute (name);
 $$;
 
--- The objects, in all versions, that learn_secrets must read after p_paths got new marks. Resources
--- can only confirm candidates, so they are skipped if the state has none.
+-- The IDs of the objects, in all versions, that learn_secrets must read after the blocks at p_paths
+-- got new marks. A resource can only show that a candidate is a secret, so resources are skipped if
+-- the state has no candidates.
 create or replace function kl_internal.objects_to_learn(p_state_id uuid, p_paths text[])
 returns bigint[]
 language sql stable
@@ -302,8 +310,9 @@ as $$
     );
 $$;
 
--- Apply new schemas of some types to a state, or to all states if p_state_id is null. They change
--- the masks of past objects too, and a value that they mask can make a candidate a secret.
+-- Apply new schemas of the types p_types to a state, or to all states if p_state_id is null.
+-- Invalidate everything cached for the states with these types, because the masks of past objects
+-- change too. Then check the candidates again: one that contains a newly masked value is a secret.
 create or replace function kl_internal.follow_schemas(p_state_id uuid, p_types text[])
 returns void
 language sql volatile
@@ -330,7 +339,8 @@ as $$
     ) as state;
 $$;
 
--- Delete the strings that no marked output has any more. Their marks in other states stay.
+-- Delete the state's secrets and candidates that are no longer in any marked output, current or
+-- past. The marks that they caused in other states stay.
 create or replace function kl_internal.forget_secrets(p_state_id uuid)
 returns void
 language sql volatile

@@ -1,8 +1,10 @@
--- Convert the provider schemas that refreshes have cached to shapes (see unknown_strings.sql). This
--- happens on demand, and only for the nested blocks that a value has. Converting a whole cloud
--- provider would slow down its first refresh, and the shipped schemas usually cover every string.
+-- Convert the provider schemas that refreshes have cached to *shapes*: schemas reduced to attribute
+-- names and nesting (see unknown_strings.sql). This happens on demand, and only for the nested
+-- blocks that a value has. Converting a whole cloud provider would slow down its first refresh, and
+-- the schemas that ship with Kilolock usually cover every string.
 
--- The part of a value with the strings that no cached schema knows, or null if there are none.
+-- Return p_value reduced to the strings whose attributes are in no cached schema of this provider
+-- and type, or null if there are no such strings.
 create or replace function kl_internal.unknown_to_plugins(
     p_value    jsonb,
     p_state_id uuid,
@@ -30,7 +32,8 @@ begin
             from kl_internal.state_schemas as own
             where own.state_id = p_state_id and own.type = p_type
         ) as cached
-        where p_mode = 'managed'  -- a data source of the same name has another schema
+        -- Skip data sources. Their schema differs from that of the resource type of the same name.
+        where p_mode = 'managed'
             and kl_internal.common_name(cached.source) = kl_internal.provider_source(p_provider)
     loop
         p_value := kl_internal.unknown_part(p_value, kl_internal.block_shape(v_block, p_value));
@@ -60,7 +63,8 @@ begin
 end;
 $$;
 
--- The attributes and nested blocks of a block. A member has either a type or a nesting. Inlined.
+-- One row for each attribute and nested block of a schema block. A plain attribute has a type. A
+-- nested attribute or block has a nesting mode instead, such as LIST. Inlined.
 create or replace function kl_internal.schema_members(p_block jsonb)
 returns table (name text, type jsonb, nesting text, block jsonb, max_items jsonb)
 language sql immutable parallel safe
@@ -76,6 +80,8 @@ as $$
     from kl_internal.members(p_block -> 'block_types') as nested;
 $$;
 
+-- The shape of the nested block p_name, whose schema is p_block. Its fields are omitted unless
+-- p_values has a string somewhere under that name.
 create or replace function kl_internal.nested_shape(
     p_name    text,
     p_nesting text,

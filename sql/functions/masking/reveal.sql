@@ -12,7 +12,9 @@ begin
     v_state := kl_internal.find_state(p_state, case
         when pg_has_role(session_user, 'kl_secrets', 'member') then 'state:read' else 'admin'
     end);
-    perform kl_internal.keep_environment(v_state.environment_id);  -- needed for the audit event
+    -- Prevent a move of the environment to another database, because an audit event is written
+    -- below.
+    perform kl_internal.keep_environment(v_state.environment_id);
     perform kl_internal.find_clear_version(v_state, 'current');
     v_path := kl_internal.find_path(v_state, p_address)
         || coalesce(E'\x01' || nullif(p_deposed_key, ''), '');
@@ -34,7 +36,7 @@ begin
     perform kl_internal.record_event(
         v_state.id, 'reveal', json_build_object('address', v_address, 'deposed_key', p_deposed_key)
     );
-    -- A rollback discards the event, but not this log line.
+    -- Also write to the PostgreSQL log, because the caller could discard the event by rolling back.
     raise log '% reveals % of state %', kl_internal.actor(), v_address, to_json(p_state);
     return v_value;
 exception

@@ -1,5 +1,5 @@
--- The sensitive paths of a provider's schema block, in the form that Terraform writes. A step
--- without a name ({}) leads to any element.
+-- Return the paths of the sensitive attributes in a provider's schema block, as a JSON array in the
+-- format of Terraform's sensitive_attributes. The step {} stands for any element of a collection.
 create or replace function kl_internal.schema_marks(p_block jsonb)
 returns jsonb
 language plpgsql immutable parallel safe

@@ -1,5 +1,6 @@
--- Classify how strongly a name and its value suggest a secret. All masking by name uses this
--- function, and each caller chooses a minimum level. The levels, from lowest to highest:
+-- Return the level (see kl_internal.level) that says how strongly a name and its value suggest a
+-- secret. All masking by name uses this function, and each caller chooses a minimum level. The
+-- levels, from lowest to highest:
 --
 --   identifier  The name denotes an identifier: secret_arn, username.
 --   neutral     The name gives no indication: LOG_LEVEL.
@@ -77,7 +78,9 @@ as $$
     end;
 $$;
 
--- The endings of each kind of name, in lower case, as expanded regular expressions. kl needs some
+-- Return a regular expression, in expanded syntax (?x), for the lower-case endings of one kind of
+-- name. "core" has the names that providers use for secrets, "doubtful" those that only resemble
+-- them, and "variant" the suffixes that may follow a name, such as _prod. kl needs some patterns
 -- without a database, so pyengine/_secret_names.py reads them from this file.
 create or replace function kl_internal.name_pattern(p_kind text)
 returns text
@@ -119,8 +122,9 @@ as $$
             | (?:shared|signing) .?key .*'
         when 'key' then '
             keys?'
-        -- For prefilters: every name of level probable or higher has one of these endings. The full
-        -- patterns would take ten times as long. kl_internal.has_stem must match each word.
+        -- "hint" is a short pattern for prefilters, where the full patterns would take ten times as
+        -- long. Every name of level probable or higher has one of these endings. The first
+        -- prefilter, kl_internal.has_stem, must also match each ending.
         when 'hint' then '
             pass (?:words?|wd|phrase)? | pwd? | secrets? | tokens? | string | binary | credentials?
             | key (?:s|_base|_pem|_openssh|_pem_pkcs8)? | sig (?:nature)? | hook (?:.?ur[il])?
@@ -198,11 +202,13 @@ as $$
             | (?:[.~]?\.?/)? (?: (?:[a-z_.-]+\d{0,4}[a-z_.-]*|[a-z]*(?:[A-Z][a-z]{2,})+) / )+
                 (?:[a-z_.-]+\d{0,2}|[A-Z_]+|[A-Z][a-z]|[a-z]*(?:[A-Z][a-z]{2,})+)
             | /[a-z_.-]+
-        )$' and p_text !~ '^\$\{\w+:[-=][^}$]'  -- but the default in ${NAME:-default} is a value
-    -- CodeBuild's SECRET:KEY:STAGE, if the key is named like a secret, as in prod/db:password.
+        )$' and p_text !~ '^\$\{\w+:[-=][^}$]'  -- in ${NAME:-default}, default may be a secret
+    -- Also match CodeBuild's reference SECRET:KEY:STAGE, if KEY is named like a secret, as in
+    -- prod/db:password.
     or p_text ~* (
         '(?x) ^ (?: [a-z][\w.-]* [/!] [\w./-]+ : [\w-]*'
-        -- Without a slash it could be USER:PASSWORD, so admin:supersecret must not match.
+        -- If SECRET has no slash, allow fewer prefixes in KEY. The string could then be
+        -- USER:PASSWORD, and admin:supersecret must not count as a reference.
         || '| [a-z][\w.-]* : (?:[a-z0-9]+[_-])* (?:api|db|access|secret|auth|client|private)? )'
         || '(?:' || kl_internal.name_pattern('hint') || '| value | pat)'
         || '(?:' || kl_internal.name_pattern('variant') || ')?'

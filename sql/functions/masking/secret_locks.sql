@@ -1,10 +1,11 @@
 -- A state that reads another with terraform_remote_state is a reader of that upstream. A secret is
 -- a string from an upstream's sensitive output, which its readers mask (upstream_secrets.sql).
 --
--- A write searches its objects for all secrets, and a new secret is searched for in all objects. If
--- both happened at once, neither would see the other's uncommitted rows, and a secret would stay
--- unmasked. lock_upstreams and lock_readers make one of the two wait: the first runs before a
--- reader is searched, and the second after an upstream has stored new sensitive strings.
+-- A write to a reader searches its new objects for the stored secrets. A write to an upstream
+-- searches the readers' stored objects for its new secrets. If both happened at once, neither would
+-- see the other's uncommitted rows, and a secret would stay unmasked. Two functions make one of the
+-- writes wait: lock_upstreams runs before a reader is searched, and lock_readers after an upstream
+-- has stored new sensitive strings.
 --
 -- A reader knows its upstream in one of two ways, and each has its own lock:
 -- - By name. upstreams.place is then 'WORKSPACE/ENVIRONMENT/', or '' for the default environment.
@@ -69,14 +70,16 @@ as $$
 $$;
 
 -- The advisory lock key for a state's secrets. All states share 1,024 keys, so that a transaction
--- over all states cannot fill the lock table. The key includes the environment. Otherwise, readers
--- that have the same name as their upstream in another environment would deadlock.
+-- over all states cannot fill the lock table. The key includes the environment, because a reader
+-- may have the same name as its upstream in another environment. With one key for both, such
+-- readers would deadlock.
 create or replace function kl_internal.secrets_key(p_environment text, p_name text)
 returns bigint
 language sql immutable
 as $$
-    -- The URL scheme is ignored. An imported file that may be a copy from any backend has a
-    -- location for each scheme, and so needs only a third as many locks.
+    -- Ignore the URL scheme, so that locations which differ only in it share a lock. An imported
+    -- file whose backend is unknown has one location for each scheme, and would otherwise need
+    -- three times as many locks.
     select hashtextextended(
         'kl_internal.output_secrets',
         hashtext(p_environment || regexp_replace(p_name, '^\w+://', '/')) & 1023

@@ -70,8 +70,9 @@ begin
 end;
 $$;
 
--- The part of a value that holds the strings whose attributes a shape lacks, or null if there are
--- none. Arrays keep their length, with null in place of an element without such strings.
+-- Return p_value reduced to the strings whose attributes p_shape lacks, or null if there are none.
+-- For example, {"a": "x", "b": "y"} with the shape {"a": false} gives {"b": "y"}. Arrays keep their
+-- length, with null in place of an element without such strings.
 -- This runs for every nested block, so it uses loops and shortcuts, and inherits its caller's
 -- search_path. Starting a query or setting search_path would take longer than the work.
 create or replace function kl_internal.unknown_part(p_value jsonb, p_shape jsonb)
@@ -88,7 +89,8 @@ declare
 begin
     if v_kind = 'object' and jsonb_typeof(p_shape) = 'object' then
         v_element := p_shape -> '*';
-        -- A shortcut for a flat map, such as tags, or a flat block whose keys are all in the shape.
+        -- Skip the loop for a flat map, such as tags, or a flat block whose keys are all in the
+        -- shape. Neither has an unknown string.
         if not p_value @? 'strict $.**{2}'
             and not p_shape @? 'strict $.* ? (@.type() != "boolean" || @ == true)'
             and (v_element is not null or p_value || p_shape = p_shape)
@@ -119,7 +121,7 @@ begin
     elsif v_kind = 'array' and jsonb_typeof(p_shape) = 'array' then
         v_element := p_shape -> 0;
         if v_element = 'false' and not p_value @? 'strict $.**{2}' then
-            return null;  -- a list of strings
+            return null;  -- the shape and the value are both flat lists, so nothing is unknown
         end if;
         for v_no in 0 .. jsonb_array_length(p_value) - 1 loop
             v_parts := v_parts || kl_internal.unknown_part(p_value -> v_no, v_element);
@@ -134,7 +136,7 @@ begin
 end;
 $$;
 
--- Mask the strings of a part that kl_internal.unknown_part has returned.
+-- Return p_value with the strings masked that are also in p_part, a result of unknown_part.
 create or replace function kl_internal.mask_part(p_value jsonb, p_part jsonb)
 returns jsonb
 language plpgsql immutable parallel safe
@@ -162,6 +164,7 @@ end;
 $$;
 
 -- The paths of the strings that kl_internal.mask_unknown has masked, each as an array for #>.
+-- p_before is that function's input, and p_after its result.
 create or replace function kl_internal.hidden_paths(p_before jsonb, p_after jsonb)
 returns jsonb
 language sql immutable parallel safe strict
@@ -185,7 +188,8 @@ as $$
 $$;
 
 -- The names of the attributes in which mask_unknown has masked a string, as a JSON array. It also
--- lists account, region or tags if the masks change that column of kl.inventory.
+-- lists account, region or tags if the masks change that column of kl.inventory. p_before is the
+-- input of mask_unknown, and p_after its result.
 create or replace function kl_internal.hidden_attributes(
     p_mode   text,
     p_type   text,
@@ -243,7 +247,8 @@ language sql immutable parallel safe
 as $$
     select array[
         kl_internal.provider_source(p_provider),
-        -- google-beta has the attributes of google, and more. The other two have changed owners.
+        -- Also use the schemas of an equivalent provider. google-beta has all attributes of google,
+        -- and the providers github and oci have moved to other namespaces.
         case kl_internal.provider_source(p_provider)
             when 'registry.terraform.io/hashicorp/google-beta'
                 then 'registry.terraform.io/hashicorp/google'

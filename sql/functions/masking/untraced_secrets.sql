@@ -24,8 +24,8 @@ declare
         kl_internal.omits_copies(p_version.terraform_version),
         p_version.source in ('http_backend', 'import')
     );
-    -- Commands such as state mv and import (OperationTypeInvalid) do not evaluate the
-    -- configuration, so they add no marks.
+    -- Whether Terraform evaluated the configuration for this version, which is what adds the
+    -- missing marks. Commands such as state mv and import (OperationTypeInvalid) do not.
     v_is_applied constant boolean := p_version.source not in ('refresh', 'edit')
         and not p_version.encrypted
         and coalesce(p_version.operation, '') !~ '^(state-|migration |(un)?taint$|.*Invalid$)';
@@ -57,10 +57,10 @@ begin
 end;
 $$;
 
--- Clear the flag untraced on the objects that Terraform 0.15 or later has saved. It may not have
--- evaluated them all: an apply may be targeted or unfinished, and an import has no lock that names
--- the operation. So first mark each string that contains a secret of one of its object's
--- dependencies.
+-- Clear the flag untraced on the objects in p_scopes, which Terraform 0.15 or later has now saved.
+-- First mark each string that contains a secret of one of its object's dependencies, because
+-- Terraform may not have evaluated and marked every object. An apply may be targeted or unfinished,
+-- and an import has no lock that names the operation.
 create or replace function kl_internal.trace_secrets(
     p_version kl_internal.state_versions,
     p_scopes  kl_internal.paths
@@ -135,8 +135,8 @@ as $$
 $$;
 
 -- Set the flag untraced in the history that an earlier Kilolock release stored, by replaying the
--- versions. Their scopes were not recorded, so a flag is cleared only by the upload or import of a
--- whole state that has no slices.
+-- versions. That release did not record which paths each client could write, so a flag is cleared
+-- only by the upload or import of a whole state that has no slices.
 create or replace function kl_internal.flag_stored_untraced()
 returns void
 language plpgsql volatile
@@ -158,7 +158,8 @@ begin
             union
             select move.state_id from kl_internal.state_versions as move where move.source = 'move'
         )
-        -- An imported version has the time of its source, which need not increase.
+        -- Sort by the running maximum of created_at, which keeps each state's versions in order. An
+        -- imported version has the time of its source, which may be earlier than its predecessor's.
         order by
             max(version.created_at) over (
                 partition by version.state_id order by version.version_no

@@ -10,15 +10,16 @@
 -- is written, or its recorded reads change. So it does not matter which state is stored first, and
 -- queries do no extra work.
 --
--- This ends even if states read each other: each round needs a string that is new or has become a
--- secret, and the stored outputs have only finitely many.
+-- The repetition ends even if states read each other: each round needs a string that is new or has
+-- become a secret, and the stored outputs have only finitely many strings.
 --
 -- Example: db has the sensitive output login = {user = "postgres", password = P}. app reads it, and
 -- has the output url = "pg://postgres:P@db". Round 1, in db, learns that P is a secret and
 -- "postgres" is not. Round 2, in app, marks url and learns its value. Round 3 searches the readers
 -- of app for that value, finds nothing, and ends the loop.
 
--- Apply the rule to objects that are new or have new marks, or to all versions if p_ids is null.
+-- Run the three steps at the top of this file, starting with the objects p_ids, which are new or
+-- have new marks. If p_ids is null, start with the state's objects in all versions.
 create or replace function kl_internal.mark_secrets(p_state_id uuid, p_ids bigint[] default null)
 returns void
 language plpgsql volatile
@@ -43,24 +44,27 @@ begin
         where learned.strings <> '';
         exit when v_learners is null;
 
-        -- Step 3: the next round searches the whole history of their readers.
+        -- Step 3: the next round searches all versions of the states that read one of v_learners.
         v_states := kl_internal.lock_readers(v_learners);
         v_ids := null;
-        -- Search for each secret that the new strings may contain. It can belong to any upstream of
-        -- the readers, because a reader may extract it from a longer string.
+        -- Limit the next round to the secrets that the new strings may contain. Consider the
+        -- secrets of all upstreams of the readers, because a reader may extract one upstream's
+        -- secret from a longer string of another.
         v_secrets := array(
             select secret.value
             from kl_internal.upstream_secrets as secret
             where secret.reader_id = any (v_states)
             group by secret.value
-            -- The aggregate makes this run once for each secret, not once for each reader.
+            -- min() makes may_contain run once for each secret, not once for each reader.
             having kl_internal.may_contain(v_news, min(secret.value))
         );
     end loop;
 end;
 $$;
 
--- Step 1. Returns the objects that step 2 must read again because of the new marks.
+-- Step 1: mark the attributes and outputs among the objects p_ids that contain one of the upstream
+-- secrets p_secrets. Null means all objects or all secrets. Returns the IDs of the objects that
+-- learn_secrets must read again because of the new marks.
 create or replace function kl_internal.mark_objects(
     p_state_id uuid,
     p_ids      bigint[],
@@ -93,9 +97,9 @@ begin
             where removed.state_id = p_state_id
         )
     ),
-    -- A match is a coincidence only if no used output contains the secret, and all objects that
-    -- match come from a configuration that kl has read (known_objects.sql). Every other match leads
-    -- to marks.
+    -- The upstream outputs whose matches get marks. A match is ignored as a coincidence only if:
+    -- - no output that this state uses contains the secret; and
+    -- - all matching objects come from a configuration that kl has read (known_objects.sql).
     used as materialized (
         select hit.upstream, hit.output
         from hits as hit
@@ -131,8 +135,9 @@ from kl_internal.readers as reader
 join kl_internal.output_secrets as string
     on string.state_id = reader.upstream_id and string.is_secret;
 
--- The strings of the marked outputs that a reader may use, as one text. An output that has left a
--- mark counts as used, since its value can be copied from there.
+-- The strings of the marked upstream outputs that the state may use, joined by newlines. An output
+-- that has already caused a mark in this state counts as used, because the configuration can copy
+-- its value from the marked attribute.
 create or replace function kl_internal.used_strings(p_state_id uuid)
 returns text
 language sql stable
@@ -142,8 +147,10 @@ as $$
     from kl_internal.readers as reader
     join kl_internal.output_secrets as string on string.state_id = reader.upstream_id
     where reader.reader_id = p_state_id and (
-        -- An output counts as used if kl has recorded nothing, if the reader uses all outputs or
-        -- this one, or if an earlier release did not store its name.
+        -- An output counts as used in any of these cases:
+        -- - kl has not recorded which outputs the reader uses.
+        -- - The reader uses all outputs ('*'), or this one.
+        -- - An earlier Kilolock release stored the string without the output's name.
         reader.outputs is null or reader.outputs && array['*', string.output] or string.output = ''
         or (reader.upstream, string.output) in (
             select mark.upstream, mark.output
@@ -207,7 +214,8 @@ as $$
         select
             secret.upstream, secret.output, secret.value,
             kl_internal.secret_forms(secret.value) as forms,
-            -- JSON does not escape this part, so it can be found without parsing the object.
+            -- part is the secret's longest substring that JSON never escapes. It can be found in an
+            -- object's raw text, without parsing.
             kl_internal.longest_part(secret.value, '[^ !#-%(-.0-;=?-\[\]-~]+') as part
         from kl_internal.upstream_secrets as secret
         where secret.reader_id = p_state_id
@@ -236,7 +244,9 @@ as $$
     cross join lateral kl_internal.block_of(p_state_id, object.block) as block
     cross join lateral kl_internal.strings_like(object.patterns, case
         when block.mode = 'output' then object.document -> 'value'
-        when block.type = 'terraform_remote_state'  -- its outputs are masked in any case
+        -- Search only the config of a terraform_remote_state, because its outputs are always
+        -- masked.
+        when block.type = 'terraform_remote_state'
             then jsonb_build_object('config', object.document #> '{attributes,config}')
         else object.document -> 'attributes'
     end) as string
@@ -245,7 +255,8 @@ as $$
         select jsonb_build_array(case block.mode when 'output' then '[]' else string.path end)
     ) as marking (marks)
     cross join lateral (
-        -- The patterns only narrow the search. A match needs a whole form of the secret.
+        -- Require the string to contain the whole secret, plain or JSON-escaped. The patterns have
+        -- matched only a substring of the secret.
         select secret.*
         from secrets as secret
         cross join unnest(secret.forms) as encoded (form)

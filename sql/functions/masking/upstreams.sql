@@ -1,8 +1,9 @@
--- Which states a state reads (its upstreams). The list only grows, since old versions keep what an
--- old configuration has read. upstream_secrets.sql uses it to mask secrets in the reading state.
+-- Record which states a state reads (its upstreams). No upstream is ever removed from the list,
+-- because old versions still hold the values that an old configuration read. upstream_secrets.sql
+-- uses the list to mask secrets in the reading state.
 --
--- A reader names its upstream by its name, or by the location that it was imported from. Only a
--- location has an empty path segment: it starts with a slash, or has two in a row.
+-- A reader refers to an upstream by the state's name, or by the location from which that state was
+-- imported, such as s3://bucket/key. Only a location starts with a slash, or has two in a row.
 
 -- Record the states that terraform_remote_state data sources read. This looks at the stored objects
 -- p_ids, and at the objects that this transaction has put into the staging tables.
@@ -38,7 +39,8 @@ begin
 end;
 $$;
 
--- From now on, and in all its history, a state counts as a reader of these states.
+-- Record that a state reads the upstreams p_names, each a state name or a location. The record
+-- applies to all versions of the state, past and future.
 create or replace function kl_internal.record_upstreams(p_state_id uuid, p_names text[])
 returns void
 language plpgsql volatile
@@ -53,15 +55,16 @@ begin
     -- Skip names that no state can have: empty ones, and those over 2,500 bytes.
     where unqualified.name <> '' and octet_length(qualified.name) <= 2500
     on conflict do nothing;
-    -- Any stored version may have the secrets of a new upstream.
+    -- If an upstream is new, search all versions of this state, because any may hold its secrets.
     if found then
         perform kl_internal.mark_secrets(p_state_id);
     end if;
 end;
 $$;
 
--- Which state of this database reads which other one, deleted states included. outputs has the
--- names that kl has seen the reader use, where '*' stands for any.
+-- One row for each reader and upstream in this database, deleted states included. outputs has the
+-- names of the outputs that kl has seen the reader use, where '*' stands for any. It is null if kl
+-- has recorded none.
 create or replace view kl_internal.readers as
 select
     upstream.state_id as reader_id, state.id as upstream_id, state.environment_id,
@@ -75,7 +78,8 @@ join kl_internal.workspaces as workspace on workspace.id = environment.workspace
 where upstream.place = workspace.public_id || '/' || environment.public_id || '/'
     or (upstream.place = '' and environment.is_default)
 union all
--- A reader of another backend reads every state that has this location (backend_states.sql).
+-- If a reader refers to a location on another backend, every state that is known under that
+-- location counts as its upstream (backend_states.sql).
 select upstream.state_id, state.id, state.environment_id, upstream.name, upstream.outputs
 from kl_internal.upstreams as upstream
 join kl_internal.state_locations as known on known.location = upstream.name

@@ -1,5 +1,6 @@
--- Which outputs of its upstreams a state uses. The list only grows, since old versions keep what an
--- old configuration has read. It applies only to known objects (known_objects.sql).
+-- Record which outputs of its upstreams a state uses. No output is ever removed from the list,
+-- because old versions still hold the values that an old configuration read. The list applies only
+-- to objects that come from a configuration that kl has read (known_objects.sql).
 --
 -- If a sensitive output is unused, only its copy in the terraform_remote_state data source is
 -- masked. Besides the outputs that the configuration refers to, these count as used:
@@ -17,7 +18,8 @@
 --   the same user wrote the secret with plain Terraform.
 
 -- Add the outputs that a configuration uses, and record which objects or which run they apply to.
--- The arguments are those of kl.record_state_reads, with the paths of its slice.
+-- p_reads lists its terraform_remote_state blocks (see kl.record_state_reads). p_complete says that
+-- the configuration is applied and reads nothing else. p_paths has the paths of its slice.
 create or replace function kl_internal.record_used_outputs(
     p_state_id uuid,
     p_reads    jsonb,
@@ -31,9 +33,9 @@ as $$
 begin
     perform kl_internal.add_used_outputs(p_state_id, p_reads);
     if not p_complete then
-        -- kl records its reads before Terraform takes the lock, so they belong to the caller's run
-        -- that has no lock yet. If there are two such runs, it may be either, and neither is
-        -- updated.
+        -- Set has_reads on the caller's run that has no lock yet, because kl records the used
+        -- outputs before Terraform takes the lock. If several runs qualify, update none, because
+        -- the outputs could belong to any of them.
         update kl_internal.apply_runs as run
         set has_reads = true
         where run.state_id = p_state_id and run.id = (
@@ -46,8 +48,8 @@ begin
             having count(*) = 1
         );
     elsif p_reads <> '[]' and not (kl_internal.current_version(p_state_id)).encrypted then
-        -- The whole configuration is applied, so it accounts for the current objects of its slice,
-        -- except deposed ones.
+        -- The whole configuration is applied, so record that the list of used outputs covers all
+        -- current objects of its slice, except deposed ones.
         insert into kl_internal.known_objects (state_id, id)
         select p_state_id, object.id
         from kl_internal.open_objects(p_state_id, p_paths) as object
@@ -70,7 +72,8 @@ begin
     from (
         select upstream.place, upstream.name, array_remove(array_agg(output.name), null) as outputs
         from kl_internal.upstreams as upstream
-        -- A block without known instances may read any of the upstreams.
+        -- If a block's instances are unknown, add its outputs to every upstream, because it may
+        -- read any of them.
         join jsonb_to_recordset(p_reads) as block (outputs text[], instances jsonb)
             on coalesce(block.instances, '{}') = '{}'
             or jsonb_path_query_array(block.instances, '$.*') ? (upstream.place || upstream.name)
@@ -80,7 +83,8 @@ begin
         group by upstream.place, upstream.name
     ) as used
     where (upstream.state_id, upstream.place, upstream.name) = (p_state_id, used.place, used.name)
-        -- Only a change is written, because it causes a search of the whole history.
+        -- Skip a row that already lists these outputs, because any update starts a search of the
+        -- state's whole history.
         and (upstream.outputs @> used.outputs) is not true;
     if found then
         perform kl_internal.mark_secrets(p_state_id);
