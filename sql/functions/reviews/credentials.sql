@@ -1,6 +1,6 @@
 -- Find the credentials in a sensitive value: the strings that grant access, such as passwords and
--- tokens. A sensitive value may also hold account IDs, image tags or the host of a URL. If a review
--- masked every copy of those, it would hide half of the plan.
+-- tokens. A review masks every copy of a credential. It does not do that for the value's other
+-- strings, such as account IDs, image tags or the host of a URL, which would hide half of the plan.
 
 -- The strings and numbers in some secrets, at any depth, as text. A configuration may copy or hash
 -- any of them. Each element of p_secrets has the form {"name": value}. is_field is true for a named
@@ -74,7 +74,8 @@ declare
     -- an image; and an ARN, a path or a ${...} expression, which only refers to a secret.
     v_plain_value constant text := '^[a-z]+$|^arn:|^[a-z-]+(/[a-z_-]+\d?)+$|^\$\{';
     v_level       constant integer := kl_internal.secrecy(p_name, null);
-    -- Names such as token_uri and site_key pass too, but their value must look like a token.
+    -- Whether the name may denote a credential. This includes names such as token_uri and site_key,
+    -- whose value counts only if it also looks like a token (see the last test).
     v_is_named    constant boolean := v_level >= kl_internal.level('possible')
         or lower(p_name) ~ kl_internal.name_ending('mention')
         or lower(p_name) ~ kl_internal.name_ending('key');
@@ -90,11 +91,12 @@ begin
     elsif p_text ~ '^[[{]"|\s' then
         return false;
     end if;
-    -- A token differs from a name in that it mixes upper case, lower case and digits, or has a long
-    -- alphanumeric sequence that includes a digit.
+    -- Accept the text if it looks like a token rather than a name: it mixes upper case, lower case
+    -- and digits, or has a long alphanumeric sequence that includes a digit.
     return (p_text ~ '[a-z]' and p_text ~ '[A-Z]' and p_text ~ '\d')
         or (length(p_text) >= 16 and p_text ~ '(?=[A-Za-z]*\d)[A-Za-z0-9]{12}' and (
-            p_text !~ '^[a-z0-9-]+(\.[a-z0-9-]+)*\.[a-z]{2,8}($|[:/])'  -- a host or an image
+            -- Exclude host names and image references.
+            p_text !~ '^[a-z0-9-]+(\.[a-z0-9-]+)*\.[a-z]{2,8}($|[:/])'
         ));
 end;
 $$;

@@ -5,7 +5,7 @@
 -- that the provider calls sensitive is masked:
 --
 --     password = var.login            (masked)
---     triggers = sha256(var.login)    (visible, so a reader could test guesses of the password)
+--     triggers = sha256(var.login)    (visible, so a reviewer could test guesses of the password)
 
 -- The traces (search strings, see traces.sql) of the secrets that a plan may contain. p_masked is
 -- the result of kl.mask_plans, and p_variables the result of secret_variables.
@@ -15,8 +15,8 @@
 -- - read: all traces of the secrets that the plan reads, such as upstream outputs and variables.
 -- - masked: all traces of the values that are masked in the plan itself.
 --
--- The last two include harmless fields of a secret, such as a host. So mask_changes applies them
--- only to old values that may have been derived from a secret.
+-- The results read and masked include harmless fields of a secret, such as a host. So mask_changes
+-- applies these two only to old values that may have been derived from a secret.
 create or replace function kl_internal.traces_of_plan(
     p_state_id  uuid,
     p_plan      jsonb,
@@ -53,9 +53,10 @@ as $$
         kl_internal.traces_of(array(table own), p_least => 1);
 $$;
 
--- The root variables that hold secrets. The client sends every variable that is named like a
--- secret. This drops those whose strings are all settings or references to a secret, such as an
--- ARN. An empty variable stays, because a CI job without access to a secret passes an empty value.
+-- Return the entries of p_variables, {"name": value, ...}, that hold secrets. The client sends
+-- every root variable that is named like a secret. A variable is dropped if all its strings are
+-- settings or references to a secret, such as an ARN. An empty variable stays, because a CI job
+-- without access to a secret passes an empty value.
 create or replace function kl_internal.secret_variables(p_variables jsonb)
 returns jsonb
 language sql stable
@@ -71,10 +72,11 @@ as $$
     ) is not true;
 $$;
 
--- The masked values of a state's stored resources, each as {"name": value}. A scoped plan may not
--- include these resources. A slice gets only its own secrets: otherwise its user could plan a guess
--- of another slice's secret, and see whether it is masked. The last 20 versions are read, because
--- other objects still hold the old secret after a failed rotation.
+-- Return the real values that are masked in a state's stored resources, each as {"name": value}.
+-- They are read from the state, because a scoped plan may not include these resources. A slice gets
+-- only its own secrets, so that its user cannot plan a guess of another slice's secret and see
+-- whether it is masked. The last 20 versions are read, because other objects still hold the old
+-- secret after a failed rotation.
 create or replace function kl_internal.stored_secrets(p_state_id uuid, p_slice text)
 returns setof jsonb
 language sql stable strict
@@ -85,9 +87,9 @@ as $$
         from kl_internal.blocks as block
         where block.state_id = p_state_id and block.mode = 'managed'
     ),
-    -- The blocks that may have secrets, so that only their objects are parsed. The type is checked
-    -- too, because Terraform before 1.8 does not store the marks that come from a provider's
-    -- schema.
+    -- Select the blocks that may have secrets, so that only their objects are parsed: blocks with a
+    -- stored mark, and blocks whose type has a sensitive attribute. Stored marks are not enough,
+    -- because Terraform before 1.8 does not store the marks that come from a provider's schema.
     marked as materialized (
         select block.config_path, (
             select max(version.version_no) - 20
@@ -115,8 +117,9 @@ as $$
     where instance.path <@ (select (kl_internal.find_slice(p_state_id, p_slice)).writes);
 $$;
 
--- The outermost parts of p_clear that are masked in p_shown, each as {"name": value}. The name is
--- the nearest enclosing key other than "value", or else p_name.
+-- Return the outermost values in p_clear that its masked copy, p_shown, hides, each as
+-- {"name": value}. The name is the nearest enclosing key, or else p_name. The keys "value" and
+-- "plaintext_value" are replaced by the name in a sibling field, or else by their parent's name.
 create or replace function kl_internal.named_secrets(p_name text, p_clear jsonb, p_shown jsonb)
 returns setof jsonb
 language plpgsql stable strict
@@ -128,7 +131,8 @@ begin
     elsif jsonb_typeof(p_shown) = 'object' then
         return query
             select kl_internal.named_secrets(
-                -- A parameter or an environment variable has its name beside its value.
+                -- Take the name of a parameter or an environment variable from a sibling field, as
+                -- in {"name": "DB_PASS", "value": "x"}.
                 case
                     when field.key in ('value', 'plaintext_value') then coalesce(
                         p_clear ->> 'name', p_clear ->> 'secret_name', p_clear ->> 'key', p_name

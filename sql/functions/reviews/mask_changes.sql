@@ -1,6 +1,9 @@
--- Steps 2 to 4 of plan_values.sql. Returns each object of a plan with its masked old and new
--- values. p_masked is the result of kl.mask_plans. p_strong, p_read and p_own are the results
--- strong, read and masked of traces_of_plan.
+-- Return each object of a plan with its old and new values masked for a reviewer (steps 2 to 4 of
+-- plan_values.sql). p_masked is the result of kl.mask_plans. The arrays come from traces_of_plan,
+-- and hold *traces*: search strings for the copies and checksums of secrets.
+-- - p_strong: the traces that never match by chance, so that a match masks any value.
+-- - p_read: the traces of the secrets that the plan reads, such as upstream outputs and variables.
+-- - p_own: the traces of the values that are masked in the plan itself.
 create or replace function kl_internal.mask_changes(
     p_plan   jsonb,
     p_masked jsonb,
@@ -57,8 +60,8 @@ as $$
     hidden (change_no, is_new, name) as materialized (
         select found.change_no, found.is_new, found.name from found where found.is_certain
         union
-        -- Mask an old value that contains part of a secret that the plan reads, unless the new
-        -- value shows the same part. In that case the part is not secret.
+        -- Mask an old value that contains a trace from p_read, unless the attribute's new value
+        -- shows the same trace. If the new value may show that text, the text is not secret.
         select found.change_no, false, found.name
         from found
         where found.is_read
@@ -69,7 +72,8 @@ as $$
         from attributes as attribute
         where not attribute.is_new and (attribute.was_exposed or attribute.is_computed) and (
             kl_internal.is_unsearchable(attribute.value) or (
-                attribute.is_computed  -- any checksum
+                -- Also mask a computed value that looks like a checksum, in hexadecimal or base64.
+                attribute.is_computed
                 and attribute.value #>> '{}' ~ '^("?[0-9a-f]{32,}"?|[A-Za-z0-9+/]{6,}==?)$'
             )
         )
@@ -91,8 +95,8 @@ as $$
     left join masks as mask on mask.change_no = change.no;
 $$;
 
--- Step 2. Mask every part of p_value that p_shown does not list. p_shown is true to show the whole
--- value, or lists the fields to show, as in {"spec": {"image": true}}.
+-- Return p_value with every field masked that p_shown does not list (step 2 of plan_values.sql).
+-- p_shown is true to show the whole value, or lists the fields, as in {"spec": {"image": true}}.
 create or replace function kl_internal.mask_other_parts(p_value jsonb, p_shown jsonb)
 returns jsonb
 language plpgsql immutable
@@ -114,8 +118,9 @@ begin
 end;
 $$;
 
--- Step 5. A reviewer cannot compare two masked values, so label one that changes as "(new sensitive
--- value)". p_shown is the masked new value; p_before and p_after are unmasked.
+-- Return p_shown, the masked new value, with "(new sensitive value)" wherever a masked value
+-- changes (step 5 of plan_values.sql). A reviewer could not otherwise see that change. p_before and
+-- p_after are the unmasked old and new values.
 create or replace function kl_internal.label_masks(p_shown jsonb, p_before jsonb, p_after jsonb)
 returns jsonb
 language plpgsql immutable

@@ -30,7 +30,7 @@ declare
 begin
     perform kl_internal.require_permission('state:read', p_any_slice => true);
     v_plan := kl_internal.whole_jsonb(p_plan::json);
-    -- This checks the caller's permission for the state.
+    -- kl.mask_plans also checks that the caller may read this state.
     v_masked := kl.mask_plans(jsonb_build_array(v_plan || '{"is_review": true}')::text);
     select state.id into v_state_id
     from kl_internal.find_place(v_plan ->> 'state', 'state:read', v_plan ->> 'slice') as place
@@ -74,7 +74,9 @@ begin
         where v_plan ->> 'review_id' is not null
     ) as entry (address, deposed_key, value);
 exception
-    when data_exception or program_limit_exceeded then  -- PostgreSQL would log the value
+    -- Replace these errors, because PostgreSQL would log the offending value, which may be a
+    -- secret.
+    when data_exception or program_limit_exceeded then
         raise exception using
             errcode = 'KL001', detail = '{}',
             message = format('a plan is malformed or nested too deeply (SQLSTATE %s)', sqlstate);
@@ -82,7 +84,8 @@ end;
 $$;
 
 comment on function kl.plan_values(text) is
-'Return the masked values of a plan, and their differences from a review, as JSON. For servers.
+'Return the masked values of a plan, and their differences from a review, as JSON
+(called by the server).
 
 Nothing is stored. Raises: KL001, KL101, KL102, KL206, KL310.';
 
@@ -153,8 +156,9 @@ begin
 end;
 $$;
 
--- For step 1: the stored sensitive paths that the plan does not mark itself. The comparison ignores
--- list indexes, so a planned mark on one element replaces a stored mark on all elements.
+-- Return the sensitive paths in p_stored that p_planned lacks. mask_plan uses this for a review.
+-- The comparison ignores list indexes. So if the plan marks env[0].value, a stored mark on the
+-- value of every env element is dropped, and only the first element is masked.
 create or replace function kl_internal.other_marks(p_stored jsonb, p_planned jsonb)
 returns jsonb
 language sql immutable

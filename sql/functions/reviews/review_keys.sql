@@ -3,7 +3,8 @@
 -- values are secret. So the digests are HMACs, whose key is not in the review file. Only a caller
 -- who may read the state's secrets gets that key.
 --
--- Each review has its own keys, so a revoked token's holder has none for later reviews.
+-- Each review has its own keys, so that keys fetched before a token was revoked are useless for
+-- later reviews.
 create or replace function kl.review_keys(
     p_review_id text,
     p_states    text[],
@@ -38,6 +39,6 @@ comment on function kl.review_keys(text, text[], text[]) is
 'Return the keys with which a review file hashes the files, inputs and masked values of its root
 modules: one row for each state, in the given order.
 
-p_review_id: the "id" of the review file. The other arguments are as for kl.state_heads, and the
-states need not exist. It needs state:read, and stores nothing.
+p_review_id: the "id" of the review file. p_states: the names of the states, which need not exist.
+p_slices: a slice for each state, or "". The function needs state:read, and stores nothing.
 Raises: KL001, KL002, KL101, KL102, KL206.';

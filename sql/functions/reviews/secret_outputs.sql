@@ -5,7 +5,7 @@ set search_path = pg_catalog, pg_temp
 set jit = off
 as $$
 declare
-    -- This checks the caller's permission, and refuses an encrypted state.
+    -- kl.read_outputs also checks the caller's permission, and refuses an encrypted state.
     v_outputs constant jsonb := kl_internal.whole_jsonb(kl.read_outputs(p_state, null, p_slice));
     v_state   constant kl_internal.states := kl_internal.find_state(
         p_state, 'outputs:read', p_slice
@@ -14,6 +14,8 @@ declare
     v_read    constant jsonb[] := array(select kl_internal.secrets_read_by(v_state.id));
     v_own     constant jsonb[] := array(select kl_internal.stored_secrets(v_state.id, p_slice));
     v_strings constant text[] := array(select (kl_internal.secret_texts(v_read)).text);
+    -- The outputs that contain a copy or a checksum of a secret, either of an upstream (v_read) or
+    -- of this state's resources (v_own). traces_of explains p_least.
     v_traced  constant text[] := array(
         select v_names[found.no]
         from kl_internal.find_traces(
@@ -29,15 +31,17 @@ begin
         where output.value -> 'sensitive' = 'true'
             or output.key = any (v_traced)
             or (v_read <> '{}' and kl_internal.is_unsearchable(output.value -> 'value'))
-            -- Any other field of an upstream secret counts only if a value equals it. A substring
-            -- search for a region that is stored beside a password would match every ARN.
+            -- Also list an output if one of its values equals any string in an upstream's sensitive
+            -- output, even a harmless one such as a region stored beside a password. Test for
+            -- equality, because a substring search for that region would match every ARN.
             or kl_internal.has_any(output.value -> 'value', jsonb_build_object('values', v_strings))
         union
         select marked.name
         from kl_internal.sensitive_marks as mark
         cross join split_part(kl_internal.path_address(mark.config_path), '.', 2) as marked (name)
         where mark.state_id = v_state.id and mark.config_path ^@ E'output\x02'
-            -- A caller with access to one slice must not learn the output names of other slices.
+            -- For a slice, list only the outputs that it can read. A caller with access to one
+            -- slice must not learn the output names of other slices.
             and (p_slice = '' or v_outputs ? marked.name)
         order by 1
     );
@@ -50,9 +54,11 @@ comment on function kl.secret_outputs(text, text) is
 kl plan -values masks the attributes that depend on them. The permission outputs:read is enough.
 Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL205, KL206.';
 
--- The sensitive outputs that a state may ever have read, each as {"name": value}. Indirect reads
--- count too: if A reads B and B reads C, then B may have passed on a secret of C in an output that
--- no longer exists.
+-- Return the secrets that a state may ever have read with terraform_remote_state:
+-- - each value of an upstream's sensitive output, current or past, as {"secret": value};
+-- - each credential in the outputs of a state on another backend, as {"FIELD_NAME": value}.
+-- The upstreams of upstreams are included. If A reads B and B reads C, then B may have passed a
+-- secret of C to A in an output that no longer exists, so B's outputs alone would not reveal it.
 create or replace function kl_internal.secrets_read_by(p_state_id uuid)
 returns setof jsonb
 language sql stable
@@ -97,7 +103,7 @@ as $$
         ))
     ) as output
     where (reader.outputs is null or reader.outputs && array['*', output.name])
-        -- Skip plain user names. Modules mark a database's user as sensitive, but it is often named
-        -- after the product, and would match many harmless values.
+        -- Skip outputs that hold only a user name. Modules mark a database's user as sensitive, but
+        -- the user is often named after the product, and would match many harmless values.
         and not (output.name ~ 'user(_?name)?$' and output.value::text ~ '^"[\w-]+"$');
 $$;

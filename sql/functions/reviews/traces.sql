@@ -10,7 +10,8 @@ create or replace function kl_internal.find_traces(p_values jsonb[], p_traces te
 returns table (no bigint, trace text)
 language sql stable
 set search_path = pg_catalog, pg_temp
-set enable_mergejoin = off  -- the planner cannot estimate the positions, and would sort them
+-- Avoid a merge join: the planner cannot estimate the rows of generate_series, and would sort them.
+set enable_mergejoin = off
 as $$
     with texts as materialized (
         select given.no, given.value, kl_internal.letters_and_digits(given.value::text)::bytea
@@ -19,8 +20,9 @@ as $$
             and jsonb_typeof(given.value) not in ('null', 'boolean')
             and given.value #>> '{}' <> all (kl_internal.placeholders())
     )
-    -- A hash join on the 8 characters at each position of a value takes the same time for any
-    -- number of traces. The second branch of the union handles shorter traces and quoted ones.
+    -- Join each 8-character substring of a value to the traces that start with it, then compare the
+    -- whole trace. As a hash join, this takes the same time for any number of traces. The second
+    -- branch of the union handles shorter traces, and traces in JSON quotes (see copy_traces).
     select text.no, trace.text
     from (
         select
@@ -102,8 +104,8 @@ begin
 end;
 $$;
 
--- The traces of a secret's checksums: their first 8 characters, in hexadecimal and in base64.
--- PostgreSQL has no SHA-1, so the client sends those.
+-- Return the traces of the secrets' SHA-256, SHA-512 and MD5 checksums: the first 8 characters, in
+-- hexadecimal and in base64. PostgreSQL has no SHA-1, so the client sends the SHA-1 checksums.
 create or replace function kl_internal.checksum_traces(p_secrets text[])
 returns setof text
 language plpgsql stable
@@ -115,7 +117,7 @@ begin
     begin
         v_has_md5 := md5(p_secrets[1]) is not null;
     exception
-        when internal_error then  -- FIPS mode
+        when internal_error then  -- md5 fails in FIPS mode, so omit the MD5 traces
             v_has_md5 := false;
     end;
     return query
@@ -142,9 +144,9 @@ as $$
     )) collate "default";
 $$;
 
--- Whether a value contains a result of base64gzip (H4sI) or bcrypt ($2a$), in which no secret can
--- be found. The last three patterns match base64gzip output that was base64-encoded again, as in a
--- cloud-init file.
+-- Whether a value contains a result of base64gzip (H4sI) or bcrypt ($2a$). Either may hold a secret
+-- that find_traces cannot detect. The last three patterns match base64gzip output that was
+-- base64-encoded again, as in a cloud-init file.
 create or replace function kl_internal.is_unsearchable(p_value jsonb)
 returns boolean
 language sql immutable

@@ -17,7 +17,8 @@ begin
         )
         select planned.no
         from kl_internal.numbered_changes(p_planned) as planned
-        where planned.change -> 'actions' is distinct from '["read"]'  -- this changes nothing
+        -- Reading a data source changes nothing, so it needs no review.
+        where planned.change -> 'actions' is distinct from '["read"]'
             and not exists (
                 select
                 from reviewed
@@ -71,7 +72,8 @@ begin
     then
         return false;
     elsif concat(p_planned ->> 'deposed') <> v_deposed then
-        -- A replacement that has created the new object may leave the old one behind, as deposed.
+        -- Allow a reviewed replacement to delete a deposed object. An earlier attempt may have
+        -- created the new object and left the old one behind, as deposed.
         return v_deposed = '' and v_planned = '["delete"]' and v_reviewed = any (v_replacements);
     elsif v_planned = '["update"]' and v_reviewed = v_planned then
         return coalesce(p_planned -> 'attributes', '[]')
@@ -85,7 +87,7 @@ begin
         -- only if the review showed that order.
         return v_planned in ('["update"]', '["create"]', '["create", "delete"]');
     end if;
-    -- A creation that has failed leaves a tainted object, which the next plan replaces.
+    -- Allow a reviewed creation to replace a tainted object, which a failed attempt leaves behind.
     return v_reviewed = '["create"]' and v_planned = any (v_replacements)
         and p_planned @> '{"is_tainted": true}';
 end;

@@ -14,8 +14,9 @@
 -- "tags.Team", "reviewed": ..., "planned": ...}, or {"path": "password", "is_masked": true} if a
 -- digest differs.
 -- p_reviewed has the object's values from the review file, and unbound_attributes under the key
--- "unbound". Review files before format version 4 have no digests. p_before and p_after are the
--- plan's unmasked values, and p_shown is p_after with masks.
+-- "unbound". Review files before format version 4 have no digests, so their masked values are not
+-- compared. p_before and p_after are the plan's unmasked values, p_shown is p_after with masks, and
+-- p_key is the HMAC key of the object's digests.
 create or replace function kl_internal.unreviewed_values(
     p_type     text,
     p_reviewed jsonb,
@@ -54,9 +55,10 @@ begin
                 continue;
             end if;
         end if;
-        -- Skip a masked attribute that the apply does not change, unless it still has the review's
-        -- old value. This covers the cases without an old digest: the old value was visible, or the
-        -- object was new and an earlier attempt has created it.
+        -- Skip a masked attribute that the apply does not change. Do not skip it if it still has
+        -- the review's old value, because the reviewed change would then be missing. This test
+        -- handles attributes that have no entry in old_digests: either the old value was visible,
+        -- or the object was new and an earlier attempt has created it.
         continue when v_planned = p_before -> v_name and p_reviewed -> 'digests' ? v_name
             and not (p_reviewed -> 'before' ? v_name and v_old = v_planned);
 
@@ -73,8 +75,9 @@ begin
 end;
 $$;
 
--- The entries of unbound_attributes as attribute paths, with the prefix p_type removed. A path in
--- tags or labels also covers the provider's copies, so tags.Team adds tags_all.Team.
+-- Return the attribute paths that may differ from the review. p_entries is unbound_attributes from
+-- .kl.toml, and a leading resource type p_type is removed from each entry. A path in tags or labels
+-- also covers the provider's copies, so tags.Team adds tags_all.Team.
 create or replace function kl_internal.unbound_paths(p_type text, p_entries jsonb)
 returns text[]
 language sql immutable
@@ -96,9 +99,10 @@ as $$
     ]) as form (path);
 $$;
 
--- The differences at and below p_path, a dotted path without list indexes. p_reviewed_old and
--- p_reviewed are the review's old and new values there, and p_before and p_after are the plan's.
--- SQL null means that the key is absent.
+-- Return the differences between the review and the plan at and below p_path, a dotted path without
+-- list indexes. p_reviewed_old and p_reviewed are the review's old and new values there, p_before
+-- and p_after are the plan's, and p_shown is p_after with masks. SQL null means that the key is
+-- absent. p_unbound has the paths that may differ.
 create or replace function kl_internal.unreviewed_below(
     p_path         text,
     p_unbound      text[],
@@ -114,7 +118,8 @@ set search_path = pg_catalog, pg_temp
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
 declare
-    v_empty      constant jsonb[] := array['null', '""', '[]', '{}'];  -- the same to providers
+    -- These values count as equal, because providers use them interchangeably.
+    v_empty      constant jsonb[] := array['null', '""', '[]', '{}'];
     v_kind       constant text := jsonb_typeof(p_reviewed);
     v_is_kept    constant boolean := p_after = p_before;
     v_may_be_old constant boolean := p_before = p_reviewed_old
@@ -123,7 +128,8 @@ declare
     -- not required, because many providers store an unset argument as false or 0.
     v_must_leave constant boolean := v_may_be_old
         and (p_reviewed is distinct from 'null' or p_before not in ('false', '0'));
-    -- The differences inside p_reviewed and p_after. Null if they cannot be compared part by part.
+    -- The differences between the fields or elements of p_reviewed and p_after. Null if the two can
+    -- be compared only as a whole.
     v_inner      jsonb[];
 begin
     if p_after = p_reviewed
@@ -154,7 +160,7 @@ begin
         and (kl_internal.decoded(p_shown) <> p_shown or p_reviewed::text like '%sensitive value)%')
         and kl_internal.decoded(p_reviewed) <> p_reviewed
         and kl_internal.decoded(p_after) <> p_after
-    then  -- two JSON documents
+    then  -- both strings contain JSON, so compare the decoded documents
         v_inner := array(select kl_internal.unreviewed_below(
             p_path, p_unbound, kl_internal.decoded(p_reviewed_old), kl_internal.decoded(p_reviewed),
             kl_internal.decoded(p_before), kl_internal.decoded(p_after),
@@ -183,7 +189,8 @@ begin
         end if;
     end if;
 
-    -- Report a masked value as a whole, because the paths inside it would reveal its keys.
+    -- Report the inner differences, unless the planned value is masked as a whole. In that case
+    -- report only p_path, because the paths inside the value would reveal its keys.
     if v_inner = '{}' or (v_inner is not null and jsonb_typeof(p_shown) = v_kind) then
         return query select unnest(v_inner);
     else
@@ -197,9 +204,10 @@ begin
 end;
 $$;
 
--- Replace each block's protocol and null fields with "(known after apply)", which matches anything.
--- If a set contains an unknown value, the provider does not normalize its blocks: it plans "tcp"
--- for the stored protocol "6", and fills in no defaults.
+-- Return p_blocks with each block's field "protocol" and its null fields replaced by
+-- "(known after apply)", which matches anything. These fields can differ without a real change. If
+-- a set contains an unknown value, the provider does not normalize its blocks: it plans "tcp" for
+-- the stored protocol "6", and fills in no defaults.
 create or replace function kl_internal.free_spellings(p_blocks jsonb)
 returns jsonb
 language sql stable
@@ -217,10 +225,12 @@ as $$
     ) as free (fields);
 $$;
 
--- Whether a planned array matches the reviewed one as a set. A plan does not distinguish a list
--- from a set, whose order depends on its values. So if the reviewed array has an unknown, masked or
--- unbound part, its elements may be reordered, or merge as duplicates. Each element must still
--- match one in the other array, but "(blocks known after apply)" allows any additional blocks.
+-- Whether the planned array p_after matches p_reviewed as a set: elements may be reordered, or
+-- merge as duplicates. Each element must still match one in the other array, but
+-- "(blocks known after apply)" allows any additional blocks.
+--
+-- The result is false unless p_reviewed contains a value that is unknown, masked or listed in
+-- p_unbound. Such a value can change a set's order, and a plan does not tell a set from a list.
 create or replace function kl_internal.matches_as_set(
     p_path     text,
     p_unbound  text[],
@@ -245,7 +255,8 @@ begin
     if not v_has_free_part or (v_is_longer and not v_is_open) then
         return false;
     end if;
-    -- The known strings and numbers keep their order even in a set, which is sorted.
+    -- Require the known strings and numbers to appear in the reviewed order. A set is sorted, so
+    -- their relative order cannot change even there.
     for v_known in
         select element.value
         from jsonb_array_elements(p_reviewed) as element

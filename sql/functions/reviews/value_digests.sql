@@ -1,16 +1,16 @@
 -- A review file stores a digest of each masked value, so that the apply can detect a different
--- value. The digest's key is not in the file (review_keys.sql), so the file cannot be used to test
--- guesses of a secret. The apply hashes the parts that are masked in the file, even if its own
--- masks differ.
+-- value. The digest is an HMAC whose key is not in the file (review_keys.sql), so the file cannot
+-- be used to test guesses of a secret. The apply hashes exactly the values that are masked in the
+-- file, even if it would now mask other values.
 
 -- The digests that a review file stores for one object. p_old and p_new are the object's masked
 -- values, and p_before and p_after the unmasked ones.
 --
--- - digests: for each new attribute, a digest of its masked parts. An attribute with an unknown
---   part has none, because the elements of a set may still be reordered. The client checks that
---   attribute's inputs instead.
--- - old_digests: for each old attribute with a mask, a digest of its whole value. With it, the
---   apply detects that the old value would stay although the review changes it.
+-- - digests: for each new attribute with a mask, a digest of the masked values in it. An attribute
+--   that contains an unknown value gets no digest, because the elements of a set may still be
+--   reordered. The client checks that attribute's inputs instead.
+-- - old_digests: for each old attribute with a mask, a digest of its whole value. With this digest,
+--   the apply detects a plan that keeps the old value although the review showed a change.
 create or replace function kl_internal.value_digests(
     p_key    bytea,
     p_old    jsonb,
@@ -44,7 +44,8 @@ begin
 end;
 $$;
 
--- The digest of the parts of an attribute that p_shown masks, or of all parts if that is null.
+-- Return a hexadecimal HMAC of the masked values in one attribute. p_clear is the attribute's real
+-- value, and p_shown its masked copy. If p_shown is null, the whole value is hashed.
 create or replace function kl_internal.digest_of_masked(
     p_key       bytea,
     p_attribute text,
