@@ -1,5 +1,6 @@
 -- The current resource objects that the caller may read, except those of encrypted states. They
--- come from the cache, unless their state has a backlog (fill_cache.sql).
+-- come from resource_cache. If a state has pending cache updates in the queue cache_backlog
+-- (fill_cache.sql), its rows are computed on demand instead.
 create or replace view kl_internal.current_resources as
 select c.* from kl_internal.cached_resources as c
 union all
@@ -9,8 +10,8 @@ create or replace view kl_internal.cached_resources as
 select s.name as state_name, c.*
 from kl_internal.clear_states as s
 join kl_internal.resource_cache as c on c.state_id = s.id
--- Skip states with a backlog. An anti-join's row estimate would depend on the unreliable statistics
--- of that queue table. "case ... end is not null" keeps the condition out of the estimate.
+-- Skip the states in cache_backlog. "case ... end is not null" keeps this condition out of the row
+-- estimate. As an anti-join, it would be estimated from the queue table's unreliable statistics.
 where case when s.id not in (
     select b.state_id from kl_internal.cache_backlog as b
 ) then true end is not null;
@@ -21,9 +22,9 @@ from kl_internal.clear_states as s
 join kl_internal.computed_resources as c on c.state_id = s.id
 where exists (select from kl_internal.cache_backlog as b)
     and s.id = any (array(select distinct b.state_id from kl_internal.cache_backlog as b))
-    -- Always true. It makes the planner expect one uncached state instead of ten; usually there is
-    -- none. The estimated cost of masking ten would dwarf that of an analyst's join, and the
-    -- planner might then choose a slow nested loop.
+    -- This condition is always true. It makes the planner expect one uncached state instead of ten;
+    -- usually there is none. The estimated cost of masking ten states would dwarf that of an
+    -- analyst's join, and the planner might then choose a slow nested loop.
     and nullif(s.id, s.id) is null;
 
 -- Compute the rows that kl_internal.resource_cache should have, in its column order.
@@ -40,7 +41,9 @@ select
     coalesce(c.document -> 'sensitive_attributes', '[]') as sensitive_attributes,
     kl_internal.indexable(c.attributes ->> 'id') as resource_id,
     kl_internal.indexable(c.attributes ->> 'arn') as arn,
-    case  -- not from the masked attributes: the name of a state is never a secret
+    -- Take the upstream's name from the unmasked document, because a state's name is never a
+    -- secret.
+    case
         when c.mode = 'data' and c.type = 'terraform_remote_state'
             and c.document @> '{"attributes": {"backend": "http"}}'
         then kl_internal.indexable(kl_internal.read_state_url(coalesce(
@@ -64,8 +67,10 @@ select
 from kl_internal.contents as c
 where c.closed_no is null and c.mode <> 'output';
 
--- The digest of the location that a terraform_remote_state reads, or of '' if that is unknown. Null
--- for a Kilolock URL. It can be cached, because a state gets its origin before its first object.
+-- The digest of the location, such as s3://bucket/key, that a terraform_remote_state reads, or of
+-- '' if the location is unknown. Null for a Kilolock URL. The result depends on states.origin
+-- (where the state was imported from), but is safe to cache: origin is set before the state has
+-- objects.
 create or replace function kl_internal.external_location(p_state_id uuid, p_document jsonb)
 returns uuid
 language plpgsql stable parallel safe security definer

@@ -1,8 +1,10 @@
--- The tables change_index and location_counts spare the history views from comparing and masking
--- every version. They are safe for the same reasons as the cache of resources (fill_cache.sql):
--- 1. A transaction that changes a version's objects or their masks adds it to change_backlog.
--- 2. Views ignore the stored rows of the versions in that backlog, and compute them instead.
--- 3. A filler removes the backlog first, and computes its rows in a later snapshot.
+-- The tables change_index and location_counts are caches, so that the history views need not
+-- compare and mask every version. A stale row is never shown, because:
+-- 1. A transaction that changes a version's objects or their masks adds the version to the queue
+--    change_backlog.
+-- 2. Views ignore the stored rows of the queued versions, and compute those rows instead.
+-- 3. index_changes removes versions from the queue first, and computes their rows in a later
+--    snapshot. A change that this snapshot misses has queued its version again.
 
 -- Index the versions in a state's change_backlog until p_until. Returns 1, or 0 after an error or
 -- if a lock was not available.
@@ -22,7 +24,8 @@ begin
     if not pg_try_advisory_xact_lock(kl_internal.filler_key(p_state_id)) then
         return 0;
     end if;
-    -- Block new provider schemas, whose invalidation would miss our uncommitted rows.
+    -- Block new provider schemas until the commit. Storing a schema invalidates only the rows that
+    -- its transaction can see, so it would miss our uncommitted rows.
     lock table kl_internal.resource_schemas in share mode nowait;
     with taken as (
         delete from kl_internal.change_backlog as backlog
@@ -61,7 +64,9 @@ begin
 exception
     when lock_not_available then
         return 0;
-    when others then  -- the other states must still be cached; the message could contain values
+    -- Only warn, so that kl.fill_cache continues with the other states. Omit the error's message,
+    -- which could contain secret values.
+    when others then
         raise warning 'could not index the changes of state %: SQLSTATE %', p_state_id, sqlstate;
         return 0;
 end;
@@ -102,8 +107,9 @@ begin
 end;
 $$;
 
--- The valid rows of change_index that the caller may read. Both conditions are filters instead of
--- joins, so that the index on created_at can give the order.
+-- The rows of change_index that the caller may read, except those of the stale versions in
+-- change_backlog. Both conditions are written as filters instead of joins, so that a query can read
+-- the rows in order from the index on created_at.
 create or replace view kl_internal.indexed_changes as
 select indexed.*
 from kl_internal.change_index as indexed
@@ -117,7 +123,7 @@ where case
         )::int8multirange @> indexed.version_no
     ) is not true
     then true
-end is not null;  -- keeps the conditions out of the row estimate
+end is not null;  -- the CASE keeps the conditions out of the planner's row estimate
 
 -- The changes of the versions in change_backlog, which indexed_changes omits, computed on demand.
 create or replace view kl_internal.unindexed_changes as
@@ -180,7 +186,7 @@ cross join lateral (
     select shown.*
     from kl_internal.shown_objects as shown
     where shown.state_id = version.state_id and shown.id = coalesce(changed.new_id, changed.old_id)
-    offset 0  -- masked once for all columns, and only if one is read
+    offset 0  -- masks the object once for all columns, and only if a query reads one of them
 ) as shown;
 
 -- The masked form of each past or current object, from the cache if it has the object.

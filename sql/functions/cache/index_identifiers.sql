@@ -1,6 +1,7 @@
--- Index the identifiers of a state's objects until p_until, and return the number of batches. A
--- write stores only a placeholder in identifier_cache: a row with a null identifier. Until
--- kl.fill_cache replaces it, queries search the object's attributes directly.
+-- Store the cloud identifiers (such as IDs and ARNs) in a state's cached objects in
+-- identifier_cache, until the time p_until. Returns the number of batches finished, each of up to
+-- 200 objects. Caching an object stores only a placeholder there: a row with a null identifier.
+-- Until this function replaces that row, queries search the object's attributes directly.
 create or replace function kl_internal.index_identifiers(p_state_id uuid, p_until timestamptz)
 returns integer
 language plpgsql volatile
@@ -42,12 +43,16 @@ begin
     end loop;
     return v_batches;
 exception
-    when others then  -- the other states must still be cached; the message could contain values
+    -- Only warn, so that kl.fill_cache continues with the other states. Omit the error's message,
+    -- which could contain secret values.
+    when others then
         raise warning 'could not index state %: SQLSTATE %', p_state_id, sqlstate;
         return 0;
 end;
 $$;
 
+-- Whether an object's rows in identifier_cache differ from the identifiers in its cached
+-- attributes. False if the object has only its placeholder row, which prints as (,,).
 create or replace function kl_internal.has_wrong_identifiers(p_row kl_internal.resource_cache)
 returns boolean
 language plpgsql stable

@@ -1,7 +1,8 @@
--- Computing a query's warnings must cost far less than the query, so it cannot read every object
--- again. It reads one example of each "outline" instead: the attribute names and the positions of
--- masked values, which most objects of a type share. The cache's index on type includes a digest of
--- the outline, so that index alone can count the objects of each outline.
+-- Kilolock warns if a query's result may be incomplete, for example because of masked values.
+-- Computing the warnings must cost far less than the query, so it reads only one example object of
+-- each *outline*. An outline consists of the attribute names and the positions of masked values,
+-- which most objects of a type share. The index of resource_cache on type includes a digest of the
+-- outline, so that index alone can count the objects of each outline.
 
 -- The current objects of some states, grouped by type and outline, with one example for each group.
 -- p_types: null for all. Each object in another database is its own group, and has no hidden_cause.
@@ -15,8 +16,10 @@ create or replace function kl_internal.object_groups(
 returns setof kl_internal.object_group
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_custom_plan  -- to use the index on type, and the current kl.local
-set enable_nestloop = on  -- it may have been turned off for the user's query
+-- Plan each call anew, to use the index on type and the current value of kl.local (the setting that
+-- makes views skip other databases).
+set plan_cache_mode = force_custom_plan
+set enable_nestloop = on  -- nested loops may have been turned off for the user's query
 set jit = off
 as $$
 declare
@@ -87,8 +90,8 @@ as $$
         select object.type, object.outline, object.state_id, count(*) as objects
         from kl_internal.resource_cache as object
         where (p_types is null or object.type = any (p_types))
-            -- An optimization: look up at most three states by index. The outer WHERE filters by
-            -- state in every case.
+            -- With three states or fewer, filter by state here, so that an index can be used. This
+            -- affects only speed, because the outer WHERE always filters by state.
             and (cardinality(p_state_ids) > 3 or object.state_id = any (p_state_ids))
         group by object.type, object.outline, object.state_id
         offset 0  -- tests the state once for each group, and not for each object
@@ -127,15 +130,17 @@ as $$
         select object.state_id
         from kl_internal.resource_cache as object
         where object.type = alike.type and object.outline = alike.outline
-            and (object.state_id = any (p_state_ids)) is true  -- no index lookup for each state
+            -- "is true" keeps the planner from making a separate index lookup for each state.
+            and (object.state_id = any (p_state_ids)) is true
         order by object.state_id
         limit 1
     ) as seen
     where p_types is null or alike.type = any (p_types);
 $$;
 
--- The IDs for kl_internal.object_groups: the states that the caller may read, unless they are
--- encrypted. Each argument limits them further, unless it is null. p_visible: name prefixes.
+-- Return the IDs of the unencrypted states that the caller may read, for kl_internal.object_groups.
+-- Each argument that is not null narrows the result: p_environment to one environment, p_names to
+-- these state names, and p_visible to names with one of these prefixes.
 create or replace function kl_internal.states_in_focus(
     p_environment text,
     p_names       text[],
@@ -144,7 +149,9 @@ create or replace function kl_internal.states_in_focus(
 returns uuid[]
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_custom_plan  -- a cached plan would keep an old value of kl.local
+-- Plan each call anew. A cached plan would keep an old value of kl.local, the setting that makes
+-- views skip other databases.
+set plan_cache_mode = force_custom_plan
 as $$
 declare
     v_environment text;
@@ -163,9 +170,10 @@ begin
 end;
 $$;
 
--- The digest of an object's outline: the names of its attributes and of those in its first level of
--- blocks, and the places of its masks. The keys of maps do not count. Every cached object needs it,
--- so deeper blocks are not taken apart.
+-- Return the digest of an object's outline: its attribute names, the names in its first level of
+-- nested blocks, and the positions of its masked values. Map keys do not count as names. Deeper
+-- blocks are skipped to save time, because this runs for every cached object. p_hidden_cause and
+-- p_hidden_attributes say why and where strings are masked as a precaution (masking/contents.sql).
 create or replace function kl_internal.outline_of(
     p_mode              text,
     p_attributes        jsonb,
@@ -195,12 +203,13 @@ begin
         into v_names
         from jsonb_object_keys(p_attributes) as name;
     end if;
-    -- Add the positions of masked values, except in attributes whose strings are hidden because of
-    -- p_hidden_cause. Those masks cause no separate warning.
+    -- Add the positions of masked values. Skip the attributes in p_hidden_attributes, because their
+    -- masks cause no warning besides the one for p_hidden_cause.
     if v_names is not null and (p_hidden_cause is null or p_hidden_attributes is not null)
         and strpos(p_attributes::text, v_mask) > 0
     then
-        -- Inside a block or a map, the last quoted word before a mask is its key.
+        -- Identify a masked value inside a block or a map by its key, which is the last quoted word
+        -- before the mask in the JSON text.
         select string_agg(
             concat(field.key, field.value = v_mask, split_part(before.text, '"', -3)), ','
         )
