@@ -1,11 +1,16 @@
--- The rule: the native lock, with which a run of the state engine protocol keeps Terraform out, is
--- part of the run's reservation and not a separate lock. A write reservation already blocks
--- Terraform, so taking the native lock only sets the message that Terraform's users see. A run
--- without a write reservation reserves a placeholder address, which conflicts with a lock of the
--- whole state, but not with the reservation of any resource.
+-- The "native lock" makes a state appear locked to Terraform while another kind of client changes
+-- it. That client uses the state engine protocol, Kilolock's API for reserving and committing
+-- single resources, and each of its applies is a run.
 --
--- Example: a run has reserved web, and takes this lock. terraform apply fails, and shows the run's
--- holder and summary. Another run can still reserve db, and take this lock too.
+-- The lock has no row of its own: it is stored in the run's row of the table reservations.
+--
+-- - If the run has reserved an address for writing, Terraform already cannot lock the whole state.
+--   Taking the native lock then only sets the message that Terraform's users see.
+-- - If the run has no write reservation, it first reserves a placeholder address for writing. The
+--   placeholder conflicts with a lock of the whole state, but not with any resource's reservation.
+--
+-- Example: a run has reserved the resource web, and takes the native lock. terraform apply fails,
+-- and shows p_holder and p_scope_summary. Another run can still reserve db, and take a native lock.
 
 create or replace function kl.acquire_native_lock(
     p_state         text,
@@ -56,6 +61,8 @@ comment on function kl.acquire_native_lock(text, uuid, text, text[]) is
 'Show a state as locked to Terraform during an apply run, with a message for its users.
 
 Write reservations already block Terraform. A run that has none reserves a placeholder address.
+p_holder, p_scope_summary: the texts for the fields Who and Info of Terraform''s lock error.
+Returns {"ok": true, "lock_id"}.
 Locks: state row. Raises: KL001, KL101, KL102, KL201, KL206, KL301, KL303, KL306.';
 
 create or replace function kl.release_native_lock(
@@ -101,8 +108,8 @@ $$;
 comment on function kl.release_native_lock(uuid, text) is
 'Release the lock taken by kl.acquire_native_lock.
 
-The state stays locked as long as the run has write reservations. lock_id is null if there was no
-such lock.
+The state stays locked as long as the run has write reservations. Returns {"ok": true, "lock_id"},
+where lock_id is null if the run had no native lock.
 Locks: state row. Raises: KL001, KL101, KL102, KL201, KL204.';
 
 -- The placeholder that a native lock reserves. No resource has this address, so it conflicts only
@@ -115,8 +122,10 @@ as $$
     select kl_internal.paths_below(array['terraform_lock.' || p_apply_id]);
 $$;
 
--- The LockInfo (Terraform's JSON description of a lock) that other clients see for a run. Its ID is
--- the run's ID. The native lock passes p_summary, which gives the ID the prefix "state-engine-".
+-- Return the LockInfo (Terraform's JSON description of a lock) that other clients see for a run.
+-- Its field ID is the run's ID. Only acquire_native_lock passes p_summary, the text of the field
+-- Info. The ID then gets the prefix "state-engine-", by which release_native_lock recognizes the
+-- lock.
 create or replace function kl_internal.run_info(
     p_run     kl_internal.apply_runs,
     p_holder  text,

@@ -1,6 +1,7 @@
--- The rule: a run of the state engine protocol reserves addresses for a limited time, its lease.
--- This file converts the request to paths, and reserve.sql grants or rejects it. A further request
--- adds to the run's reservation.
+-- The rule: a run of the state engine protocol (the API for reserving and committing single
+-- resources) reserves addresses for a limited time, its lease. This file converts the addresses to
+-- paths, their indexed form, and reserve.sql grants or rejects the request. A further request adds
+-- to the run's reservation.
 --
 -- Example: [{"address_glob": "module.db", "mode": "write"}] keeps other clients from reserving or
 -- writing anything in module.db for 15 minutes, unless the run renews, releases or ends before
@@ -38,8 +39,8 @@ begin
         ) as conflict
     );
     if cardinality(v_conflicts) > 0 then
-        -- Delete an implicit run (implicit_runs.sql) that holds no reservation, because the client
-        -- may never retry.
+        -- Delete the run if it holds no reservation and is implicit: created by a request such as
+        -- this one, without kl.begin_apply_run. The client may never retry or end the run.
         delete from kl_internal.apply_runs as run
         where run.state_id = v_run.state_id and run.id = v_run.id
             and kl_internal.is_idle_implicit(run);
@@ -101,7 +102,7 @@ end;
 $$;
 
 -- The addresses that a request wants to write and to read. "*", the whole state, is returned as the
--- empty string. Raises: KL001.
+-- empty string. Raises: KL001, KL004.
 create or replace function kl_internal.read_scopes(p_want json, out writes text[], out reads text[])
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
@@ -131,8 +132,8 @@ begin
             errcode = 'KL001', message = 'invalid mode: use "read" or "write"',
             detail = json_build_object('pointer', format('/want/%s/mode', v_wrong - 1));
     end if;
-    -- The empty string would fail validation. Substitute a valid address instead of removing it, so
-    -- that an error reports the right array index.
+    -- Validate the addresses. The empty string (the whole state) would fail, so substitute a valid
+    -- address for it. Removing it would shift the array index that an error reports.
     perform kl_internal.require_addresses(
         array_replace(v_addresses, '', 'module.all'), '/want/%s/address_glob'
     );

@@ -1,5 +1,5 @@
--- A client of the state engine protocol can put any JSON into info, so the expressions that read
--- info must not raise an error for any value.
+-- The column info holds whatever JSON the client passed to kl.begin_apply_run, so the expressions
+-- that read info must not raise an error for any value.
 create or replace view kl.apply_runs
 with (security_barrier)
 as
@@ -69,7 +69,8 @@ comment on column kl.apply_runs.person is
 'The signed-in person, as proven by the identity provider. Null for the token of a CI job, for one
 from kld token create, and for a run before release 0.14.';
 
--- The pull request in which a run was planned, or else the one in which it ran. Inlined.
+-- Return the number of the pull request in which a run was planned (from p_source), or else of the
+-- one in which it was applied (from p_info). The arguments are columns of apply_runs. Inlined.
 create or replace function kl_internal.pull_request_number(p_source jsonb, p_info jsonb)
 returns integer
 language sql immutable parallel safe

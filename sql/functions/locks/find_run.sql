@@ -1,4 +1,5 @@
--- An apply run belongs to the credential that began it.
+-- Look up apply runs. A run belongs to the credential (principal) that began it, and lock_run
+-- rejects other callers.
 
 -- Lock the row of a run's state, check that the caller owns the run, and return the run.
 -- p_admin: an administrator may use any run.
@@ -89,16 +90,21 @@ as $$
     where run.id = p_apply_id;
 $$;
 
--- Each run with the version and the serial of its last commit. A run may have no commit of its own
--- because its client committed under an implicit run (implicit_runs.sql). The view then uses the
--- serial that the client reported when it finished, but only if the same credential committed that
--- serial, under an implicit run, while this run was active.
+-- Each run with the version and the serial of its last commit.
+--
+-- A run may have no commit of its own, because its client committed under a second ID that it never
+-- passed to kl.begin_apply_run: an implicit run (implicit_runs.sql). The view then uses the serial
+-- that the client reported to kl.finish_apply_run, provided that this serial was committed:
+--
+-- - by the same credential,
+-- - under an implicit run, and
+-- - between the start and the end of this run.
 create or replace view kl_internal.run_results as
 select
     run.*, base.id as from_version_id, last_commit.id as to_version_id,
     last_commit.serial as last_serial,
-    -- is_edit: all commits of the run are manual edits, so it does not count as an apply. Before
-    -- the first commit, the command that the client reported in info decides.
+    -- is_edit: all commits of the run are manual edits, so it does not count as an apply. A run
+    -- without a commit is an edit if its client reported the command "state edit".
     case
         when last_commit.id is null then (run.info ->> 'command' = 'state edit') is true
         when last_commit.source <> 'edit' then false
@@ -126,8 +132,8 @@ left join lateral (
         and (
             select writer.implicit
             from kl_internal.apply_runs as writer
-            -- CASE guards the cast: request is set only by commits of the state engine protocol,
-            -- whose run_id is always a UUID.
+            -- Cast run_id only if request is set, because other run IDs may not be UUIDs. Only
+            -- kl.commit_delta and kl.commit_snapshot set request, and they always use a UUID.
             where writer.state_id = version.state_id
                 and writer.id = case when version.request is not null then version.run_id::uuid end
         )

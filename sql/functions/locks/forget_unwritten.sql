@@ -1,4 +1,5 @@
--- Delete a state that was created by a lock but never written.
+-- Delete the state if it has no version, and no reservation, slice or run uses it. Locking a state
+-- that does not exist creates such an empty row.
 create or replace function kl_internal.forget_unwritten(p_state kl_internal.states)
 returns void
 language sql volatile

@@ -50,7 +50,8 @@ begin
         -- A plan only reads, so several people can plan at the same time.
         v_paths.reads := v_paths.writes + v_paths.reads;
         v_paths.writes := '{}';
-        -- Most rejected plans never retry, so their queue position must not block others for long.
+        -- Keep a rejected plan in the queue only briefly. Most rejected plans never retry, and a
+        -- queued request blocks later ones.
         v_patience := '3 s';
     end if;
     select conflict.* into v_conflict
@@ -62,8 +63,9 @@ begin
         return kl_internal.conflict_info(v_conflict, p_slice);
     end if;
     if v_info ->> 'Operation' = 'OperationTypeApply' and p_slice <> '' then
-        -- Make the slice's plan stale if, for example, its objects have gained a dependent since
-        -- the plan. One check is enough: from here on, the reservation blocks new dependents.
+        -- Make the slice's saved plan stale if, for example, its objects have gained a dependent
+        -- since the plan. This is checked only here, because the reservation that was just granted
+        -- keeps other clients from adding dependents.
         perform kl_internal.outdate_plan(v_state.id, p_slice);
     end if;
     perform set_config('kl.actor', v_info ->> 'Who', true)
@@ -83,8 +85,8 @@ locked: its first write creates it. Repeating the call with the same ID succeeds
 p_repeatable is false.
 Locks: state row. Raises: KL001, KL101, KL102, KL205, KL206.';
 
--- A request without an ID cannot be recognized as a retry. If it is sent again, it also releases a
--- lock that another user has taken in the meantime.
+-- An unlock without p_lock_id is not safe to repeat. It cannot be recognized as a retry, so it also
+-- releases a lock that another user has taken in the meantime.
 create or replace function kl.unlock_state(
     p_state   text,
     p_lock_id text default null,
@@ -98,8 +100,8 @@ declare
     v_state kl_internal.states%rowtype;
     v_freed json;
 begin
-    -- Let an expired token retry its unlock. Such a token has access to the state only while it
-    -- holds a lock, so after its first unlock the checks below would reject it.
+    -- Return success if an expired token repeats its unlock. An expired token has access to the
+    -- state only while it holds a lock, so the checks below would reject the second request.
     if kl_internal.is_expired()
         and kl_internal.is_repeated_unlock(p_state, p_slice, p_lock_id)
         and not exists (select from kl_internal.reservations as held where held.holder = p_lock_id)

@@ -1,10 +1,14 @@
--- The rule: a path can have one writer or several readers, and a request gets all of its paths or
--- none. A rejected request keeps a place in the queue for a while, and later requests that conflict
--- with it are rejected too, so that small writers cannot starve a large one. No call waits for a
--- reservation: the client retries. The exceptions:
+-- The rule: a path (an address in its indexed form) can have one writer or several readers, and a
+-- request gets all of its paths or none. A rejected request keeps a place in the queue for a while,
+-- and later requests that conflict with it are rejected too, so that small writers cannot starve a
+-- large one. No call waits for a reservation: the client retries.
+--
+-- A request comes from Terraform, or from a run of the state engine protocol, Kilolock's API for
+-- reserving and committing single resources. The rule has these exceptions:
 --
 -- - A run that only reads does not block Terraform.
--- - A rejected run is queued only if it asks to be (p_queue), and holds no reservation yet.
+-- - A rejected run is queued only if it passed p_queue to kl.acquire_reservations, and holds no
+--   reservation yet.
 -- - A queued Terraform lock does not block other requests of the same user, or a request that
 --   covers all of the queued paths.
 --
@@ -21,14 +25,16 @@
 --
 --     holder                    slice                          ends
 --     a Terraform lock          a name, or '' for the state    on its release (lock_state.sql)
---     a run of the protocol     null                           also when its lease expires
+--     a run of the protocol     null                           on its release, or when it expires
 --
 -- A slice is a part of a state that Terraform uses as a separate state.
 --
 -- Concurrent requests always see each other, because each first locks the state's row.
 
 -- Reserve paths for a holder, all or none. Returns the conflicts, so no rows means success.
--- p_info: the LockInfo that others see. p_lease: null if the reservation never expires.
+-- p_holder: the ID of the lock or run. p_info: the JSON description of the lock that others see.
+-- p_slice: the slice that Terraform locks, '' for the whole state, or null for a run.
+-- p_lease: how long the reservation lasts; null if it never expires.
 -- p_patience: how long a rejected request keeps its queue position ahead of later requests.
 -- The caller holds the row lock of the state.
 create or replace function kl_internal.reserve(
@@ -50,7 +56,8 @@ declare
 begin
     perform kl_internal.require_release();
     perform kl_internal.expire_reservations(p_state_id);
-    -- A holder never conflicts with itself, so one ID must not stand for two locks.
+    -- Reject an ID that already holds a different lock of this state, such as that of another
+    -- slice. A holder never conflicts with itself, so the two locks would not exclude each other.
     if exists (
         select
         from kl_internal.reservations as own
@@ -106,8 +113,8 @@ as $$
     )
     select
         case
-            -- Report "*" for a range that does not start at an address: the whole state, or a range
-            -- that starts just after the paths of a slice.
+            -- Report "*" for a range that does not start at an address. That is the whole state, or
+            -- a range of the slice "rest" that starts where another slice's range ends.
             when lower(blocking.range) is null
                 or right(lower(blocking.range), 1) = kl_internal.path_end() then '*'
             else rtrim(kl_internal.path_address(lower(blocking.range)), '[.')
@@ -138,7 +145,8 @@ as $$
                 other.info ->> 'Who' = p_who
                 or (p_writes @> other.writes and wanted.paths @> other.reads)
             ) then false
-            -- The older row goes first. A holder that has no row yet is last in the queue.
+            -- The queued request blocks this one only if its row is older than this holder's row,
+            -- or if this holder has no row yet.
             else other.created_at < coalesce(
                 (
                     select own.created_at

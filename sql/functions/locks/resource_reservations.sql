@@ -47,16 +47,16 @@ kind: "terraform", or "native" for a run of the state engine protocol that write
 addresses reserved for writing; "*" is everything. kl.holders also shows those reserved for reading.
 A Terraform lock lasts until it is released, so a high age suggests that it was forgotten.';
 
--- Convert the ranges of a reservation back to addresses, for display. The extra read ranges from
--- kl_internal.shared_paths are omitted. A reservation of everything except some slices shows as
--- "*".
+-- Convert the path ranges of a reservation back to addresses, for display. This omits the ranges
+-- that the client did not request, but that shared_paths added as intention locks. A reservation of
+-- everything except some slices shows as "*".
 create or replace function kl_internal.held_scopes(
     p_writes kl_internal.paths,
     p_reads  kl_internal.paths
 )
 returns table (address text, mode text)
 language sql immutable
-security definer  -- views call it for analysts
+security definer  -- a view calls functions with the privileges of the analyst who queries it
 set search_path = pg_catalog, pg_temp
 as $$
     select coalesce(kl_internal.path_address(lower(scope.range)), '*'), scope.mode
