@@ -1,7 +1,8 @@
--- Constructors for the composite types of this directory, so that callers can name each field.
--- They have no SET clause, so PostgreSQL inlines them.
+-- Constructors for the composite types that the steps of scope_rows.sql pass to each other, so that
+-- callers can name each field. migrations/0051_steps.sql explains the fields. The functions have no
+-- SET clause, so PostgreSQL inlines them.
 
--- One address of the request.
+-- One address in a request to kl.expand_scope. p_role: write, read, undeployed or removed.
 create or replace function kl_internal.new_scope_item(
     p_role        text,
     p_address     text,
@@ -15,7 +16,8 @@ as $$
     select (p_role, p_address, p_path, p_config_path, p_is_module)::kl_internal.scope_item;
 $$;
 
--- A block that the request selects.
+-- A block of the client's configuration that a requested address selects.
+-- p_by_module: the requested address is a module that contains the block.
 create or replace function kl_internal.new_selected_block(
     p_config_path text,
     p_by_module   boolean,
@@ -27,7 +29,8 @@ as $$
     select (p_config_path, p_by_module, p_module)::kl_internal.selected_block;
 $$;
 
--- A stored object that the request selects.
+-- A stored object that the requested address p_item selects.
+-- p_reserve: the address that the client should reserve for the object.
 create or replace function kl_internal.new_selected_object(
     p_role         text,
     p_item         text,
@@ -52,7 +55,9 @@ as $$
     )::kl_internal.selected_object;
 $$;
 
--- An object that the selection depends on.
+-- A stored object that the selected objects or blocks depend on.
+-- p_listed: the dependency comes from a list in the state, not from the client's configuration.
+-- p_instances: how many instances of the block are included because the exact one is unknown.
 create or replace function kl_internal.new_needed_object(
     p_config_path  text,
     p_listed       boolean,

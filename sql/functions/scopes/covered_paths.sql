@@ -9,8 +9,10 @@
 --
 -- The last example is not one range, because other resources sort between the x.y of one module
 -- instance and the next. So covered_paths adds a range for each stored module instance.
--- shared_paths protects module instances that do not exist yet, but only if the block is reserved
--- for writing: a read reservation does not keep others from creating x.y in a new module instance.
+--
+-- For module instances that do not exist yet, see shared_paths. It makes a client that creates
+-- module.m["new"].x.y conflict with a write reservation of module.m.x.y, but not with a read
+-- reservation.
 
 -- The paths that the addresses cover, including those in each stored instance of their modules.
 create or replace function kl_internal.covered_paths(p_state_id uuid, p_addresses text[])
@@ -32,14 +34,14 @@ as $$
     from (
         select given.address, kl_internal.address_path(given.address) as path
         from unnest(p_addresses) as given (address)
-        offset 0  -- otherwise range_below is not inlined
+        offset 0  -- computes the path first, so that PostgreSQL can inline range_below
     ) as given
     union all
-    -- The same resource in each stored instance of its modules.
+    -- Add a range for each stored module instance: module.m.x.y also gives module.m["a"].x.y.
     select given.address, kl_internal.range_below(instance.path)
     from (
-        -- Only addresses inside a module that have no key, except on their last part: module.m.x.y
-        -- and module.m.x.y[0], but not module.m["a"].x.y.
+        -- Take the addresses that are inside a module and have no key, except at the very end:
+        -- module.m.x.y and module.m.x.y[0], but not module.m["a"].x.y.
         select block.config_address, array_agg(given.address) as addresses
         from unnest(p_addresses) as given (address)
         cross join lateral (
@@ -75,7 +77,8 @@ returns kl_internal.paths
 language sql immutable
 set search_path = pg_catalog, pg_temp
 as $$
-    -- Split each address into its modules and the rest. Only modules with a key matter.
+    -- Split module.m["a"].x.y into its module prefix and the remainder, x.y. Skip an address whose
+    -- modules have no key to omit.
     with keyed as materialized (
         select prefix.parts[1] as module, substr(given.address, length(prefix.parts[1]) + 1) as rest
         from unnest(p_addresses) as given (address)
@@ -86,7 +89,8 @@ as $$
     )
     select coalesce(range_agg(kl_internal.path_range(
         shared.path || case
-            -- For a module without its key, leave out the keyed instances, which others may write.
+            -- If the shortened address is a module without a key, such as module.m, start the range
+            -- after its keyed instances. Other clients may then still write module.m["b"].
             when keyed.rest = '' and right(shorter.form, 1) <> ']' then kl_internal.path_dot()
             else kl_internal.path_bracket()
         end,

@@ -26,14 +26,16 @@ comment on function kl.dependency_closure(text, text[], jsonb) is
 'List the blocks that some objects depend on, directly or indirectly, with the instances they read.
 
 p_objects: the addresses of the instances or whole blocks to start from. The result includes them.
-p_edges: [{"reader", "dependency", "keys"}]. "reader" and "dependency" each name a resource, an
-outermost module with instance keys, or "the value of ..." for any other item. "keys" maps each
+p_edges: [{"reader", "dependency", "keys"}]. An edge says that "reader" refers to "dependency".
+Each of the two names a resource, or an outermost module that has instance keys. Any other node of
+the configuration''s graph has a name of the form "the value of ...". "keys" maps each
 instance of the reader to the addresses that it reads. Without "keys", every instance reads the
 whole dependency. So does an object of p_objects that has no entry in "keys". If the edges do not
 lead to a dependency that the state records for one of p_objects, that whole block is needed.
 instances: null if the whole block is needed; needed_by then names a reader that causes this.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
+-- Return the rows of kl.dependency_closure, without its permission check.
 create or replace function kl_internal.follow_edges(
     p_state_id uuid,
     p_objects  text[],
@@ -71,13 +73,14 @@ begin
         left join lateral jsonb_array_elements_text(coalesce(
             v_reads -> reached.instance -> dependency.name,
             case
-                -- The whole dependency is needed if the edge has no keys, if the whole reader is
-                -- needed, or if a starting instance is missing from the keys because it was removed
-                -- from the configuration.
+                -- The edge lists no addresses for this instance. Take the whole dependency if:
+                -- - the edge has no keys,
+                -- - all instances of the dependent block are needed, or
+                -- - the instance is in p_objects. It was then removed from the configuration.
                 when not dependency.has_keys::boolean
                     or reached.instance = reached.block or reached.reader is null
                     then jsonb_build_array(dependency.name)
-                -- Otherwise the instance does not exist, and reads nothing.
+                -- Any other instance that the keys omit does not exist. Null says it reads nothing.
             end
         )) as target (address) on true
     ),
@@ -156,6 +159,7 @@ $$;
 
 -- The name under which an address appears in the edges: its outermost module with instance keys, or
 -- else its block. For example, module.m["a"].x.y gives module.m, and x.y[0] gives x.y.
+-- p_needs: the result of needs_by_block.
 create or replace function kl_internal.reader_around(p_address text, p_needs jsonb)
 returns text
 language sql immutable
@@ -176,7 +180,7 @@ as $$
     select pg_catalog.substring(p_address, '^[^\[]+\[(?:\d+|"(?:[^"\\]|\\.)*")\]');
 $$;
 
--- The configuration paths in an object's list of dependencies.
+-- The blocks that the stored dependency list p_digest names, as paths without instance keys.
 create or replace function kl_internal.stored_dependencies(p_state_id uuid, p_digest uuid)
 returns text[]
 language sql stable

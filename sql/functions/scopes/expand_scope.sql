@@ -1,9 +1,10 @@
--- The rule: the scope of a change is the objects that the client selects, which it may write, and
--- everything that they depend on, directly or indirectly, which it may only read. Their dependents
--- are not included. Dependencies come from the state, and from the client's description of its
--- configuration. A dependency whose block is in neither is never dropped: it makes the scope
--- unsafe. A dependency whose block is only in the configuration has yet to be created, so it is
--- reserved for writing.
+-- The rule: the scope of a change consists of the objects that the client selects, and everything
+-- that they depend on, directly or indirectly. The client may write the selected objects, and may
+-- only read their dependencies. Dependents are not included.
+--
+-- Dependencies come from the state, and from the client's description of its configuration. A
+-- dependency whose block is in neither is reported, and the scope is rated unsafe. A dependency
+-- whose block is only in the configuration has yet to be created, so it is reserved for writing.
 --
 -- Example: dns depends on web, web on subnet, and subnet on vpc. The client selects web.
 --
@@ -147,8 +148,9 @@ begin
             where scope.reserve is not null
             group by 1, 2
         ),
-        -- The rows that make the scope unsafe. A file_hint selector does so only if the request has
-        -- no addresses. Otherwise its role is 'hint', and it only produces a note.
+        -- The rows that make the scope unsafe. A file_hint selector names a file, whose resources
+        -- the state does not record. It makes the scope unsafe if the request has no addresses. In
+        -- a request with addresses, its role is 'hint', and it only produces a note.
         culprits as (
             select jsonb_build_object('address', scope.address, 'reason', scope.reason) as culprit
             from scope

@@ -61,7 +61,8 @@ all. p_base_serial, p_version_id: the version that the client knows already. It 
 requested object has changed since. p_format: "native", or "terraform-state" for a state document.
 Raises: KL001, KL002, KL004, KL101, KL102, KL201, KL202, KL206, KL302, KL402.';
 
--- The paths of the objects at exact addresses. Raises: KL402.
+-- Return the paths of the current objects at exactly these addresses: a.b does not match a.b[0].
+-- Raises: KL402 if an address has no object.
 create or replace function kl_internal.require_instances(p_state_id uuid, p_addresses text[])
 returns kl_internal.paths
 language plpgsql stable
@@ -85,7 +86,8 @@ begin
 end;
 $$;
 
--- Check that no requested object has changed since the base. Raises: KL302.
+-- Check that no requested object has changed since p_base, the version that the client has read.
+-- Raises: KL302.
 create or replace function kl_internal.require_current(
     p_base      kl_internal.state_versions,
     p_current   kl_internal.state_versions,
@@ -148,9 +150,10 @@ as $$
     ) as i;
 $$;
 
--- The JSON fields of one object, without the enclosing braces. They are assembled as text, because
--- PostgreSQL cannot parse a body that contains \u0000. In a body, "attributes" precedes all other
--- fields that may contain one. Inlined.
+-- Return the JSON fields of one object, without the enclosing braces. They are assembled as text,
+-- because PostgreSQL cannot parse a body (the object's stored JSON) that contains \u0000. The
+-- pattern that renames "attributes" to "attributes_json" matches only at the start of the body,
+-- where "attributes" precedes all fields that may hold arbitrary content. Inlined.
 create or replace function kl_internal.object_members(
     p_object kl_internal.objects,
     p_block  kl_internal.blocks

@@ -1,11 +1,11 @@
--- Find objects by the addresses in requests and in dependency lists. An open object is one
--- of the current version.
+-- Find objects by the addresses in requests and in dependency lists. An object's row is open while
+-- it belongs to the current version, and is closed by the version that replaces or deletes it.
 --
 -- Example: a request for module.m["a"] means the objects below that address (objects_below). The
 -- dependency module.m.x.y has no keys, so it means x.y in every instance of module.m
 -- (instances_of).
 
--- The open objects at each address and below it. Inlined.
+-- The open objects at each address and below it. name: the address that matched. Inlined.
 create or replace function kl_internal.objects_below(p_state_id uuid, p_addresses text[])
 returns table (
     name text, id bigint, path text, address text, deposed text, block uuid, dependencies uuid
@@ -47,8 +47,8 @@ as $$
     offset 0;  -- forces an index lookup for each list, whatever the row estimates
 $$;
 
--- The open objects of a resource of the configuration, in all module instances.
--- p_since: also those that were closed after this version.
+-- The open objects of the resource p_config_path (a path without keys), in all module instances.
+-- p_since: also return the objects that were closed after this version number.
 create or replace function kl_internal.instances_of(
     p_state_id    uuid,
     p_config_path text,

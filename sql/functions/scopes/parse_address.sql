@@ -1,7 +1,12 @@
--- The addresses of instances, resources, modules and outputs in requests, as Terraform prints them.
+-- Parse and validate the addresses of instances, resources, modules and outputs in requests. They
+-- have the syntax in which Terraform prints them.
 
 -- Split the address of an instance, a resource or an output into its parts. index_key is JSON text.
--- mode and name are null for any other string, and if the last instance key has a \U escape.
+-- mode and name are null if the string is not such an address, or if its last instance key has a \U
+-- escape.
+--
+-- output.x is an output. A resource of the type "output" is written resource.output.x, and the
+-- prefix "resource." is stripped before the address is split.
 create or replace function kl_internal.parse_address(
     p_address     text,
     out module    text,

@@ -1,6 +1,12 @@
--- The last step of scope expansion: build the result rows, such as those to write and to read.
--- scope_rows.sql defines the terms item and node.
+-- The last step of scope expansion (scope_rows.sql): build the result rows, such as those to write
+-- and to read. The functions share these parameters:
+--
+-- - p_items: the addresses in the request.
+-- - p_nodes: the blocks that the client describes in config_nodes, with their dependencies.
+-- - p_blocks, p_selected: the described blocks and the stored objects that p_items select.
+-- - p_needed: the objects that p_blocks and p_selected depend on.
 
+-- A 'write' row for each stored object that the request selects for a change or for removal.
 create or replace function kl_internal.written_rows(
     p_selected kl_internal.selected_object[],
     p_nodes    kl_internal.scope_node[]
@@ -10,8 +16,8 @@ language sql stable
 as $$
     select
         'write', selected.address, selected.path, selected.config_path, selected.reserve,
-        -- An object without a stored dependency list may still have dependencies. They are known
-        -- only if the client has described its block in config_nodes.
+        -- Report unknown dependencies if the object has no stored dependency list, and the client
+        -- has not described its block. A missing list does not prove that there are none.
         case
             when selected.deposed is null and selected.dependencies is null
                 and not selected.is_removed
@@ -25,7 +31,7 @@ as $$
     where selected.role <> 'read';
 $$;
 
--- The objects that are selected or needed, but not written.
+-- A 'read' row for each object of p_selected and p_needed that the client will not write.
 create or replace function kl_internal.read_rows(
     p_selected kl_internal.selected_object[],
     p_needed   kl_internal.needed_object[],
@@ -36,9 +42,11 @@ language sql stable
 as $$
     select
         'read', object.address, object.path, object.config_path, object.reserve,
-        -- Terraform does not store the dependencies of a data source, so they are unknown unless
-        -- the client describes its block, or another object's stored list names it (listed). Such a
-        -- list also has indirect dependencies, including those of the data source.
+        -- Report a data source's dependencies as unknown, because Terraform does not store them.
+        -- They are known in two cases:
+        -- - The client describes the data source's block.
+        -- - Another object's stored dependency list names the data source (listed). That list has
+        --   indirect dependencies too, so it includes those of the data source.
         case
             when object.mode = 'data' and object.dependencies is null
                 and not bool_or(object.listed) over (partition by object.id)
@@ -89,8 +97,8 @@ as $$
                 select selected.config_path from unnest(p_selected) as selected
             )
         union all
-        -- Dependencies that have no stored object. Those that the request names are left to the
-        -- first branch.
+        -- Dependencies that have no stored object. Skip those that the request names, because
+        -- absent_items handles requested addresses.
         select
             kl_internal.path_address(needed.config_path), needed.config_path,
             'unresolved_dependency', needed.config_path in (table described)
@@ -140,8 +148,8 @@ as $$
         and not judged.is_removed and not (item.is_module and (judged.is_new or judged.has_blocks));
 $$;
 
--- The rows for removed addresses and file_hint selectors. The response mentions them, but these
--- rows reserve nothing.
+-- The rows for addresses that the client has declared as removed, and for selectors that name a
+-- file (file_hint). The response mentions them, but these rows reserve nothing.
 create or replace function kl_internal.noted_rows(
     p_items     kl_internal.scope_item[],
     p_selectors json

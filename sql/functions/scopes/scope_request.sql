@@ -1,9 +1,11 @@
 -- Read the JSON of a request to expand a scope, as the rows that scope_rows.sql starts from.
 --
--- Example: the selector {"kind": "module_prefix", "value": "module.db"} is the item (write,
--- module.db), and the block {"address": "a.x", "dependencies": ["b.y"]} is the node (a.x, b.y).
+-- An item is a requested address with its role: the selector {"kind": "module_prefix", "value":
+-- "module.db"} gives the item (write, module.db). A node is a block of the configuration with one
+-- dependency: {"address": "a.x", "dependencies": ["b.y"]} gives the node (a.x, b.y).
 
--- The addresses in the request, each with its role. Raises: KL001.
+-- The addresses in the request, each with its role: write, read, undeployed (not applied yet) or
+-- removed (no longer in the configuration). Raises: KL001, KL004.
 create or replace function kl_internal.scope_items(p_selectors json, p_context json)
 returns table (role text, address text)
 language plpgsql stable
@@ -14,8 +16,8 @@ as $$
 declare
     v_list record;
 begin
-    -- A file name would fail validation. Substitute a valid address instead of removing it, so that
-    -- an error reports the right array index.
+    -- Validate the selectors. A file_hint has a file name, which would fail, so substitute a valid
+    -- address for it. Removing it would shift the array index that an error reports.
     perform kl_internal.require_addresses(
         array_agg(
             case when selector.kind = 'file_hint' then 'module.none' else selector.value end
@@ -65,10 +67,10 @@ as $$
     left join lateral json_array_elements_text(node.dependencies) as dependency (address) on true;
 $$;
 
--- The configuration paths of the module calls that the client declares self-contained: no input of
--- the call depends on one of the call's own outputs, so its instances cannot read each other. All
--- enclosing calls must be self-contained too. Otherwise a value could enter through another
--- instance of an enclosing module.
+-- Return the module calls that the client declares self-contained, as paths without keys. A call is
+-- self-contained if none of its inputs depends on its own outputs, so its instances cannot read
+-- each other. A nested call is returned only if all enclosing calls are self-contained too, because
+-- a value could enter through another instance of an enclosing module.
 create or replace function kl_internal.self_contained_calls(p_calls json)
 returns text[]
 language sql immutable

@@ -15,7 +15,9 @@
 --     read    subnet[1]  subnet   2
 --     create  key        key
 
--- migrations/0051_steps.sql defines and explains the composite types that the steps pass on.
+-- Return the rows of a scope. reserve: the address to reserve for the row. instances: how many
+-- instances of a dependency are included because the exact one is unknown.
+-- migrations/0051_steps.sql explains the other columns, and the types that the steps pass on.
 create or replace function kl_internal.scope_rows(p_state_id uuid, p_selectors json, p_context json)
 returns setof kl_internal.scope_row
 language plpgsql stable
@@ -59,6 +61,7 @@ begin
 end;
 $$;
 
+-- The blocks of the client's configuration that the items name, directly or through a module.
 create or replace function kl_internal.select_blocks(
     p_items kl_internal.scope_item[],
     p_nodes kl_internal.scope_node[]
@@ -92,6 +95,7 @@ begin
 end;
 $$;
 
+-- The current objects that the items cover, with one element for each pair of item and object.
 create or replace function kl_internal.select_objects(
     p_state_id uuid,
     p_items    kl_internal.scope_item[]
@@ -113,7 +117,7 @@ begin
             p_config_path => block.config_path,
             p_mode => block.mode,
             p_module => block.module,
-            -- Several items may select one object.
+            -- Several items may select one object. It is written or removed if any of them says so.
             p_is_written => bool_or(item.role <> 'read') over (partition by object.id),
             p_is_removed => bool_or(item.role = 'removed') over (partition by object.id),
             -- If the item is one module instance, reserve each resource in it. Otherwise reserve
@@ -144,7 +148,7 @@ $$;
 -- The transitive closure of the selection's dependencies. They have two sources: the objects'
 -- stored dependency lists, and the client's configuration (p_nodes). UNION drops repeated rows, so
 -- the recursion ends even if there is a cycle.
--- p_calls: the self-contained module calls; see kl_internal.own_module.
+-- p_calls: the module calls whose instances cannot read each other; see kl_internal.own_module.
 create or replace function kl_internal.follow_dependencies(
     p_state_id uuid,
     p_selected kl_internal.selected_object[],
@@ -204,6 +208,7 @@ begin
 end;
 $$;
 
+-- The current objects of the needed blocks. A block without objects gives one element with no ID.
 create or replace function kl_internal.resolve_dependencies(
     p_state_id uuid,
     p_blocks   kl_internal.needed_block[]
@@ -264,10 +269,12 @@ as $$
     where object.is_inside or not object.any_inside;
 $$;
 
--- The module instance in which an object of p_module finds the block p_needed, or '' for any. If
--- the call module.app is self-contained, then web in module.app["a"] needs only the db in
--- module.app["a"]. Otherwise a value could come from module.app["b"], through an output and an
--- input.
+-- Return the module instance in which an object of p_module finds its dependency p_needed, or '' if
+-- it could be any. p_calls: the module calls whose instances cannot read each other.
+--
+-- Example: if p_calls has module.app, then web in module.app["a"] needs only the db in
+-- module.app["a"]. If p_calls lacks it, the result is '', because a value could come from
+-- module.app["b"], through an output and an input.
 create or replace function kl_internal.own_module(p_module text, p_needed text, p_calls text[])
 returns text
 language plpgsql immutable
