@@ -1,8 +1,13 @@
--- Outputs share one namespace. If a permanent slice writes a name that belongs to another slice,
--- the whole state keeps the owner's value, and the slice keeps its own, without a history.
+-- All slices of a state share one namespace for outputs, but each permanent slice has its own
+-- configuration, so names can clash.
+--
+-- Example: the slice net owns the output id, and the slice app uploads an output id too. The whole
+-- state keeps net's value. app's value is stored in app's row of the table slices, where it has no
+-- history and only app reads it.
 
--- Copy the uploaded outputs whose names belong to other slices into p_changes.clashing and
--- clashing_bodies. Call this before those outputs are deleted from staged_objects.
+-- Return p_changes, with the uploaded outputs that other slices own moved from its field skipped to
+-- clashing (names) and clashing_bodies (JSON). For a temporary slice, p_changes stays unchanged.
+-- Call this before those outputs are deleted from staged_objects.
 create or replace function kl_internal.keep_clashing(
     p_slice   kl_internal.slices,
     p_changes kl_internal.document_changes

@@ -64,9 +64,10 @@ comment on function kl.create_slice(text, text, text[], text[], text[], boolean,
 
 p_writes: the modules, resources and outputs that may change. p_reads: their dependencies. p_seen:
 addresses that only outputs depend on. A permanent slice has its own configuration and needs only
-p_writes. Once a permanent slice exists, the slice "rest" contains everything else. The permission
+p_writes. A temporary slice serves one scoped plan. Returns the name of the slice.
+Once a permanent slice exists, the slice "rest" contains everything else. The permission
 state:read is enough to create a temporary slice, but not to write to it. p_hidden: the instances
-that a temporary slice lacks, although it has their blocks.
+to leave out of a temporary slice, although the other addresses cover them.
 Locks: state row. Raises: KL001, KL002, KL101, KL102, KL201, KL206, KL303, KL308.';
 
 -- Check that p_writes is not empty, and that all addresses are valid and have no instance keys.
@@ -98,7 +99,7 @@ begin
 end;
 $$;
 
--- Raises: KL308 if a permanent slice other than p_slice has a part of the addresses.
+-- Raises: KL308 if p_writes overlaps a permanent slice other than p_slice and "rest".
 create or replace function kl_internal.refuse_overlap(
     p_state_id uuid,
     p_slice    text,
@@ -135,10 +136,11 @@ as $$
         and not kl_internal.is_slice_locked(p_slice);
 $$;
 
--- Call this before the addresses of the slice "rest" change. It creates "rest", or raises its
--- serial to make its saved plans stale. It fails while an apply has locked "rest": that apply has
--- read the old addresses, so its next save would fail, and a later one would drop the objects that
--- "rest" has gained. Raises: KL303.
+-- Create the slice "rest", or raise its serial to make its saved plans stale. Call this before
+-- "rest" gains or loses addresses.
+--
+-- Raises: KL303 while an apply has locked "rest". That apply has read the old set of objects, so
+-- its next save would fail, and a later one would drop the objects that "rest" has gained.
 create or replace function kl_internal.change_rest(p_state kl_internal.states)
 returns void
 language plpgsql volatile

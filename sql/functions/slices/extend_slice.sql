@@ -26,7 +26,8 @@ begin
 
     v_gained := kl_internal.instance_paths(v_state.id, v_added) - v_before;
     if v_gained <> '{}' then
-        -- A running apply of this slice or of "rest" would save a document with the wrong objects.
+        -- Refuse while this slice, the added addresses or "rest" are in use by an apply. That apply
+        -- has read the old set of objects, and would save a document with the wrong ones.
         perform kl_internal.require_free(v_state.id, v_before + v_gained);
         perform kl_internal.change_rest(v_state);
         perform kl_internal.store_serials(v_state.id, array[p_slice]);

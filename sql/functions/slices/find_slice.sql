@@ -1,8 +1,15 @@
--- A slice is a subset of a state that Terraform uses as a separate state. The whole state is
--- treated as a slice that covers all paths, so both share the code for reading, writing and
--- locking.
+-- A slice is a subset of a state that Terraform uses as a separate state. A permanent slice has its
+-- own configuration, and a temporary slice serves one scoped plan. The whole state is treated as a
+-- slice that covers all paths, so it shares the slices' code for reading, writing and locking.
 
--- The paths that a slice covers now. The empty name covers everything. Raises: KL002, KL205.
+-- Return the paths (addresses in their indexed form) that a slice covers now, in four sets:
+--
+-- - writes: what the slice may change. If p_slice is '', this is the whole state.
+-- - reads: the dependencies of writes.
+-- - seen: what only the slice's outputs depend on.
+-- - taken: for a permanent slice, what the other permanent slices own, apart from "rest".
+--
+-- Raises: KL002, KL205.
 create or replace function kl_internal.find_slice(p_state_id uuid, p_slice text)
 returns kl_internal.slice_paths
 language plpgsql stable
@@ -80,7 +87,8 @@ begin
         v_needed := kl_internal.config_instances(
             p_state_id, kl_internal.whole_dependencies(p_state_id, v_paths.writes, v_slice.reads)
         );
-        -- Leave out the instances that the plan does not depend on, as kl.narrow_slice found them.
+        -- Do not reserve the instances that the plan does not read, such as a.b["y"] if it reads
+        -- only a.b["x"]. kl.narrow_slice has recorded them in unread_keys.
         v_needed := v_needed - coalesce(v_slice.unread_keys, '{}');
         v_paths.reads := v_paths.reads + v_needed - v_paths.writes;
         -- Outputs are not locked, because concurrent applies share them. withhold_outputs.sql
@@ -91,11 +99,13 @@ begin
 end;
 $$;
 
--- The configuration paths of the stored dependencies that a lock reserves with all their instances.
+-- Return the stored dependencies of the objects in p_writes that a lock must reserve in all module
+-- instances, as paths without instance keys. p_reads: the addresses that the slice reads.
 --
--- Terraform stores dependencies without keys, so only the configuration shows that one stays inside
--- a module instance. A slice says so by reading module.m["a"].x.y. That address then stands for the
--- dependency module.m.x.y, but only for the objects in module.m["a"].
+-- Terraform stores a dependency without keys, such as module.m.x.y. Only the configuration shows
+-- that it stays inside one module instance, and the client then puts module.m["a"].x.y in p_reads.
+-- The result omits module.m.x.y in that case, unless a written object outside module.m["a"] also
+-- depends on it.
 create or replace function kl_internal.whole_dependencies(
     p_state_id uuid,
     p_writes   kl_internal.paths,
@@ -112,7 +122,8 @@ begin
                 kl_internal.config_path(given.address) as config_path,
                 kl_internal.paths_below(array_agg(module.address)) as module_instances
             from unnest(p_reads) as given (address)
-            -- The address up to its last key, unless that is the resource's own.
+            -- Extract the module instance: module.m["a"].x.y gives module.m["a"]. An address that
+            -- ends in a key, or has none, gives null.
             cross join lateral substring(given.address from '^(.*\])\.[^\]]+$') as module (address)
             where module.address is not null
             group by 1
@@ -135,6 +146,7 @@ begin
 end;
 $$;
 
+-- The paths that the addresses cover. module.m.x.y covers x.y in each stored instance of module.m.
 create or replace function kl_internal.instance_paths(p_state_id uuid, p_addresses text[])
 returns kl_internal.paths
 language sql stable
@@ -167,10 +179,11 @@ begin
                 from kl_internal.blocks as b
                 where b.state_id = p_state_id and b.config_path >= p.path
                     and b.config_path < p.path || E'\x03'
-                offset 0  -- by index for each path, whatever the row estimates
+                offset 0  -- forces an index scan for each path, whatever the row estimates
             ) as b
             cross join lateral (
-                -- The beginning of the block's address, with as many modules as the path has.
+                -- Cut the block's address to the depth of the path. For module.a.module.m, the
+                -- block module.a["k"].module.m.x.y gives module.a["k"].module.m.
                 select kl_internal.address_path(case
                     when b.config_path = p.path
                         then kl_internal.block_address(b.module, b.mode, b.type, b.name)
@@ -185,7 +198,7 @@ begin
 end;
 $$;
 
--- The first modules of a module address, with their keys.
+-- The first p_count modules of an address. For 1, module.a[0].module.b gives module.a[0].
 create or replace function kl_internal.first_modules(p_module text, p_count integer)
 returns text
 language sql immutable parallel safe

@@ -66,12 +66,15 @@ comment on function kl.list_slices(text, text) is
 'List the slices of a state, with their writable addresses, object counts and locks.
 
 p_slice: only this slice.
+writes: the addresses that the slice may change. reads: their dependencies. seen: the addresses that
+only its outputs depend on.
 outdated: another client has changed an object in writes or reads since the slice''s last write.
-made: addresses outside the column writes that the slice has claimed in an upload or a repair.
+made: blocks outside the column writes that joined the slice because its upload created them, or
+because a move, undo or rollback put its objects there.
 skipped: the outputs that the last write left out, because they were computed from values that had
 changed, or because another client had written them.
-superseded: the outputs that another client had deleted, or had changed while the last write left
-them unchanged.
+superseded: the outputs that another client had deleted, or had changed although the slice''s plan
+did not change them. The slice''s last write kept the other client''s result.
 seen_changed: the addresses in the column seen whose values have changed since the plan. It is null
 unless an output is both skipped and superseded.
 removed_sensitive: the outputs in the column writes that were sensitive and no longer exist.

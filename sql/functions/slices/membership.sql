@@ -1,19 +1,22 @@
 -- The rule: an object belongs to the permanent slice that covers its block, or else to "rest".
 --
--- A slice covers the addresses that a user gave it (writes), and the blocks that it has claimed
--- (made). An upload claims the blocks that it creates. A claim ends with the block's last object,
--- so that another slice can import it. Each closed object therefore records its former slice.
+-- A slice covers the addresses that a user gave it (the column writes), and the blocks that it has
+-- claimed, that is, gained automatically (the column made). An upload claims the blocks that it
+-- creates. A claim ends when the block's last object is removed, so that another slice can import
+-- the object. Because claims end, each closed (replaced or deleted) object records its slice in
+-- former_slice.
 --
 -- A repair (state mv, undo or rollback) describes each object that it moves or restores as an
 -- "arrival": its new address, its last slice, and the slice that should get it (wanted_slice).
--- finish_operation.sql claims the blocks that are free, and warns of each change of slice.
+-- finish_operation.sql claims the block for wanted_slice if free_blocks allows that, and warns of
+-- each object that ends up in a different slice.
 --
 -- Example: the slice net has a.vpc, and "rest" has a.db[0].
 --
 --     repair                                  owner afterwards
---     mv a.vpc a.main, addressed to net       net, which claims a.main
---     mv a.vpc a.db[1], addressed to net      rest, with a warning: it has an object in that block
---     mv a.vpc a.main, addressed to no slice  rest, with a warning
+--     mv a.vpc a.main, run on net             net, which claims a.main
+--     mv a.vpc a.db[1], run on net            rest, with a warning: it has an object in that block
+--     mv a.vpc a.main, run without a slice    rest, with a warning
 
 -- The configuration paths of each permanent slice. No rows if the state has no such slice.
 create or replace function kl_internal.slice_owners(p_state_id uuid)
@@ -37,8 +40,9 @@ begin
 end;
 $$;
 
--- The arrivals of a state mv. Call it before the move is recorded.
--- p_slice: the slice that the command addresses, or "".
+-- Return an arrival for each object of p_ids that a state mv moves to p_addresses, or null if the
+-- state p_to has no permanent slice. Call it before the move is recorded.
+-- p_slice: the slice that the command was run on, or '' for the whole state.
 create or replace function kl_internal.moved_arrivals(
     p_from      kl_internal.states,
     p_to        kl_internal.states,
@@ -91,10 +95,15 @@ as $$
     limit 1;
 $$;
 
--- The container of a move, as a configuration path: the outermost module that contains the
--- destination but not the source. If there is none, it is the destination's innermost module, or
--- its block if that is in the root module. free_blocks checks the container for other slices'
--- objects.
+-- Return the "container" of a move: the module or block in which other slices must have no object,
+-- if a slice is to claim the destination (free_blocks). It is the first of these that exists, as a
+-- path without instance keys:
+--
+-- - the outermost module that contains the destination but not the source,
+-- - the destination's innermost module,
+-- - the destination's block.
+--
+-- Example: a move from a.x to module.m.module.n.a.x gives module.m.
 create or replace function kl_internal.entered_container(p_source text, p_destination text)
 returns text
 language plpgsql immutable
@@ -168,10 +177,10 @@ as $$
     wanted as materialized (
         select
             kl_internal.config_path(arrival.address) as block, min(arrival.wanted_slice) as slice,
-            min(arrival.container collate "C") as container  -- the outermost
+            min(arrival.container collate "C") as container  -- the outermost sorts first
         from unnest(p_arrivals) as arrival
         group by 1
-        -- A block has one owner, so its arrivals must agree.
+        -- Skip a block whose arrivals want different slices, because a block has only one owner.
         having count(distinct coalesce(arrival.wanted_slice, '')) = 1
     ),
     uncovered as materialized (
@@ -199,8 +208,9 @@ as $$
     group by free.slice;
 $$;
 
--- Claim the free blocks of a repair's arrivals. Returns all paths of the slices that have grown,
--- which must not be locked: the next save of a running apply would drop the new objects.
+-- Add the blocks that free_blocks returns to their slices. Returns all writable paths of the slices
+-- that have grown. The caller must refuse the repair if those paths are locked, because the next
+-- save of a running apply would drop the new objects.
 create or replace function kl_internal.claim_for_arrivals(
     p_state_id uuid,
     p_arrivals kl_internal.arrival[]
@@ -224,7 +234,8 @@ begin
 end;
 $$;
 
--- End the claims of the blocks that a repair has emptied by closing p_closed.
+-- Remove from each slice's claimed blocks (made) those that a repair has left without objects.
+-- p_closed: the IDs of the objects that the repair has replaced or deleted.
 create or replace function kl_internal.release_emptied(p_state_id uuid, p_closed bigint[])
 returns void
 language plpgsql volatile
@@ -308,7 +319,7 @@ as $$
     );
 $$;
 
--- An object that a repair puts at p_address, with the slices that may own it. Inlined.
+-- Construct an arrival: an object that a repair moves or restores to p_address. Inlined.
 create or replace function kl_internal.new_arrival(
     p_address      text,
     p_last_slice   text,

@@ -24,15 +24,16 @@ begin
 
     v_slice := kl_internal.require_slice(p_state_id, p_slice);
     v_paths := kl_internal.find_slice(p_state_id, p_slice);
-    -- Not the state's lineage, so a slice cannot be pushed over the whole state by mistake.
+    -- Use the slice's own lineage, so that it cannot be pushed over the whole state by mistake.
     lineage := v_slice.lineage;
-    -- The serial of the last write, and one more for each version since that changed something.
+    -- Start from the serial that was stored at version serial_no, and add one for each later
+    -- version that has a change in slice_changes.
     select v_slice.serial + count(distinct c.version_no) into serial
     from kl_internal.slice_changes(p_state_id, v_paths, v_slice.serial_no, p_version_no) as c;
 end;
 $$;
 
--- The changes that raise the serial of a slice. Inlined.
+-- The changes that raise a slice's serial, after version p_after_no and up to p_until_no. Inlined.
 create or replace function kl_internal.slice_changes(
     p_state_id uuid,
     p_paths    kl_internal.slice_paths,
@@ -78,7 +79,8 @@ as $$
     ) as n on n.path = o.path and n.opened_no = o.closed_no;
 $$;
 
--- The values of the real infrastructure object, without Terraform's own bookkeeping.
+-- Return only the attributes and the status of an object's JSON. They describe the real
+-- infrastructure, and the other fields are Terraform's own bookkeeping.
 create or replace function kl_internal.object_values(p_body json)
 returns jsonb
 language sql immutable
@@ -88,9 +90,12 @@ as $$
     from kl_internal.projected(p_body) as b (body);
 $$;
 
--- Call this before the paths of some slices change. slice_head counts past changes at the present
--- paths, so a serial could otherwise fall, and make a stale plan valid again. A locked slice keeps
--- its stored serial, which its holder's next save must exceed.
+-- Store the serial that slice_head now computes for each of p_slices. Call this before their paths
+-- change. slice_head counts the changes since the stored serial at the slice's present paths, so
+-- losing a path could lower the serial, and make a stale plan valid again.
+--
+-- A locked slice is skipped, because the next save of the lock's holder must exceed the stored
+-- serial.
 create or replace function kl_internal.store_serials(p_state_id uuid, p_slices text[])
 returns void
 language sql volatile

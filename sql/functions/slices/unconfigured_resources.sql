@@ -37,7 +37,7 @@ begin
         from kl_internal.objects as o
         where o.state_id = v_state_id and o.block = m.digest and o.closed_no is null
             and v_paths @> o.path
-        offset 0  -- by index for each block, whatever the row estimates
+        offset 0  -- forces an index lookup for each block, whatever the row estimates
     ) as o
     group by m.config_path
     order by m.config_path;

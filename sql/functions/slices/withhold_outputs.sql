@@ -1,8 +1,15 @@
--- No lock protects the outputs of a scoped apply, so remove possibly wrong outputs from its write.
--- p_stale: an object that the outputs read has changed. The result names outputs in two lists,
--- which may overlap. skipped: the client must compute the output again. superseded: another client,
--- probably with a newer configuration, has deleted the output, or has changed it while this plan
--- leaves it unchanged.
+-- Remove the outputs that may be wrong from a slice's upload, so that the state keeps their stored
+-- values. No lock protects the outputs of a scoped apply, so another client may have changed an
+-- output or its inputs since the plan.
+--
+-- p_stale: an object that the outputs read has changed, so no output is written.
+--
+-- Returns p_changes without the removed outputs in closed, the objects to replace or delete. Two of
+-- its fields list output names, and may overlap:
+--
+-- - skipped: the client must compute the output again.
+-- - superseded: another client, probably with a newer configuration, has deleted the output, or has
+--   changed an output that this plan leaves unchanged.
 create or replace function kl_internal.withhold_outputs(
     p_slice   kl_internal.slices,
     p_run_id  text,
@@ -67,8 +74,8 @@ begin
         p_changes.skipped || array(
             select substr(w.address, 8) from withheld as w where p_stale or not w.is_superseded
             union
-            -- Unchanged outputs must be computed again, too. If one apply sets a to true and
-            -- another sets b, "a && b" becomes true although both plans left it false.
+            -- If p_stale, also list the outputs that the plan left unchanged. If one apply sets a
+            -- to true and another sets b, "a && b" becomes true although both plans left it false.
             select substr(w.address, 8)
             from unnest(p_slice.writes) as w (address)
             where p_stale and starts_with(w.address, 'output.')
@@ -79,7 +86,8 @@ begin
 end;
 $$;
 
--- The addresses in a slice's `seen` under which values have changed since its plan.
+-- Of the addresses that only the slice's outputs depend on (the column seen), return those where a
+-- managed object's attributes or status have changed since the slice's plan.
 create or replace function kl_internal.changed_seen(p_slice kl_internal.slices)
 returns text[]
 language sql stable
@@ -100,7 +108,8 @@ as $$
     );
 $$;
 
--- The outputs that a slice could create again, and that were sensitive when last stored.
+-- The names of the slice's writable outputs that no longer exist, but were sensitive when last
+-- stored. The slice's next write could create them again.
 create or replace function kl_internal.removed_sensitive_outputs(p_slice kl_internal.slices)
 returns text[]
 language sql stable
