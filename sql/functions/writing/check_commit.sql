@@ -1,12 +1,13 @@
 -- The rule: a run may write only the instances that it has reserved, and its changes must not be
 -- based on outdated values. The base is the version that the run has read. If no other client has
--- written since the base, the reservation is enough. Otherwise a whole document
--- (commit_snapshot.sql) is refused, and a delta must meet two more conditions:
+-- written since the base, the reservation is enough. If another client has written, a commit of a
+-- whole document (commit_snapshot.sql) is refused, and a commit of single instances
+-- (commit_delta.sql) must meet two more conditions:
 --
 -- 1. The others have changed nothing that the run has reserved, for writing or for reading.
 -- 2. The run has reserved the old and new dependencies of the objects that it writes or deletes,
 --    even if no client has changed them. Otherwise two runs could each act on what the other is
---    changing. An edit by hand is exempt, because it computes nothing from them.
+--    changing. kl state edit is exempt, because a manual edit computes nothing from dependencies.
 --
 -- Example: web depends on vpc. A run reads serial 7, another client writes serial 8, and then the
 -- run commits web.
@@ -16,8 +17,9 @@
 --     web, vpc              vpc               refused by 1; vpc changed before it was reserved
 --     web                   db                refused by 2
 
--- The current version, for a native write: one that Kilolock makes itself, unlike Terraform's
--- upload. Raises: KL002 (the state is encrypted), KL003 (the serial cannot be incremented).
+-- Return the current version, after checking that Kilolock can build the next one itself, as it
+-- does for a commit or a move. Terraform's uploads do not need this check.
+-- Raises: KL002 (the state is encrypted), KL003 (the serial cannot be incremented).
 create or replace function kl_internal.native_version(p_state_id uuid)
 returns kl_internal.state_versions
 language plpgsql stable
@@ -58,13 +60,14 @@ begin
     from kl_internal.reservations as held
     where held.state_id = p_run.state_id and held.holder = p_run.id::text and not held.waits
         and held.expires_at > clock_timestamp();
-    v_held.writes := v_held.writes + '{}';  -- decompress it once, not for each address
+    v_held.writes := v_held.writes + '{}';  -- adding '{}' decompresses it once, not per address
     v_lost := array(
         select written.address
         from unnest(p_addresses) as written (address)
         where (v_held.writes @> kl_internal.address_path(written.address)) is not true
-            -- A write reservation of module.m.x.y also covers module.m["new"].x.y, although that
-            -- module instance was not stored when the reservation was made.
+            -- Also accept an address whose whole block is reserved. A write reservation of
+            -- module.m.x.y covers module.m["new"].x.y, although that module instance was not stored
+            -- when the reservation was made.
             and not exists (
                 select
                 from unnest(kl_internal.shared_paths(array[written.address])) as shared (range)
@@ -131,7 +134,8 @@ begin
         limit 1;
     end if;
     if found and not exists (
-        -- If the base or a later version was pruned, the changes since the base are unknown.
+        -- Refuse the base if it or a later version was pruned from the history, because the changes
+        -- since the base are then unknown.
         select
         from kl_internal.state_versions as version
         where version.state_id = v_base.state_id and version.version_no >= v_base.version_no
@@ -179,7 +183,9 @@ begin
 end;
 $$;
 
--- Check conditions 1 and 2 from the top of this file.
+-- If other clients have written since p_base, check that they changed nothing in the run's
+-- reservation p_held, and that p_held covers the dependencies of the committed objects (conditions
+-- 1 and 2). p_is_edit: skip the second check.
 -- p_closed: the objects that the commit replaces or deletes. Raises: KL302.
 create or replace function kl_internal.require_unchanged(
     p_base    kl_internal.state_versions,
@@ -200,7 +206,8 @@ begin
     if v_others = '{}' then
         return;
     end if;
-    -- Store the staged dependency lists now, because list_needs reads only stored ones.
+    -- Move the commit's dependency lists from the staging tables to dependency_sets now, because
+    -- list_needs reads only that table.
     perform kl_internal.keep_shared(p_base.state_id);
     v_stale := array(
         with changed_by_others as (
@@ -255,7 +262,7 @@ begin
 end;
 $$;
 
--- The objects that some versions wrote or removed. Inlined.
+-- The objects that the versions numbered p_versions wrote or removed. Inlined.
 create or replace function kl_internal.touched_objects(p_state_id uuid, p_versions bigint[])
 returns table (address text, path text)
 language sql stable

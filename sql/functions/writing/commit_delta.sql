@@ -11,8 +11,8 @@
 --    cases. Outputs are not reserved.
 --
 -- Example: two runs read serial 7. One reserves and commits web, which gives serial 8. The other
--- reserves and commits db, still with the base 7. Serial 9 has both changes. Had it reserved web
--- after the first run ended, its base would be too old, and it would have to read again.
+-- reserves and commits db, still with the base 7. Serial 9 has both changes. If the second run had
+-- reserved web after the first ended, its base would be too old, and it would have to read again.
 --
 -- The payload is in the staging tables (write_version.sql). The row lock of the state is held from
 -- the checks until the transaction ends. A retry gets the first response (earlier_commit.sql).
@@ -69,14 +69,14 @@ begin
     );
     v_current := kl_internal.native_version(v_run.state_id);
 
-    -- Conditions 1 and 2.
+    -- Conditions 1 and 2: the delta is complete, and the run has reserved its addresses.
     v_delta := kl_internal.read_delta(v_run.state_id, p_write_set, p_delete_set);
     v_held := kl_internal.require_reserved(v_run, v_delta.addresses);
-    -- Condition 3.
+    -- Condition 3: the version that the client has read is recent enough.
     v_base := kl_internal.find_base(v_current, p_base_serial, p_version_id);
     perform kl_internal.require_lineage(v_current, p_lineage, p_version_id);
     perform kl_internal.require_unchanged(v_base, v_current, v_held, v_delta.closed, p_edit);
-    -- Condition 4.
+    -- Condition 4: the delta overwrites no output that another client has changed.
     v_outputs := kl_internal.change_outputs(v_base, v_current, v_run.id, p_output_delete_set);
     perform kl_internal.require_readable_outputs();
 
@@ -118,12 +118,15 @@ changed no address that the run has reserved, and the run has reserved the old a
 of all instances that it writes or deletes. A repeated request gets the same response, unless the
 run has written those addresses since. p_edit: the delta is a manual edit of attributes, and must
 pass the checks of kl.preview_edit. The version then has the source "edit" and does not count as an
-apply, and the run need not reserve dependencies.
+apply, and the run need not reserve dependencies. p_rest: other top-level fields of the state
+document, such as check_results. Returns {"ok", "committed_serial", "new_version_id",
+"commit_mode"}.
 Locks: state row. Raises: KL001, KL002, KL003, KL004, KL101, KL102, KL201, KL202, KL204, KL206,
 KL301, KL302, KL305, KL306.';
 
--- Condition 1. Returns the addresses of the instances that a delta writes or deletes, and the IDs
--- of the objects that are there now, deposed ones included. Raises: KL001.
+-- Check that the delta is complete (condition 1). Returns the addresses of the instances that it
+-- writes or deletes, and in closed the IDs of the objects that are there now, deposed ones
+-- included. Raises: KL001, KL004.
 create or replace function kl_internal.read_delta(
     p_state_id    uuid,
     p_write_set   text[],
@@ -169,13 +172,14 @@ begin
         select distinct stored.id from stored where stored.address in (table touched)
     ),
     without_payload as (
-        -- Stored instances that either set covers, but that the delta neither writes nor deletes.
+        -- Stored instances that write_set or delete_set covers, but that the delta neither writes
+        -- nor deletes. Example: a.b[1], if write_set has a.b and only a.b[0] has a payload.
         select stored.address
         from stored
         where (stored.address = stored.name or not stored.names_one_instance)
             and stored.address not in (table touched)
         union
-        -- Names that match neither a payload nor a stored object.
+        -- Addresses in write_set that match neither a payload nor a stored object.
         select named.address
         from unnest(p_write_set) as named (address)
         where named.address not in (
@@ -265,7 +269,7 @@ begin
             offset 0  -- forces an index lookup, whatever the row estimates
         ) as stored on true
         cross join lateral (
-            -- Whether another client was the last to write or delete it, after the base.
+            -- Whether another client was the last to write or delete the output, after the base.
             select coalesce(coalesce(stored.opened_no, (
                 select max(closed.closed_no)
                 from kl_internal.objects as closed

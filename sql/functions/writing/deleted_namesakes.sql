@@ -9,7 +9,8 @@ where deleted.environment_id = later.environment_id
     and deleted.deleted_at < coalesce(later.deleted_at, 'infinity')
     and exists (select from kl_internal.blocks as block where block.state_id = deleted.id);
 
--- Backfill: copy the sensitive marks that earlier releases stored to the deleted namesakes.
+-- Copy each state's existing sensitive marks to its deleted namesakes. This is a backfill for the
+-- marks that earlier releases stored without copying them.
 create or replace function kl_internal.mark_stored_namesakes()
 returns void
 language sql volatile

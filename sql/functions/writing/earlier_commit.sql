@@ -1,11 +1,12 @@
 -- The rule: a client that has lost a response can repeat its commit, and nothing is written twice.
--- Each version stores the digest of its request.
+-- A retry is recognized by the digest of the request, which each committed version stores.
 --
 -- Example: a run commits size = 1 twice, which gives one version. If it commits the sizes 1, 2 and
 -- 1, the last request does not count as a retry, and gives a third version.
 
 -- If this request is a retry, discard its staged rows and return the original response. Returns
 -- null if the request is new, or if a later commit of the run may have overwritten a part of it.
+-- p_request: the request's digest. p_mode: 'delta' (some instances) or 'snapshot' (a whole state).
 -- p_addresses: the instances and outputs that a delta deletes.
 -- p_rest: the delta's other document fields, such as check_results.
 create or replace function kl_internal.earlier_commit(
@@ -41,7 +42,8 @@ begin
         where staged.xact = pg_current_xact_id()
     ));
     v_checks := kl_internal.projected(p_rest) -> 'check_results' -> 0 is not null;
-    -- Has a later commit of the run changed the same objects, or the check results?
+    -- Treat the request as new if a later commit of the run may have changed the same objects or
+    -- the check results.
     if exists (
         select
         from kl_internal.state_versions as version

@@ -1,8 +1,10 @@
--- The common last step of state rm, state mv and rollback. The caller has staged the new objects,
--- and passes the IDs of those to replace or delete as p_closed. A preview (p_apply is false) runs
--- the same checks, but rolls back before it writes a version.
+-- The common last step of state rm, state mv and rollback. The caller has inserted the new objects
+-- into staged_objects, and passes the IDs of those to replace or delete as p_closed. A preview, or
+-- dry run (p_apply is false), runs the same checks, but rolls back before it writes a version.
 
--- p_preview: the operation's own fields for the preview in the response.
+-- Returns {"preview", "committed_serial", "new_version_id"}. The last two are null if no version
+-- was written. p_source: the kind of operation, such as 'move'.
+-- p_preview: the fields that the caller adds to "preview", such as "objects" and "warnings".
 -- p_head: the top-level fields of the state document that change as well.
 -- p_slice: the slice that the command was run on.
 -- p_arrivals: the moved or restored objects that may join a slice (slices/membership.sql), or null.
@@ -56,7 +58,8 @@ begin
         );
         perform kl_internal.release_emptied(p_state.id, p_closed);
     exception
-        -- A preview, or nothing to write. The block rolls back, but variables keep their values.
+        -- KL999 is raised above only to roll back this block, for a preview or if there is nothing
+        -- to write. The variables keep their values for the response.
         when sqlstate 'KL999' then
             perform kl_internal.clear_stage();
     end;

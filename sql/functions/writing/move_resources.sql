@@ -90,7 +90,8 @@ begin
     v_target := kl_internal.finish_operation(
         v_to, 'move', '{}', p_apply, '{}', v_head, p_arrivals => v_arrivals
     );
-    -- A preview must not leave behind the empty destination state that locking has created.
+    -- Delete the destination state if lock_two_states created it and nothing was written, as in a
+    -- dry run.
     perform kl_internal.forget_unwritten(v_to);
     v_preview := v_preview || jsonb_build_object(
         'to_state', v_target #> '{preview,state}',
@@ -128,9 +129,11 @@ p_to_state if it does not exist. See also kl.pending_moves.
 p_slice: the caller''s slice. An object that moves from it stays in that slice, unless another slice
 covers the new address, or has an object in the destination''s block or child module. A warning
 reports when objects pass to another slice.
-Locks: state rows. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL203, KL206, KL301, KL303.';
+Locks: state rows. Raises: KL001, KL002, KL003, KL004, KL101, KL102, KL201, KL203, KL206, KL301,
+KL303.';
 
--- Warnings about the data that does not follow objects into another state.
+-- Return a JSON array of warnings about the data that stays in the source state p_state_id when
+-- objects move to another state.
 create or replace function kl_internal.left_behind(p_state_id uuid)
 returns jsonb
 language sql stable
@@ -179,7 +182,8 @@ begin
 end;
 $$;
 
--- The objects that move, each with its new address. Raises: KL001, KL203.
+-- Validate the moves. Returns the IDs of the objects that move, and their new addresses in the same
+-- order. Raises: KL001, KL004, KL203.
 create or replace function kl_internal.plan_moves(
     p_from_id     uuid,
     p_to_id       uuid,

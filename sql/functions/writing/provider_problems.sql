@@ -25,8 +25,8 @@ as $$
     ) as p;
 $$;
 
--- Check that each resource with staged objects will have valid provider addresses after the write.
--- Raises: KL001.
+-- Check that each resource with rows in staged_objects will have valid provider addresses after the
+-- write. p_closed: the IDs of the objects that the write replaces or deletes. Raises: KL001.
 create or replace function kl_internal.require_one_provider(p_state_id uuid, p_closed bigint[])
 returns void
 language plpgsql stable
@@ -86,7 +86,8 @@ as $$
                     from (
                         select b.address
                         union
-                        -- "tofu state mv" can cause this. Restore the objects that it moved, too.
+                        -- "tofu state mv" can cause the invalid providers. Add the old addresses of
+                        -- the objects that it moved here, so that the rollback restores them.
                         select c.address
                         from kl_internal.objects as c
                         join kl_internal.objects as n

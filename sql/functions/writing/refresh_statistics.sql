@@ -1,5 +1,5 @@
--- Update the planner's statistics for a state that has just been written. Autovacuum would come too
--- late, even for the rest of this transaction.
+-- Run ANALYZE if a write has left the planner's statistics far from the truth. Autovacuum would
+-- come too late, because the remaining queries of this transaction already need the statistics.
 -- p_opened: the number of instances written. p_before, p_after: the state's object counts before
 -- and after the write.
 create or replace function kl_internal.refresh_statistics(
@@ -31,9 +31,9 @@ begin
         into v_plan;
         v_is_unknown := (v_plan #>> '{0,Plan,Plan Rows}')::numeric < p_after / 20;
     end if;
-    -- ANALYZE cannot correct the estimate if larger states fill the list of most common values, and
-    -- many other states are unlisted. The planner assumes the average size for an unlisted state,
-    -- and this state would hardly raise that average.
+    -- Ignore the underestimate if ANALYZE cannot correct it. That is the case if larger states fill
+    -- the list of most common values, and many other states are unlisted. The planner assumes the
+    -- average size for an unlisted state, and this state would hardly raise that average.
     if v_is_unknown then
         v_is_unknown := not exists (
             select
@@ -54,8 +54,9 @@ begin
         analyze (skip_locked) kl_internal.blocks;
         analyze (skip_locked) kl_internal.dependency_sets (state_id, digest);
     end if;
-    -- In a new database, the planner also underestimates state_versions, so each lookup of a
-    -- version may scan the state's whole history. Check for that at every 64th version.
+    -- At every 64th version, analyze state_versions if this state alone has over twice the table's
+    -- estimated rows. With such an estimate, as in a new database, each lookup of a version may
+    -- scan the state's whole history.
     if p_version_no % 64 = 0 and p_version_no > 2 * (
         select c.reltuples from pg_class as c where c.oid = 'kl_internal.state_versions'::regclass
     ) then

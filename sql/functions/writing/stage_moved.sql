@@ -1,6 +1,7 @@
 -- The rule: a move changes addresses, and never attributes. An object's digest covers its address
--- and its dependency lists, so each moved object and each dependent is staged as a new object. The
--- caller (move_resources.sql) closes the old ones, and write_version stores the result.
+-- and its dependency lists, so each moved object and each dependent needs a new row. This file
+-- stages the new rows: it inserts them into the staging tables. The caller (move_resources.sql)
+-- then has write_version replace the old rows with them.
 --
 -- An object has up to two lists. dependencies names resources, without keys. OpenTofu's depends_on
 -- names instances. Example: web depends on a.old[0], which moves to a.new[0].
@@ -20,7 +21,7 @@ create or replace function kl_internal.stage_moved(
 returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_custom_plan  -- a generic plan expects ten objects
+set plan_cache_mode = force_custom_plan  -- a generic plan assumes ten elements in each array
 as $$
 begin
     -- Step 1: the new address and resource block of each moved object.
@@ -52,7 +53,7 @@ begin
             where instance.id not in (select unnest(p_ids))
         )
     ),
-    -- These are JSON maps, because a join would scan all moved objects once for each list.
+    -- Build the two mappings as JSON objects. A join would scan all moved objects for each list.
     new_resources (map) as materialized (
         select jsonb_object_agg(resource.old_path, resource.addresses)
         from (
@@ -110,8 +111,9 @@ begin
         select distinct on (list.digest) list.digest, list.dependencies, list.depends_on
         from new_lists as list
     ),
-    -- A provider schema that is cached only for this state would mask nothing after a move to
-    -- another state. So stage its sensitive attributes as sensitive marks of the new address.
+    -- Stage the attributes that the provider's schema declares sensitive as marks of the new
+    -- address, so that they stay masked. A schema that is cached only for this state would mask
+    -- nothing after a move to another state.
     stage_marks as (
         insert into kl_internal.staged_lists (digest, config_address, list)
         select
