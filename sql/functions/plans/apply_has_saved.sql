@@ -19,8 +19,10 @@ begin
             message = format('apply run %s belongs to another client or state', p_apply_id);
     end if;
 
-    -- A fallback run uses Terraform's ordinary lock, which is matched to the run only by its Who
-    -- field. The run's versions may therefore lack its ID, so any newer version counts.
+    -- For a run in the lane full-trunk-fallback, count any version written since the run began.
+    -- That run has no slice of its own and takes Terraform's ordinary lock, which the server
+    -- matches to the run only by the lock's Who field. If the match fails, the run's versions lack
+    -- its ID.
     if v_run.lane is distinct from 'native-slice' then
         return v_state.version_no > v_run.from_no;
     end if;
@@ -28,8 +30,12 @@ begin
     select c.* into v_slice
     from kl_internal.slices as c
     where c.state_id = v_state.id and c.name = v_run.slice;
-    -- Outputs are not locked. A save that has only outputs makes no version if the server withholds
-    -- them, or if another apply has stored the same values.
+    -- A save that changes only outputs may arrive without creating a version, because outputs are
+    -- not locked and concurrent applies share them. Report a save in these two cases as well:
+    -- - The slice lists outputs that its last save did not store (skipped or superseded), because
+    --   another client had changed those outputs or their inputs.
+    -- - The plan changes no resource, and the state has a newer version than the slice's base
+    --   version. Another apply may already have stored the same output values.
     if v_slice.skipped || v_slice.superseded <> '{}'
         or (v_run.resources_planned = 0 and v_state.version_no > v_slice.base_no)
     then
@@ -48,6 +54,6 @@ comment on function kl.apply_has_saved(text, uuid) is
 'Tell whether the server has received a state from the caller''s running kl apply.
 
 Terraform treats any response with status 200 as a successful save, even one from a proxy. The
-result false proves that no save has arrived. For a run in the lane full-trunk-fallback, the result
-is true if any client has written a version since the run began.
+result false proves that no save has arrived. For a run without a slice of its own (the lane
+full-trunk-fallback), the result is true if any client has written a version since the run began.
 Raises: KL001, KL101, KL102, KL204, KL206.';

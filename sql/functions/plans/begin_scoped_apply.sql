@@ -57,7 +57,9 @@ begin
         v_slice.unread_keys, v_slice.key_reads
     )
     on conflict (state_id, id) do nothing;  -- the client may retry after a lost response
-    if p_is_saved_plan and p_who is null then  -- if Terraform locks, kl.lock_state makes this call
+    -- Make a saved plan stale if later runs have invalidated it (stale_causes.sql). This is needed
+    -- here only if Terraform takes no lock (p_who is null), because kl.lock_state also does it.
+    if p_is_saved_plan and p_who is null then
         perform kl_internal.outdate_plan(v_state.id, p_slice);
     end if;
     v_changed := kl_internal.record_run_objects(v_state.id, p_apply_id, p_objects);
@@ -73,6 +75,8 @@ comment on function kl.begin_scoped_apply(
 ) is
 'Record that kl apply is about to start Terraform for a scope.
 
+p_lane: native-slice if Terraform runs on a temporary slice, or full-trunk-fallback if it runs in
+the real directory and takes the ordinary lock of the backend address.
 p_slice: the slice in Terraform''s backend address.
 p_who: the Who field of Terraform''s lock, or null if Terraform does not lock. That lock and its
 versions then belong to this run.
@@ -108,7 +112,7 @@ end;
 $$;
 
 comment on function kl.continue_scoped_apply(text, uuid, text, json) is
-'Continue a scoped apply on another slice, to write the outputs that it left out.
+'Continue a scoped apply on another slice, to write the outputs that its earlier save left out.
 
 p_objects: the outputs that change, as for kl.begin_scoped_apply.
 Locks: state row. Raises: KL001, KL101, KL102, KL201, KL204, KL206.';
@@ -145,7 +149,8 @@ begin
     end if;
     update kl_internal.apply_runs as a
     set slice = null, finished_at = clock_timestamp(),
-        -- An abort that came too late did not stop the apply.
+        -- If kl abort has marked the run as aborted and Terraform then failed, keep 'aborted'. If
+        -- Terraform succeeded, the abort came too late, so store 'committed'.
         status = case when a.status = 'aborted' and p_status = 'failed' then 'aborted'
             else p_status end,
         error_summary = case when p_status <> 'committed'
@@ -200,10 +205,12 @@ $$;
 comment on function kl.last_applies(text, text[]) is
 'Show the git commits from which kl apply last changed the given blocks.
 
-git_branch: the edits of that commit that were not merged then, as kl recorded them.
+git_branch: the edits of that commit that were not yet merged at the time of the apply, as kl
+recorded them.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
--- Store the objects of a run's plan, and return their addresses.
+-- Record in run_objects which objects a run's plan changes, and return their addresses. A moved
+-- object is recorded under both addresses. p_objects: as for kl.begin_scoped_apply.
 create or replace function kl_internal.record_run_objects(
     p_state_id uuid,
     p_run_id   uuid,
@@ -223,15 +230,18 @@ as $$
         insert into kl_internal.run_objects (state_id, path_digest, run_id)
         select p_state_id, kl_internal.text_digest(spelled.path), p_run_id
         from spelled
-        on conflict do nothing  -- a repeated request, or a move to another object's old address
+        -- Ignore duplicates. They occur if the request is repeated, or if one object moves to the
+        -- old address of another.
+        on conflict do nothing
     )
     select array(select spelled.address from spelled);
 $$;
 
 -- Link a Terraform lock to the scoped apply that takes it, and return the LockInfo p_info with the
--- run named in its Info field. If no run matches, p_info is returned unchanged. A fallback run
--- shares its backend address with plain Terraform, so it gets the first apply lock within 2 minutes
--- whose Who equals the p_who of kl.begin_scoped_apply.
+-- run named in its Info field. If no run matches, p_info is returned unchanged. A run in the lane
+-- full-trunk-fallback shares its backend address with plain Terraform, so the address does not
+-- identify it. It gets the first apply lock within 2 minutes whose Who equals the p_who of
+-- kl.begin_scoped_apply.
 create or replace function kl_internal.claim_lock(p_state_id uuid, p_slice text, p_info json)
 returns json
 language plpgsql volatile
@@ -301,7 +311,8 @@ begin
 end;
 $$;
 
--- The number of resource objects whose values the versions of a run changed.
+-- Count the resource objects whose values a run has changed in the versions that it saved. A write
+-- that leaves the object tainted does not count.
 create or replace function kl_internal.count_applied(p_run kl_internal.apply_runs)
 returns bigint
 language sql stable

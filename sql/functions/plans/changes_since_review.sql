@@ -4,8 +4,8 @@
 -- and the apply looks for later changes of its objects. overlapping_changes.sql uses the same
 -- comparison.
 --
--- Only kl apply tells the server which blocks its plan changed. In a version from a plain
--- terraform apply, refreshed values look like changes, so they count as well.
+-- Only kl apply tells the server which blocks its plan changed. In a version from a plain terraform
+-- apply, refreshed values cannot be told from planned changes, so both count as changes.
 
 create or replace function kl.changes_since_review(
     p_state      text,
@@ -53,15 +53,18 @@ end;
 $$;
 
 comment on function kl.changes_since_review(text, uuid, text, json, text) is
-'Find the reviewed objects that other runs have changed since the review, each with the last such
-version.
+'Find the reviewed objects that other runs have changed since the review, each with the last version
+that changed it.
 
-p_version_id: the result of kl.current_version_id before the reviewed plan. p_review: the checksum
-of the review file; runs that have it as "review" in their info do not count. Nor do refreshes,
-values that kl apply only refreshed, or changes of form, dependencies and computed values.
+These do not count as changes: refreshes, values that kl apply only refreshed, new dependencies or
+computed values, and an equivalent representation of the same value.
+p_version_id: the result of kl.current_version_id before the reviewed plan.
+p_review: the checksum of the review file. Runs that applied this file, and so have the checksum as
+"review" in their info, are ignored.
 p_objects: [{"address", "deposed", "moved_from"}]; a move between these two addresses does not
 count as a change.
-is_certain: false if the version is encrypted or pruned, so that it may have left the object alone.
+is_certain: false if encryption or pruning prevents comparing the version with the previous one. The
+object is then listed although it may be unchanged.
 Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
 
 create or replace function kl.current_version_id(p_state text, p_slice text default '')
@@ -79,10 +82,13 @@ $$;
 comment on function kl.current_version_id(text, text) is
 'Find the ID of the current version of a state. Unlike its number, an ID is never used again.
 
-p_slice: the slice that the caller may read. Returns null if the state has only a slice so far.
+p_slice: the slice for which the caller''s permission is checked. Returns null if that slice has
+been created, but no version of the state has been saved yet.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
--- The objects that any of these versions has changed, each with the last such version.
+-- Return the objects of p_objects that any version in p_versions has changed, each with the last
+-- version that changed it. Objects that p_slice cannot see are left out. p_objects and the result
+-- are as for kl.changes_since_review.
 create or replace function kl_internal.changes_in_versions(
     p_state_id uuid,
     p_slice    text,
@@ -124,7 +130,9 @@ begin
         ) as named
         where exists (select from later) and named.paths is not null
     ),
-    -- Drift that these versions only stored. It does not count as a change made by their runs.
+    -- Find the objects for which a version in p_versions stored drift. The final select ignores
+    -- that version for those objects, because the change was made outside Terraform, not by its
+    -- run.
     drifted as materialized (
         select drift.found_no, drift.path
         from kl_internal.drift as drift
@@ -156,8 +164,10 @@ begin
 end;
 $$;
 
--- The given versions, except those of refreshes.
--- blocks: the configuration paths that the plan of a kl apply changed. Null: they are unknown.
+-- Return the versions p_versions, except those that a refresh wrote.
+-- encrypted: the version or the previous one is encrypted.
+-- can_compare: the version's objects can be compared with those of the previous version.
+-- blocks: the paths of the blocks that the plan of a kl apply changed, or null if they are unknown.
 create or replace function kl_internal.deliberate_writes(p_state_id uuid, p_versions bigint[])
 returns table (version_no bigint, encrypted boolean, can_compare boolean, blocks text[])
 language sql stable
@@ -234,7 +244,7 @@ as $$
     end;
 $$;
 
--- Whether two contents are of the same object in the cloud, with the same arguments and taint.
+-- Whether two stored object bodies have the same cloud ID, arguments and taint status.
 create or replace function kl_internal.has_same_arguments(
     p_state_id uuid,
     p_old      json,

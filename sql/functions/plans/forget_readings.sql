@@ -18,9 +18,10 @@ refreshed. Afterwards, the receipts (cached results) of these blocks and of whol
 only for plans without a refresh.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
--- Forget that providers have read some blocks or instances, because the real objects may differ
--- from the stored ones without any write: a plan has found drift, or an apply is about to change
--- them and may never save. The receipts stay, and still count for plans without a refresh.
+-- Delete the records that providers have refreshed some blocks or instances, so that the next plan
+-- refreshes them again. This is needed when the real objects may differ from the stored ones
+-- without any write: a plan has found drift, or an apply is about to change them and may never
+-- save. The receipts (cached results) stay, and still count for plans without a refresh.
 create or replace function kl_internal.forget_readings(p_state_id uuid, p_blocks text[])
 returns void
 language plpgsql volatile
@@ -33,7 +34,7 @@ begin
         return;
     end if;
     v_paths := kl_internal.instance_paths(p_state_id, p_blocks);
-    -- The writers of a state's receipts take this lock first.
+    -- Serialize with the other writers of this state's receipts, which all lock this row first.
     perform from kl_internal.receipt_keys as receipt_key
     where receipt_key.state_id = p_state_id
     for update;

@@ -1,7 +1,10 @@
 -- Find the write that last changed an object, for kl.last_runs. changes_since_review.sql defines
 -- when a version has changed an object.
 
--- The last change of each object in p_objects or p_blocks. run_id is null if no kl run made it.
+-- Return the last change of each object in p_objects or p_blocks (both as for kl.last_runs),
+-- skipping the runs p_ignored. paths: the object's path and, if it moves, its old path. run_id:
+-- null if no kl run made the change. is_certain: false if an encrypted or pruned version may hide a
+-- later change.
 create or replace function kl_internal.last_object_changes(
     p_state_id uuid,
     p_slice    text,
@@ -52,8 +55,8 @@ begin
 end;
 $$;
 
--- The last change of the object that is, or was, at one of these paths. p_blocks: its blocks.
--- p_ignored: the runs that do not count.
+-- Return the version and run that last changed the object which is, or was, at one of p_paths, or
+-- no row if none is found. p_blocks: the addresses of its blocks. p_ignored: the runs to skip.
 --
 -- A committed run has changed exactly the objects of its plan, so no values need to be compared.
 -- Any other write counts as a change only if the stored versions of the object differ.
@@ -87,7 +90,8 @@ begin
     order by saved.version_no desc
     limit 1;
 
-    -- Comparing values is slow, so the loop ends at the newest change.
+    -- Look for a change after that of the last committed run. Comparing values is slow, so start
+    -- with the newest write, and stop at the first one that changed the object.
     for v_write in
         select write.version_no, write.run_id
         from kl_internal.possible_changes(p_state_id, p_paths, p_blocks, v_planned_by) as write
@@ -107,10 +111,10 @@ begin
 end;
 $$;
 
--- The versions that wrote an object and may have changed it on purpose. This leaves out refreshes,
--- stored drift and runs whose plans lack the object. A version without a recorded list of objects
--- must also be comparable with its predecessor. p_planned_by: the runs whose recorded plans change
--- the object. Inlined.
+-- Return the versions that wrote the object at p_paths and may have changed it on purpose. This
+-- leaves out refreshes, stored drift and runs whose plans lack the object. If the objects of a
+-- version's plan were not recorded, the version is returned only if it can be compared with the
+-- previous one. p_planned_by: the runs whose recorded plans change the object. Inlined.
 create or replace function kl_internal.possible_changes(
     p_state_id   uuid,
     p_paths      text[],
@@ -133,9 +137,10 @@ as $$
         and case
             when kl_internal.is_refresh(version) then false
             when run.has_objects then run.id = any (p_planned_by)
-            -- A run of an earlier release has recorded only the blocks of its plan.
+            -- Runs of earlier releases recorded only the blocks of their plans. Skip the version if
+            -- the object's block is not among them.
             when kl_internal.has_blocks(run) and not run.blocks && p_blocks then false
-            -- The version has stored a change that was made outside Terraform.
+            -- Skip a version that stored a change of the object made outside Terraform.
             when exists (
                 select
                 from kl_internal.drift as drift
@@ -148,8 +153,9 @@ as $$
         end;
 $$;
 
--- The last version that may have changed any object, because neither its differences nor its plan
--- are known. A version after a pruned or encrypted one has no known differences either.
+-- Return the last version whose changes are unknown, or 0 if there is none. That version may have
+-- changed any object. A version's changes are unknown if it or the previous version is pruned or
+-- encrypted, unless it is a refresh or its run recorded the objects of its plan.
 create or replace function kl_internal.last_hidden_write(p_state_id uuid)
 returns bigint
 language sql stable
@@ -206,7 +212,8 @@ as $$
         select version.version_no
         from kl_internal.state_versions as version
         where version.state_id = p_state_id and version.run_id = p_run_id::text
-        offset 0  -- by the index of runs, and not backward through all versions
+        -- Force a lookup in the index on run_id, instead of a backward scan of all versions.
+        offset 0
     ) as saved
     order by saved.version_no desc
     limit 1;

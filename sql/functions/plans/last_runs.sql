@@ -76,7 +76,8 @@ begin
             select
             from clean
             where clean.version_no >= change.version_no and clean.unchanged @> all (change.paths)
-            offset 0  -- stops at the first plan, which is usually the newest
+            -- Keep this a subquery that stops at the first matching plan, usually the newest.
+            offset 0
         )
         group by change.run_id, change.is_certain
     )
@@ -104,8 +105,8 @@ $$;
 comment on function kl.last_runs(text, json, text, boolean, text[], text[], uuid[], text, json) is
 'Find the runs of kl apply that last changed some objects, each with its commit and those objects.
 
-Creating, moving and destroying an object count as changes. Refreshes, bookkeeping, and drift that a
-run only stored do not.
+Creating, moving and destroying an object count as changes. Refreshes, bookkeeping (such as updated
+dependencies), and drift that a run only stored do not.
 p_objects: [{"address", "deposed", "moved_from"}].
 p_blocks: also search all current objects of these blocks or modules. An encrypted state is searched
 only for p_blocks.
@@ -113,15 +114,16 @@ p_clean_commits: leave out an object if a plan of one of these commits has found
 its last change (kl.record_clean_plans).
 p_ignored_runs: skip these runs, and find the changes before them.
 p_work: the caller''s {"pull_request": {"number", "url"}, "job"}, as in the field "work" of source.
-is_own: the run is the caller''s own work. If both have a pull request, it must be the same one. If
-not, they must have the same actor, but a pull request never matches a CI job of the default branch.
+is_own: the run is the caller''s own work. If the run and the caller both have a pull request, it
+must be the same one. If either has none, they must have the same actor, but a pull request never
+matches a CI job of the default branch.
 only_warns: reverting the run does not stop an apply, because the run and the caller have the same
 actor or pull request, or are both CI jobs of the default branch.
 is_certain: false if encrypted or pruned versions may hide a later change.
 source: the p_source of kl.begin_scoped_apply.
 Actors are compared without their @host, and all CI jobs without KL_ACTOR (p_is_unnamed_job) are one
-actor. If kl runs outside CI and without KL_ACTOR, a signed-in person is the actor. Two such persons
-are compared by their whole names.
+actor. If kl runs outside CI and without KL_ACTOR, a signed-in person is the actor. Two signed-in
+persons are compared by their whole names, including any part after an @.
 Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
 
 create or replace function kl_internal.has_run_with_commit(p_state_id uuid)

@@ -32,7 +32,8 @@ begin
             and whose.is_own
             and (
                 later.source ->> 'branch' = earlier.source ->> 'branch'
-                -- The job for a comment on GitHub knows its pull request, but not the branch.
+                -- Also match by pull request, because a CI job that a GitHub comment triggers knows
+                -- its pull request, but not the branch.
                 or later.source #>> '{work,pull_request}' = earlier.source #>> '{work,pull_request}'
             )
             and later.source -> 'is_complete' = 'true'
@@ -43,7 +44,9 @@ begin
                 or later.source #>> '{work,pull_request}' is not null
             )
         order by later.finished_at desc
-        limit 3  -- the merged run may not be the newest: a branch can be applied after its merge
+        -- Return the three newest runs, because the newest may not be the merged one: a branch can
+        -- be applied again after its merge.
+        limit 3
     ) as newest
     where earlier.source -> 'files' <> '[]';
 end;

@@ -41,14 +41,15 @@ comment on function kl.match_root_receipts(text[], text[], boolean) is
 'Check for several root modules at once whether a receipt records an empty plan for their current
 inputs and state.
 
-The states are in one environment. p_digests: for each state, a hash of the root module''s inputs
-and of the result of kl.state_heads. kl.record_receipts stores them, under an address that begins
-with "root:". p_refresh: whether the plan refreshes, as for kl.unmatched_receipts. With null, the
-receipts of both kinds of plans count.
+Returns one boolean for each state, in the given order. All states must be in one environment.
+p_digests: for each state, a hash of the root module''s inputs and of the result of kl.state_heads.
+kl.record_receipts stores these hashes, under an address that begins with "root:". p_refresh:
+whether the plan refreshes, as for kl.unmatched_receipts. With null, the receipts of plans with and
+without a refresh both count.
 Raises: KL001, KL101, KL102, KL206.';
 
--- Whether providers have read all objects of a root module since their last write. The address of
--- its receipt is "root:SLICE:NUMBER".
+-- Whether every object of a root module has been refreshed since its last write, by kl refresh or
+-- by the plan of p_receipt. The slice is taken from the receipt's address, "root:SLICE:NUMBER".
 create or replace function kl_internal.is_root_read(
     p_state   kl_internal.states,
     p_receipt kl_internal.receipts

@@ -1,8 +1,9 @@
--- The rule of -skip-reverts: a change may be left out only if it would merely restore its object
--- from before the runs that the checkout lacks. Any other difference is an edit of this checkout.
+-- -skip-reverts may leave a planned change out only if it is a "mere revert": it would only restore
+-- the values that the object had before the runs whose edits the checkout lacks. Any other
+-- difference is this checkout's own edit.
 --
 -- For example, Ann has applied size = 2, and Bob's plan returns to size = 1. That is a mere revert.
--- If his plan also adds a tag, both have edited the object.
+-- If his plan also adds a tag, both have edited the object, and his change cannot be left out.
 
 create or replace function kl.mere_reverts(
     p_state   text,
@@ -95,7 +96,7 @@ end;
 $$;
 
 comment on function kl.outputs_losing_changes(text, json, uuid[], text) is
-'Find the planned outputs that would lose a change which one of some runs has made to them.
+'Find the planned outputs that would lose a change which one of the runs p_runs has made to them.
 
 p_outputs: [{"address", "planned"}]; planned is the new value, or null for a removal. Returns
 addresses, and no values. It includes an output whose earlier version is pruned.
@@ -195,7 +196,8 @@ begin
                 as element (planned, stored)
             where not kl_internal.is_restored(element.planned, element.stored, p_is_exact)
         );
-    elsif v_types = '{string,number}' then  -- a plan has a long or decimal number as a string
+    elsif v_types = '{string,number}' then
+        -- Compare as text, because a plan encodes a long or decimal number as a string.
         return p_planned #>> '{}' = v_stored::text;
     end if;
     return not p_is_exact and (
@@ -205,8 +207,10 @@ begin
 end;
 $$;
 
--- Whether a planned value keeps what a run has changed from p_earlier to p_later, as far as the
--- stored value still has that. SQL's null stands for a missing value.
+-- Whether the value p_planned preserves a run's change from p_earlier to p_later. Each field or
+-- element that the run changed must be planned as it is stored now (p_stored). For example, if the
+-- run added the key "a" to a map, a plan may add "b", but not drop "a". SQL's null stands for a
+-- missing value.
 create or replace function kl_internal.keeps_change(
     p_earlier jsonb,
     p_later   jsonb,
@@ -236,7 +240,8 @@ begin
             )
         );
     end if;
-    -- Each element that the run has added or removed must occur as often as it does now.
+    -- For arrays, ignore the order. Each element that the run added or removed must occur as often
+    -- in p_planned as in p_stored.
     return not exists (
         select
         from unnest(array[coalesce(p_earlier, '[]'), p_later, p_stored, p_planned])

@@ -36,7 +36,8 @@ begin
     cross join lateral kl_internal.open_object(v_state_id, destination.path) as object
     cross join lateral kl_internal.version_of(v_state_id, move.version_no) as version
     where v_paths @> object.path and not exists (
-        -- An address that was used again no longer stands for the moved object.
+        -- Skip an address that has had an object again since the move, because it no longer stands
+        -- for the moved object.
         select
         from kl_internal.objects_ever_at(
             v_state_id, array[kl_internal.address_path(given.address)]
@@ -48,7 +49,7 @@ end;
 $$;
 
 comment on function kl.moved_away(text, text[], text, text) is
-'Find the objects that a state mv has taken from some addresses to others in the same state.
+'Find the objects that a state mv has moved from p_addresses to other addresses in the same state.
 
 only_warns: reverting the move does not stop an apply, because p_actor made the move, or a release
 before 0.13 did. Signed-in persons are compared as in kl.last_runs.

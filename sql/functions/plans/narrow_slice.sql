@@ -16,7 +16,8 @@ declare
     v_fresh boolean;
 begin
     if v_slice.narrower is null and (v_slice.writes, v_slice.reads) = (p_writes, p_reads) then
-        return false;  -- a repeated request, whose first result is lost
+        -- The request is a retry. The first result was not stored, so report the plan as stale.
+        return false;
     end if;
     -- This function needs only state:read. Without these checks, a read-only caller could narrow a
     -- colleague's slice, and so make the colleague's apply drop its changes.
@@ -65,7 +66,9 @@ Returns false if the request is repeated, or if an object that the slice reserve
 narrowing, has changed since the slice was created. The plan must then be discarded.
 Locks: state row. Raises: KL001, KL101, KL102, KL205, KL206.';
 
--- The instances that p_writes does not need, in the blocks and modules that it needs only in part.
+-- Return the paths of the instances that p_writes does not depend on, within the blocks and modules
+-- that it does depend on. For example, if p_writes reads only x.y["a"], the result covers every
+-- other key of x.y. p_edges: as for kl.dependency_closure.
 create or replace function kl_internal.find_unread_keys(
     p_state_id uuid,
     p_writes   text[],
@@ -82,8 +85,9 @@ as $$
         ));
 $$;
 
--- {INSTANCE: {DEPENDENCY: addresses}}: what each written instance reads itself, or through
--- intermediate values. new_dependents.sql uses this.
+-- Return the addresses that each instance in p_writes reads, as {INSTANCE: {DEPENDENCY:
+-- addresses}}. This follows intermediate values that are not objects, which p_edges names "the
+-- value of ...", but not the dependencies of other objects. new_dependents.sql uses the result.
 create or replace function kl_internal.direct_reads(p_writes text[], p_edges jsonb)
 returns jsonb
 language plpgsql stable

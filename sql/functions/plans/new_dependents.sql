@@ -35,8 +35,8 @@ declare
     v_state kl_internal.states%rowtype := kl_internal.lock_state_row(p_state, true, 'state:read');
     v_slice kl_internal.slices%rowtype := kl_internal.require_slice(v_state.id, p_slice);
 begin
-    -- This function needs only state:read. If the list could be replaced, a read-only caller could
-    -- turn off the check for new dependents of a colleague's plan.
+    -- Refuse to replace a list that is already recorded. This function needs only state:read, so a
+    -- read-only caller could otherwise turn off the check for new dependents of a colleague's plan.
     if v_slice.permanent or p_blocks is null or v_slice.destroys <> p_blocks then
         raise exception using
             errcode = 'KL001', detail = json_build_object('slice', p_slice),
@@ -74,7 +74,8 @@ language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_blocks  text[];  -- configuration paths
+    -- The paths, without instance keys, of the blocks that the plan destroys or replaces.
+    v_blocks  text[];
     v_objects text[];
     v_seen_no bigint;
     v_readers text[];
@@ -137,7 +138,8 @@ begin
             kl_internal.searchable_attributes(writes.body) as after,
             run.key_reads -> coalesce(kl_internal.first_instance(writes.address), writes.address)
                 as reads
-        offset 0  -- once for each write, and not for each destroyed object
+        -- Compute these values once for each write, instead of once for each destroyed object.
+        offset 0
     ) as dependent
     where case
         when run.unread_keys @> (
@@ -149,8 +151,9 @@ begin
             p_state_id, run.module_reads, writes.block, v_objects
         ) then false
         when writes.earlier_body is null and not exists (
-            -- If the client could not evaluate an instance key, dependent.reads lists the resource
-            -- or module without a key, which equals destroyed.unit.
+            -- Rule 2: this subquery finds a row only if the keys that the object reads are known.
+            -- If the client could not evaluate a key, dependent.reads lists the resource or module
+            -- without a key, which equals destroyed.unit.
             select
             from destroyed
             where destroyed.block = writes.block
@@ -177,9 +180,12 @@ begin
 end;
 $$;
 
--- Whether a write has made a dependent use an object. It has if the dependent has gained one of the
--- object's identifiers. If the run says that the dependent reads the object's key (p_has_key), it
--- is enough that the dependent had none of them before.
+-- Whether a write has made a dependent start to use an object. p_identifiers: the object's ID, ARN
+-- and name. p_before, p_after: the dependent's attributes before and after the write. The result is
+-- true in two cases:
+-- - An identifier occurs more often in p_after than in p_before.
+-- - The run reported that the dependent reads the object by its instance key (p_has_key), and
+--   p_before contains no identifier.
 create or replace function kl_internal.has_begun_to_read(
     p_identifiers text[],
     p_before      text,
@@ -208,14 +214,17 @@ begin
 end;
 $$;
 
--- How often a text has an identifier as a whole word. "dev-ops" is another name than "dev", but a
--- generated ID, which ends in hexadecimal digits, also counts beside a hyphen. Inlined.
+-- Count the occurrences of an identifier as a whole word in a string. Hyphens and underscores
+-- belong to a word, so "dev" is not found in "dev-ops". They do separate words if the identifier
+-- looks generated (it ends in six hexadecimal digits): "i-0abc12" is found in "i-0abc12-logs".
+-- Inlined.
 create or replace function kl_internal.count_identifier(p_text text, p_identifier text)
 returns integer
 language sql stable
 as $$
     select case
-        when pg_catalog.strpos(p_text, p_identifier) = 0 then 0  -- without compiling a pattern
+        -- Avoid compiling a regular expression if there can be no match.
+        when pg_catalog.strpos(p_text, p_identifier) = 0 then 0
         else pg_catalog.regexp_count(p_text, pg_catalog.format(
             '(?<!%1$s)%2$s(?!%1$s)',
             case when p_identifier ~ '[0-9a-f]{6}$' then '[[:alnum:]]' else '[[:alnum:]_-]' end,
@@ -239,7 +248,8 @@ as $$
     );
 $$;
 
--- An object's attributes as JSON text, in which an escaped line break does not join two words.
+-- Return an object's attributes as JSON text for count_identifier. The escapes \n, \r and \t become
+-- spaces, so that "a\nb" contains the word "b" instead of "nb".
 create or replace function kl_internal.searchable_attributes(p_body json)
 returns text
 language sql immutable strict
@@ -248,8 +258,8 @@ as $$
     select regexp_replace(kl_internal.projected(p_body) ->> 'attributes', '\\[nrt]', ' ', 'g');
 $$;
 
--- Whether a run has read a block only in single instances, none of which is among p_destroyed.
--- p_reads has the instances that the run has locked for reading.
+-- Whether a run has read only single instances of the block at p_config_path, and none of them is
+-- among p_destroyed. p_reads: the instances that the run has locked for reading.
 create or replace function kl_internal.reads_other_instances(
     p_state_id    uuid,
     p_reads       text[],

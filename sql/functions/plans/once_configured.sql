@@ -46,7 +46,8 @@ begin
             select
             from clean
             where clean.unchanged @> object.path
-                -- If pruned versions hide the last change, the last write of any kind counts.
+                -- The plan must be no older than the object's last change. If pruned versions hide
+                -- that change, use the object's last write of any kind.
                 and clean.version_no >= coalesce(changes.version_no, object.opened_no)
         )
         order by given.address

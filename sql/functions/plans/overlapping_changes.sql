@@ -1,6 +1,7 @@
--- An apply that waits for a colleague's lock then plans on the colleague's result, with a checkout
--- that is older than that result. Nobody sees the plan of an unattended apply, so it must
--- not change what an overlapping run has changed.
+-- An apply that has waited for a colleague's lock plans against the colleague's new state, but from
+-- an older checkout, so it may undo the colleague's work. Nobody reviews the plan of an unattended
+-- apply, so it must not change an object that an overlapping run has changed. This file finds those
+-- objects.
 
 create or replace function kl.overlapping_changes(
     p_state      text,
@@ -64,9 +65,9 @@ $$;
 
 comment on function kl.overlapping_changes(text, interval, text, json, text) is
 'Find the objects that were changed by runs which ended after a kl apply began, each with the last
-such version.
+version that changed it.
 
 p_elapsed: how long that command has been running; the clock of its machine does not matter.
-p_invocation: its invocation_id, whose own runs do not count. p_objects and the result are as for
-kl.changes_since_review.
+p_invocation: the command''s invocation_id. Runs with this ID are ignored. p_objects and the result
+are as for kl.changes_since_review.
 Raises: KL001, KL101, KL102, KL201, KL205, KL206.';

@@ -48,10 +48,10 @@ comment on function kl.settle_moves(text, text[], bigint, text) is
 p_version_no: the version that was planned. Later moves stay pending.
 Locks: state row. Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
 
--- Record the pending moves of the objects p_ids to p_addresses. p_from and p_to are the states'
--- rows from before the move, and are equal for a move within one state. Such a move is recorded
--- only if the object's arrival from another state is still pending: its new address is then pending
--- too.
+-- Record in pending_moves that the objects p_ids have moved to p_addresses. p_from and p_to are the
+-- states' rows from before the move, and are equal for a move within one state. A move within one
+-- state is recorded only if the object's earlier move from another state is still pending: its new
+-- address is then pending too.
 create or replace function kl_internal.record_moves(
     p_from      kl_internal.states,
     p_to        kl_internal.states,

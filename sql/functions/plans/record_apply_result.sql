@@ -13,7 +13,8 @@ language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    -- A state that this creates has no version, so no list of states shows it.
+    -- Create the state if it does not exist, so that the result can be stored. The new state has no
+    -- version, so no list of states shows it.
     v_state     kl_internal.states%rowtype := kl_internal.lock_state_row(
         p_state, p_create => true, p_slice => p_slice
     );
@@ -41,8 +42,9 @@ begin
     order by run.started_at desc
     limit 1;
     if not found then
-        -- Terraform never started, so the status is 'aborted' and not 'failed'. A failed apply
-        -- would stay visible on the state, because a rerun may skip this root module.
+        -- No run exists, so Terraform never started. Record the run as 'aborted', not 'failed'. A
+        -- failed run would be shown as the state's last apply, and would remain so if a rerun skips
+        -- this root module.
         insert into kl_internal.apply_runs (
             state_id, from_no, actor, principal, status, info, error_summary, git_commit,
             started_at, finished_at, person
@@ -56,7 +58,8 @@ begin
         return v_reason;
     end if;
 
-    -- A run that failed, or that kl abort ended while Terraform ran, has a more exact reason.
+    -- Prefer the run's stored error to p_reason if the run failed, or if kl abort ended it while
+    -- Terraform ran. The stored error is more specific.
     if p_result = 'failed' and (v_run.status = 'failed' or v_run.lock_id is not null) then
         v_reason := coalesce(v_run.error_summary, v_reason);
     end if;

@@ -30,10 +30,12 @@ comment on function kl.record_clean_plans(text[], text[], bigint[], text, text[]
 'Record that plans from a commit without uncommitted edits have found objects unchanged, for
 kl.last_runs and kl.once_configured.
 
-The states are in one environment. p_version_nos: for each, a version that is not newer than its
-plan. p_planned: the addresses that the plans cover; "" is everything. p_changed: those among them
-that change, or that were left out. Returns for each state whether its plan was recorded. That needs
-the permission state:write. A state keeps its newest 1,000 plans.
+The states are in one environment. p_version_nos: for each state, the version that was planned, or
+an older one. p_planned: the addresses that the plans cover; "" is everything. p_changed: the
+addresses within p_planned that change, or that were left out. Returns for each state whether its
+plan was recorded.
+The result is false if the caller lacks the permission state:write. A state keeps its newest 1,000
+plans.
 Raises: KL001, KL101, KL102, KL201, KL205, KL206, KL309.';
 
 create or replace function kl.clean_commits(p_state text, p_slice text default '')

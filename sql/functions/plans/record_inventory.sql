@@ -49,7 +49,7 @@ comment on function kl.record_inventory(text, jsonb, jsonb, text, text, text, te
 'Record the module calls, the provider versions and the location of the root module of a state or
 slice.
 
-p_modules: {ADDRESS: {"source", "version"}}, with null to keep what is recorded for a call. A call
-that is left out stays while it has objects. p_providers: {SOURCE: VERSION}. The caller must remove
-credentials from URLs. See kl.root_modules.
+p_modules: {ADDRESS: {"source", "version"}}, with null to keep what is recorded for a call. A
+recorded call that p_modules omits is kept as long as the state has objects in that module.
+p_providers: {SOURCE: VERSION}. The caller must remove credentials from URLs. See kl.root_modules.
 Locks: state row. Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206, KL309.';

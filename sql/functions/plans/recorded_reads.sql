@@ -28,9 +28,9 @@ end;
 $$;
 
 comment on function kl.recorded_reads(text[]) is
-'Show which states several states read, so that kl plan -recursive can order their root modules: one
-row for each, in the given order.
+'List the upstream states that each given state reads, so that kl plan -recursive can order their
+root modules.
 
-The states are in one environment. reads: {ADDRESS: STATE} for the rows of kl.remote_state_reads
-that have a Kilolock URL.
+Returns one row for each state, in the given order. All states must be in one environment. reads:
+{ADDRESS: STATE} for the rows of kl.remote_state_reads that have a Kilolock URL.
 Raises: KL001, KL101, KL102, KL206.';

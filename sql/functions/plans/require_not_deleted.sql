@@ -14,7 +14,8 @@ begin
         from kl_internal.states as s
         where s.environment_id = v_place.environment_id and s.name = v_place.name
             and s.version_no > 0
-        order by s.deleted_at desc  -- null is first
+        -- Prefer a state that is not deleted (null sorts first), and then the last deleted one.
+        order by s.deleted_at desc
         limit 1
     );
     if found then

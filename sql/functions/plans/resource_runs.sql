@@ -34,7 +34,8 @@ as $$
             and block.mode = 'managed' and not (kl_internal.current_version(p_state_id)).encrypted
         group by object.address, object.path, version.run_id
     )
-    -- Most objects were last written by a run that meant to change them, and need no history.
+    -- If the run that last wrote an object also planned to change it, return that run. This covers
+    -- most objects. Only the remaining objects need last_change to search their history.
     select applied.address, applied.written_by
     from applied
     where applied.written_by = any (applied.planned_by)

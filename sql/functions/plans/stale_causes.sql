@@ -56,12 +56,15 @@ $$;
 comment on function kl.stale_causes(text, text) is
 'List the changes that have made the plan over a slice stale, each with its version or its run.
 
-cause is object if an object that the apply locks has changed, and dependent as in
-kl.new_dependents. During the apply of a saved plan, it is text if a later run has applied different
-source code for a block that the plan writes, or for a module call that contains the block.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+cause is one of:
+- "object": an object that the apply locks has changed.
+- "dependent": an object that the plan replaces or destroys has a new dependent (kl.new_dependents).
+- "text": a later run has applied different source code for a block that the plan writes, or for a
+  module call that contains the block. This is reported only during the apply of a saved plan.
+Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';
 
--- Raise the serial of a plan's slice for causes other than a change of the slice's own objects.
+-- Raise the serial of a plan's slice, so that Terraform refuses the plan, if there is a new
+-- dependent or different source code (causes 2 and 3 at the top of this file).
 create or replace function kl_internal.outdate_plan(p_state_id uuid, p_slice text)
 returns void
 language plpgsql volatile
@@ -78,9 +81,9 @@ begin
 end;
 $$;
 
--- The blocks of the saved plan that is being applied to a slice, for which a later run has
--- different source code. A run that holds its lock counts even before its first save, because two
--- applies may start at once.
+-- While a saved plan is applied to p_slice, return each of its blocks for which a later run has
+-- applied different source code, with that run. A run that holds its lock counts even before its
+-- first save, because two applies may start at once.
 create or replace function kl_internal.texts_since_plan(p_state_id uuid, p_slice text)
 returns table (address text, run_id uuid)
 language plpgsql stable

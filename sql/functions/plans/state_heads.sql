@@ -55,8 +55,9 @@ given order.
 
 The states are in one environment. p_slices: a slice for each state, or "". name: as in kl list.
 version_no: 0 if there is no state yet. digest: changes whenever a plan would see different
-contents. p_outputs: return a digest of each output instead, for which outputs:read is enough. Both
-are null for a state that is encrypted or does not exist.
+contents. p_outputs: return a digest of each output instead, for which outputs:read is enough.
+digest and outputs are null for a state that is encrypted or does not exist. digest is also null
+while the state or slice has an object that a refresh has reported as deleted.
 Raises: KL001, KL002, KL101, KL102, KL205, KL206.';
 
 -- A digest of the contents that a plan of a state or slice would see. Writes to other slices do not

@@ -74,14 +74,18 @@ $$;
 comment on function kl.state_outline(text, text) is
 'Summarize a state for kl plan -changed, so that the client need not download it.
 
-version_no: 0 if there is no state yet. instances: the count for each block that has several.
+version_no: 0 if there is no state yet. instances: the number of instances of each block that has
+more than one.
 deleted: objects that a refresh did not find, and that are still in the state. applying: the blocks
-and outputs that running scoped applies may write. applying_instances: their instances, where an
-apply writes only those. creating: the blocks and outputs that had no object when their run began.
+and outputs that running scoped applies may write. applying_instances: the instances that those
+applies may write, where an apply is limited to single instances of a block. creating: the blocks
+and outputs that had no object when their run began.
 features: what this release supports, so that a newer client need not try each request.
 Raises: KL001, KL002, KL101, KL102, KL205, KL206.';
 
--- The blocks, instances and outputs that running scoped applies may write, while they hold them.
+-- Return the blocks, instances and outputs that running scoped applies may write. Only runs on a
+-- temporary slice (the lane native-slice) that hold their lock, or are about to take it, count.
+-- is_new: the block or output had no object when the run began.
 create or replace function kl_internal.locked_blocks(p_state_id uuid)
 returns table (address text, is_instance boolean, is_new boolean)
 language sql stable
@@ -103,7 +107,8 @@ as $$
     where run.state_id = p_state_id and run.slice is not null and run.status = 'running'
         and run.lane = 'native-slice'
         and case
-            -- Terraform takes its lock shortly after kl has begun the run.
+            -- Count a run without a lock for its first 2 minutes, because Terraform takes the lock
+            -- shortly after kl has begun the run.
             when run.lock_id is null then run.started_at > now() - interval '2 min'
             else exists (
                 select

@@ -6,8 +6,9 @@
 -- if a provider has read each of its objects since that object's last write. Either the receipt's
 -- own plan did that, or kl refresh did.
 
--- The blocks with objects that kl refresh has neither stored nor confirmed since their last write.
--- A receipt for such a block counts only if its plan refreshed at version needed_no or later.
+-- Return the blocks in p_paths that have an "unconfirmed" object: one that kl refresh has neither
+-- updated nor found unchanged since the object's last write. A receipt for one of these blocks
+-- counts only if its plan refreshed at version needed_no or later.
 create or replace function kl_internal.unconfirmed_objects(
     p_state_id uuid,
     p_paths    kl_internal.paths
@@ -72,7 +73,8 @@ as $$
     select p_block.mode = 'managed' and p_block.type <> 'terraform_data';
 $$;
 
--- The paths whose objects a refresh of p_paths has read. p_unread: the IDs of the others.
+-- Return the paths that a refresh has read: p_paths, without the objects that it did not read.
+-- p_unread: the row IDs of those objects.
 create or replace function kl_internal.confirmed_paths(
     p_state_id uuid,
     p_paths    kl_internal.paths,

@@ -41,7 +41,9 @@ run is listed until a later kl apply succeeds, for at most a week. is_routine: t
 belong to an apply, and is less than 10 minutes old.
 Raises: KL001, KL002, KL101, KL102, KL205, KL206.';
 
--- p_sees_all: the caller may read the whole state, and so may learn of the locks of other slices.
+-- Return the unfinished runs of one state or slice, with the fields that kl.unfinished_runs
+-- describes. p_sees_all: the caller may read the whole state, so also return other slices' locks
+-- that overlap p_slice.
 create or replace function kl_internal.unfinished_runs_of(
     p_state_id uuid,
     p_slice    text,
@@ -56,7 +58,7 @@ as $$
         from kl_internal.reservations as held
         where held.state_id = p_state_id and held.slice is not null and not held.waits
     ),
-    -- The column slice is set to null when kl reports the end of a run.
+    -- Find the runs whose end kl has not reported. Reporting the end sets the column slice to null.
     open_runs as (
         select run.id, run.actor, run.slice, run.who, run.lock_id, run.started_at
         from kl_internal.apply_runs as run

@@ -53,7 +53,8 @@ begin
             when coalesce(w.refreshed_no, 0) < needed.version_no then 'unread'
         end as reason
         from wanted as w
-        -- A full join is never a nested loop, whatever the row estimates.
+        -- Use full joins to rule out a nested loop, which wrong row estimates could otherwise
+        -- cause.
         full join kl_internal.state_digests(
             v_state_id, v_key, (select r.numbers from reads as r),
             (select r.entries from reads as r)
@@ -99,7 +100,7 @@ begin
         where g.has_drift
     ));
 
-    -- One statement, so the version and the objects come from one snapshot.
+    -- Check the version and hash the objects in one statement, so that both use the same snapshot.
     with given as materialized (
         select distinct on (g.digest) g.*
         from rows from (
@@ -124,8 +125,8 @@ begin
         coalesce(d.own_digest, 0), coalesce(d.read_digest, 0), now() + interval '7 days',
         case when p_refreshed then p_version_no end,
         case
-            -- A root module's plan relies on the receipts of its blocks, so it inherits their
-            -- drift.
+            -- Set has_drift on a root module's receipt if any block's receipt has it, because the
+            -- root module's plan relies on the receipts of its blocks.
             when p_refreshed and starts_with(g.address, 'root:') then exists (
                 select
                 from kl_internal.receipts as block
@@ -157,8 +158,9 @@ begin
     end if;
 
     delete from kl_internal.receipts as r where r.state_id = v_state_id and r.expires_at <= now();
-    -- Keep the newest 16 receipts of each address. This takes one pass, because a lookup for each
-    -- address would read all receipts of a state that the planner's statistics do not have yet.
+    -- Keep the newest 16 receipts of each address. Rank them in one pass: if the planner's
+    -- statistics do not include this state yet, a lookup for each address would read all its
+    -- receipts each time.
     delete from kl_internal.receipts as r
     where r.state_id = v_state_id and r.inputs = any (array(
         select o.inputs
@@ -167,7 +169,7 @@ begin
             from kl_internal.receipts as o
             where o.state_id = v_state_id and (o.address in (
                 select g.address from json_to_recordset(p_receipts) as g (address text)
-            )) is true  -- keeps the lookup hashed
+            )) is true  -- "is true" keeps the subquery a hashed lookup instead of a join
         ) as o (inputs, no)
         where o.no > 16
     ));
@@ -179,9 +181,10 @@ comment on function kl.record_receipts(text, bigint, json, boolean) is
 'Store receipts: records that Terraform planned certain blocks at a version of the state, and found
 no changes.
 
-p_receipts: [{"address", "digest", "reads", "has_drift"}]. An entry of reads is "ADDRESS ATTRIBUTE",
-"ADDRESS *", or "ADDRESS " for the block''s own objects. An address with an instance key means only
-that instance of a resource, or of an outermost module. p_refreshed: the plan refreshed the blocks.
+p_receipts: [{"address", "digest", "reads", "has_drift"}]. An element of reads is "ADDRESS
+ATTRIBUTE" for one attribute that the block reads, "ADDRESS *" for all attributes, or "ADDRESS " for
+the block''s own objects. An address with an instance key means only that instance of a resource, or
+of an outermost module. p_refreshed: the plan refreshed the blocks.
 has_drift: that refresh found other values than the stored ones, so the receipt counts only for
 plans that refresh. Returns false, and stores nothing, if the state has a newer version. A receipt
 lasts 7 days, and an address keeps its newest 16.
@@ -201,8 +204,8 @@ begin
     where r.state_id = v_state_id
         and (
             r.address in (select unnest(p_addresses)) or starts_with(r.address, 'root:')
-            -- Also the receipts of single for_each entries, of a given block or of a module that
-            -- contains it.
+            -- Also delete the receipts of single for_each entries, if the for_each is on a given
+            -- block or on a module that contains a given block.
             or strpos(r.address, '[') > 0
                 and kl_internal.range_below(kl_internal.config_path(r.address)) && v_paths
         );
@@ -240,7 +243,8 @@ as $$
             kl_internal.first_instance(given.address) as instance, given.attribute, given.numbers
         from (
             select
-                -- An instance key may contain spaces.
+                -- Split at the last space, because an instance key in the address may contain
+                -- spaces.
                 left(e.entry, -1 - length(split_part(e.entry, ' ', -1))) as address,
                 split_part(e.entry, ' ', -1) as attribute, array_agg(distinct e.no) as numbers
             from unnest(p_numbers, p_entries) as e (no, entry)
@@ -252,7 +256,8 @@ as $$
         select bit_xor(('x' || encode(kl_internal.keyed_hash(
             p_key,
             o.path || ' ' || e.attribute || ' ' || case
-                -- SQL cannot parse JSON with a NUL or half a surrogate pair.
+                -- Use the digest of the whole object for the block's own objects, and for JSON that
+                -- may contain a NUL or half a surrogate pair, which PostgreSQL cannot parse.
                 when e.attribute = '' or o.body::text ~* '\\u(0000|d)' then o.digest::text
                 else coalesce(
                     o.body #> array['attributes', e.attribute], o.body -> 'attributes', o.body
@@ -265,7 +270,8 @@ as $$
     group by n.no;
 $$;
 
--- The current objects at a configuration path: all of them, or those in one instance. Inlined.
+-- Return the current objects of the block at p_config_path (its path without instance keys). If
+-- p_instance is not null, return only those in that resource or module instance. Inlined.
 create or replace function kl_internal.objects_of_block(
     p_state_id    uuid,
     p_config_path text,
@@ -280,7 +286,7 @@ as $$
         from kl_internal.blocks as block
         where p_instance is null and block.state_id = p_state_id
             and block.config_path = p_config_path
-        offset 0  -- by index for each path, whatever the row estimates
+        offset 0  -- forces an index lookup for each path, whatever the row estimates
     ) as block
     cross join lateral (
         select stored.path, stored.digest, stored.body, stored.closed_no

@@ -38,7 +38,7 @@ begin
                 and reading.version_no >= object.needed_no
                 and reading.block_text
                     = kl_internal.keyed_hash(v_key, v_texts ->> owner.config_path)
-            offset 0  -- by index for each object
+            offset 0  -- forces an index lookup for each object
         )
     );
 end;
@@ -77,7 +77,8 @@ begin
     cross join lateral kl_internal.open_object(
         v_state_id, kl_internal.address_path(instance.address)
     ) as object
-    -- A running apply may change its objects after the plan has read them.
+    -- Skip the objects that were written after the planned version. Also skip the locked ones,
+    -- because a running apply may change them after the plan has read them.
     where object.opened_no <= p_version_no and not v_locked @> object.path
     on conflict (state_id, path_digest) do update
     set version_no = excluded.version_no, block_text = excluded.block_text
@@ -88,6 +89,6 @@ $$;
 comment on function kl.record_readings(text, bigint, json) is
 'Record the instances that a plan has refreshed and left unchanged, for kl.unread_objects.
 
-p_version_no: a version that is not newer than the plan. p_readings: [{"text", "addresses"}], with
-one element for each block.
+p_version_no: the version that was planned, or an older one. p_readings: [{"text", "addresses"}],
+with one element for each block. text is the hash of the block''s source code.
 Raises: KL001, KL101, KL102, KL201, KL206, KL309.';

@@ -1,16 +1,18 @@
--- Decide whether an earlier run is the caller's own work, for kl.last_runs.
+-- Decide whether the earlier run p_run is the caller's own work (is_own), for kl.last_runs.
+-- p_person is the caller's signed-in person, or null. The other arguments are as for kl.last_runs.
 --
--- One bot may apply all pull requests, and several people may trigger the jobs of one pipeline, so
--- the actor decides only where nothing better is known. For example, Atlantis applies pull requests
--- 1 and 2 under one name. Neither counts as the other's own work, so with -skip-reverts neither
--- reverts the other.
+-- If the run and the caller both have a pull request, compare the pull requests instead of the
+-- actors. The actor is weak evidence: one bot may apply all pull requests, and several people may
+-- trigger the jobs of one pipeline. For example, Atlantis applies pull requests 1 and 2 under one
+-- name. Neither counts as the other's own work, so with -skip-reverts neither reverts the other.
 --
--- Many people share a system user, such as root. So if both sides have a signed-in person
--- (access/people.sql), those names decide whether the actor is the same.
+-- If the run and the caller both have a signed-in person (access/people.sql), compare the persons
+-- instead of the actor names, because many people share a system user such as root.
 --
--- only_warns: an apply without -skip-reverts may revert the run, and only prints a warning. A
--- pipeline is meant to overwrite its earlier deployments, as in a rollback to a tag, or on a
--- staging state for all pull requests. Inlined.
+-- only_warns: an apply without -skip-reverts may revert the run, and only prints a warning. This is
+-- true for the same actor, the same pull request, or two CI jobs of the default branch. A pipeline
+-- is meant to overwrite its earlier deployments, as in a rollback to a tag, or on a staging state
+-- for all pull requests. Inlined.
 create or replace function kl_internal.whose_run(
     p_run            kl_internal.apply_runs,
     p_person         text,
@@ -69,9 +71,9 @@ as $$
     cross join caller;
 $$;
 
--- The form in which actors are compared. It drops @host, because the host differs between the
--- runners of one pipeline and the laptops of one person. All CI jobs without KL_ACTOR share one
--- key.
+-- Return the key by which actors are compared. It drops @host, because the host differs between the
+-- runners of one pipeline and the laptops of one person. All CI jobs without KL_ACTOR
+-- (p_is_unnamed_job) share one key.
 create or replace function kl_internal.actor_key(p_actor text, p_is_unnamed_job boolean)
 returns text
 language sql immutable parallel safe
