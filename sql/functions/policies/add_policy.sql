@@ -41,8 +41,8 @@ $$;
 comment on function kl.add_policy(text, text, boolean, text) is
 'Store a policy, and return whether it replaces one of the same name.
 
-Use kld policy add, which first tries the statement as the query role. p_environment is
-WORKSPACE/ENVIRONMENT, or empty for the default environment.
+Use kld policy add, which first tries the statement as the database role that runs users'' queries.
+p_environment is WORKSPACE/ENVIRONMENT, or empty for the default environment.
 Raises: KL001, KL101, KL102, KL206.';
 
 create or replace function kl.delete_policy(p_name text, p_environment text default '')
@@ -115,7 +115,7 @@ comment on function kl.list_policies(text) is
 p_environment is WORKSPACE/ENVIRONMENT, empty for the default environment, or null for all.
 Raises: KL101, KL102, KL206.';
 
--- The empty name stands for the default environment. Raises: KL206.
+-- Return the environment of this name, or the default one for the empty name. Raises: KL206.
 create or replace function kl_internal.named_environment(p_environment text)
 returns kl_internal.named_environments
 language sql stable strict

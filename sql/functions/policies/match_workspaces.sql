@@ -16,7 +16,8 @@ begin
             and not kl_internal.has_constant_id(object.type)
             and p_ids ->> object.address = case
                 when object.resource_id <> '(sensitive value)' then object.resource_id
-                -- A caller who may download the state learns nothing from this comparison.
+                -- The ID is masked. Compare its real value only if the caller may download the
+                -- state, because a match would confirm a guessed secret.
                 when kl_internal.may('state:read', member.environment_id, member.name) then (
                     select content.document #>> '{attributes,id}'
                     from kl_internal.content_of(object.state_id, object.id) as content
@@ -34,7 +35,8 @@ $$;
 comment on function kl.match_workspaces(text, jsonb) is
 'Find the Terraform workspace that a plan belongs to, since its JSON does not name one.
 
-p_ids: the id of each existing object of the plan, by address. Returns p_state and the other states
-NAME and NAME@WORKSPACE, the best match first. A masked id is compared only in the states that the
-caller may read in full. A constant id, such as that of a random_password, is not compared.
+p_ids: the id of each existing object of the plan, by address. Returns p_state and the states whose
+names differ from it only in the suffix @WORKSPACE, the one with the most equal ids first. A masked
+id is compared only in the states that the caller may read in full. A constant id, such as that of a
+random_password, is not compared.
 Raises: KL001, KL101, KL102, KL201, KL206.';

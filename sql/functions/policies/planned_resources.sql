@@ -1,11 +1,12 @@
 -- A plan is never stored. These views read it from settings, which last for one transaction:
 --
 --   kl.plan         the objects that the plans touch, as kl.mask_plans returns them
---   kl.replaced     the stored objects that they replace; it spares parsing kl.plan twice
+--   kl.replaced     the stored objects that kl.plan overrides, listed to avoid parsing it twice
 --   kl.environment  the public ID of the only environment to show
 --   kl.plan_stage   "before" in a policy's first run, which sees only moves and refreshed values
 --
--- Any session can change these settings, but can only hide rows from itself or invent some.
+-- These settings need no protection. A session that changes them can only hide rows from its own
+-- queries, or add rows that it has made up.
 create or replace view kl.planned_resources
 with (security_barrier)  -- a policy's casts must not fail on rows that the view leaves out
 as
@@ -40,8 +41,8 @@ from (
         r.region, r.region is null or r.region_inferred as lacks_region,
         r.tags, r.tags_status, r.properties
     from kl.inventory as r
-    -- Leave out the objects that the plan replaces, and those of other environments. The form "case
-    -- ... is not null" keeps these conditions out of the planner's row estimate.
+    -- Leave out the stored objects that kl.plan overrides, and those of other environments. Writing
+    -- this as "case ... is not null" keeps the conditions out of the planner's row estimate.
     where case
         when (r.state_id, r.address, coalesce(r.deposed_key, '')) in (
             select o.state_id, o.address, o.deposed_key
@@ -170,7 +171,9 @@ create or replace function kl_internal.planned_locations()
 returns jsonb
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_custom_plan  -- a cached plan would ignore the setting kl.local
+-- Replan the queries on every call. The setting kl.local, which makes the views skip other
+-- databases, is read at planning time, so a cached query plan would keep its old value.
+set plan_cache_mode = force_custom_plan
 set enable_nestloop = on  -- the session of a policy check may have turned it off
 set jit = off
 as $$
@@ -233,7 +236,7 @@ begin
 end;
 $$;
 
--- Whether only the apply will show some of an object's effective tags.
+-- Whether any of an object's effective tags is unknown until the apply.
 create or replace function kl_internal.has_unknown_tags(
     p_type          text,
     p_attributes    jsonb,
@@ -248,7 +251,8 @@ declare
     v_path text;
 begin
     foreach v_path in array coalesce(p_unknown_paths, '{}') loop
-        -- Providers leave these unknown if a new object has no tags or labels at all.
+        -- Ignore tags_all, effective_labels and terraform_labels if the object sets no tags or
+        -- labels. Providers leave these attributes unknown for a new object that has none.
         continue when v_path = 'tags_all' and p_attributes -> 'tags' in ('null', '{}');
         continue when v_path in ('effective_labels', 'terraform_labels')
             and kl_internal.object_tags(p_type, p_attributes) = '{}';

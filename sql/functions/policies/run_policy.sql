@@ -1,8 +1,9 @@
--- A check has these steps (pyengine/_policies/evaluation.py):
+-- A policy check has these steps (pyengine/_policies/evaluation.py):
 --
 -- 1. With the caller's token, the server calls kl.check_scope, kl.list_policies and kl.mask_plans.
--- 2. In a session of the query role, it sets kl.plan and calls kl.begin_check.
--- 3. There, it calls kl.run_policy and kl.unchecked_values for each policy.
+-- 2. In a session of the query role (the database role that runs users' queries), it puts the plan
+--    into the setting kl.plan and calls kl.begin_check.
+-- 3. In that session, it calls kl.run_policy and kl.unchecked_values for each policy.
 --
 -- Each policy runs without and with the plan, and a row counts if only the second run returns it.
 -- The first run already has the plan's moves and refreshed values, so those add no violation.
@@ -28,7 +29,8 @@ begin
         from kl.policy_rows(p_statement, 'before') as r
         where v_has_plan and exists (select from planned as p)
     ),
-    -- Views such as kl.resources also have the states of other environments.
+    -- Find the states of other environments, so that their violations are counted but not listed. A
+    -- policy can return them, because views such as kl.resources cover all environments.
     foreign_states as (
         select s.state_name
         from kl.states as s
@@ -40,7 +42,8 @@ begin
             a.state_name ^@ any (p_visible)
                 and a.state_name not in (select f.state_name from foreign_states as f)
             or (a.state_name, a.address) in (
-                -- A slice's token may view no whole state, but sees the objects of its own plan.
+                -- Always list violations by the objects of the caller's own plan. A token that is
+                -- limited to a slice may view no whole state, and would otherwise see none.
                 select c.state_name, c.address from kl.planned_changes as c
             )
         ) as is_visible
@@ -79,8 +82,8 @@ comment on function kl.run_policy(text, text[], integer) is
 server).
 
 Without a plan, it returns all violations. p_visible has the name prefixes of the states whose
-violations are listed, up to p_limit. The others are only counted. If the statement fails, the
-result has only the field error.';
+violations are listed, up to p_limit. All other violations are only counted. If the statement fails,
+the result has only the field error.';
 
 create or replace function kl.policy_rows(p_statement text, p_stage text)
 returns table (state_name text, address text, message text)
@@ -113,8 +116,10 @@ end;
 $$;
 
 comment on function kl.policy_rows(text, text) is
-'Run a policy once, at the stage "before" or "after" the transaction''s plan. For kl.run_policy.
+'Run a policy once for kl.run_policy, and return its rows.
 
+p_stage: "before" or "after". The policy sees the objects as they are before or after the plan in
+the setting kl.plan.
 Raises: KL102.';
 
 create or replace function kl.check_scope(p_environment text, p_has_plan boolean)
@@ -154,7 +159,9 @@ create or replace function kl.begin_check(p_environment text, p_visible text[])
 returns table (encrypted_states text[], hidden_count bigint)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_custom_plan  -- a cached plan would ignore the setting kl.local
+-- Replan the queries on every call. The setting kl.local, which makes the views skip other
+-- databases, is read at planning time, so a cached query plan would keep its old value.
+set plan_cache_mode = force_custom_plan
 as $$
 declare
     v_environment constant kl_internal.named_environments :=

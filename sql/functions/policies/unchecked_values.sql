@@ -10,26 +10,30 @@ set plan_cache_mode = force_custom_plan  -- to use the index on type
 as $$
 declare
     v_words         constant text[] := kl_internal.quoted_words(p_statement);
-    -- A literal after a comparison is a value, and not the name of an attribute.
+    -- The words that may be attribute names. Literals after a comparison are left out, because they
+    -- are values: in attributes ->> 'acl' = 'private', only acl is a name.
     v_names         constant text[] := kl_internal.quoted_words(
         regexp_replace(p_statement, '(=|<>|\mfrom)\s*''\w+''', '', 'gi')
     );
     v_selects_types constant boolean := p_statement ~* (
         '\mtype\s*(=|in\M)|(\s=|\mcase)\s*(\w+\.)?type\M|\musing\s*\(type\M'
     );
-    -- A pattern or a negation also selects types that the policy does not name.
+    -- Whether the policy names every resource type that it selects, so that other types can be
+    -- skipped. This is false for a pattern or a negation, such as type like 'aws_%'.
     v_names_types   constant boolean := v_selects_types and p_statement !~* (
         '\mtype\s*((not|i?like|similar)\M|[~!^]|<>)|\mnot[\s(]+(\w+\.)?type\M'
         || '|\m(starts_with|left|split_part|regexp_like)\s*\(\s*(\w+\.)?type\M'
     );
-    -- A search of the whole object reads attributes without naming them.
+    -- Whether the policy searches whole objects, as with attributes::text. Every attribute then
+    -- counts as read, even if the policy does not name it.
     v_reads_all     constant boolean := p_statement ~* (
         '(attributes|properties)\s*(::\s*|\sas\s+)(text|varchar)|\$\.\*'
         || '|\mjsonb_(each|each_text|pretty)\s*\([\s\w.]*(attributes|properties)\s*\)'
     );
     v_reads_nested  constant boolean := p_statement ~ '\.\*\*|\]\.\*|''\s*\)\s*::\s*text';
     v_is_audit      constant boolean := coalesce(current_setting('kl.replaced', true), '') = '';
-    -- A stored value matters to a plan if the policy may compare it with a planned one.
+    -- Whether to report masked values of stored objects too. With a plan, they are reported only if
+    -- the policy names the type of a planned object, and so may compare stored and planned values.
     v_reads_stored  constant boolean := p_statement ~* 'resources\M' and (
         v_is_audit or v_selects_types and exists (
             select from kl.planned_changes as c
@@ -74,7 +78,8 @@ begin
                 else v_names
             end) as m (path)
         ) as v (path, reason)
-        -- In a nested block, as in ingress.0.description, the policy must also name the argument.
+        -- Keep a path if the policy names its top-level attribute. For a path into a nested block,
+        -- such as ingress.0.description, the policy must name both ingress and description.
         where (v_reads_all or split_part(v.path, '.', 1) = any (v_names))
             and (
                 v_reads_all or v_reads_nested
@@ -113,8 +118,12 @@ comment on function kl.unchecked_values(text, text[], integer) is
 
 The arguments are those of kl.run_policy. The statement is not run.';
 
--- The objects that lack a value in a derived column of kl.planned_resources which a policy reads.
--- p_code: the policy without comments and literals. p_types: null for all.
+-- Return the unknown and masked values in the columns account, region and tags of
+-- kl.planned_resources, if the policy mentions the column.
+-- p_code: the policy without comments and literals.
+-- p_types: the resource types to examine, or null for all.
+-- p_reads_stored: also examine the objects that the plan does not change.
+-- p_is_audit: the check has no plan.
 create or replace function kl_internal.unchecked_columns(
     p_code         text,
     p_types        text[],
@@ -134,8 +143,9 @@ begin
     select object.state_name, object.address, gap.path, gap.reason, object.is_planned
     from kl.planned_resources as object
     cross join lateral (
-        -- When a plan is checked, "unknown" means known after the apply, so only planned objects
-        -- are reported for a missing location. A check without a plan (p_is_audit) reports all.
+        -- When a plan is checked, report a missing account or region only for planned objects,
+        -- because "unknown" then means known after the apply. Without a plan (p_is_audit), report
+        -- it for stored objects.
         select (object.is_planned or p_is_audit)
             and object.type ^@ any ('{aws_,awscc_,azurerm_,azapi_,google_}')
     ) as location (is_expected)
@@ -173,7 +183,8 @@ as $$
     where w.word <> '' and (m.literal[1] !~ '\s' or m.literal[1] ~ '[{$]');
 $$;
 
--- The dotted paths of the masks in some attributes, also inside their JSON strings. Inlined.
+-- Return the dotted paths, such as ingress.0.description, of the masked values in the attributes
+-- p_names. Strings that contain JSON are searched too. Inlined.
 create or replace function kl_internal.masked_paths(p_attributes jsonb, p_names text[])
 returns setof text
 language sql stable

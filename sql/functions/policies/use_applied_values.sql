@@ -1,14 +1,17 @@
 -- Prepare the second policy check of a plan, which runs after the apply. It finds violations in
 -- values that were unknown during the first check.
 --
--- Each applied change in the setting kl.plan gets the attributes that are stored now. A policy's
--- first run still sees the values before the plan, so the added rows are those of this apply, even
--- if other states have changed meanwhile. An object that a failed apply did not create is left out.
+-- Each applied change in the setting kl.plan gets the attributes that are stored now. A policy runs
+-- once without and once with the plan (run_policy.sql). The first run still sees the values from
+-- before the plan, so only this apply's violations are reported, even if other states have changed
+-- meanwhile. An object that a failed apply did not create is left out.
 create or replace function kl_internal.use_applied_values()
 returns void
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_custom_plan  -- a cached plan would ignore the setting kl.local
+-- Replan the queries on every call. The setting kl.local, which makes the views skip other
+-- databases, is read at planning time, so a cached query plan would keep its old value.
+set plan_cache_mode = force_custom_plan
 as $$
 declare
     v_plan      constant jsonb := current_setting('kl.plan');
@@ -48,8 +51,9 @@ begin
 end;
 $$;
 
--- The paths whose stored values the check of a plan may show: none, unless the plan is applied.
--- A token for a slice must not read other objects by naming them in a plan. Raises: KL205.
+-- Return the paths whose stored values a policy check of p_plan may show, or null if the plan has
+-- not been applied. The result has only the paths that the plan's slice may write, so that a token
+-- for a slice cannot read other objects by naming them in a plan. Raises: KL205.
 create or replace function kl_internal.applied_paths(p_state_id uuid, p_plan jsonb)
 returns kl_internal.paths
 language sql stable strict
