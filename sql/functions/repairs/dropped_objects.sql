@@ -29,9 +29,10 @@ begin
     ) as kept on true
     where kept.address is distinct from old.address
         and (block.mode = 'managed' or change.new_id is null)
-        -- A slice's token sees only that slice's objects. Test former_slice and not the slice's
-        -- current paths, because the write may have ended its claim of the block. former_slice is
-        -- enough, because a token can be limited only to a permanent slice.
+        -- Show a slice's token only the objects that belonged to its slice (former_slice). The
+        -- slice's current paths would not do, because a slice can lose a block when the block's
+        -- last object is removed. former_slice names only permanent slices, which is enough,
+        -- because a token can be limited only to a permanent slice.
         and (
             old.former_slice = p_slice
             or (select kl_internal.may('state:write', v_state.environment_id, v_state.name))

@@ -1,8 +1,9 @@
--- Before a repair restores an old content (a row of kl_internal.objects), find where the same cloud
--- object is managed now. If the repair gave the object a second address, the next apply would
--- destroy it through the address that the configuration lacks.
+-- Before an undo or a rollback restores an old "content" (a row of kl_internal.objects), find where
+-- the same cloud object is managed now. If this repair gave the object a second address, the next
+-- apply would destroy it through the address that the configuration lacks.
 
--- A content and all later ones of the same object (inventory/predecessors.sql).
+-- Return the object row p_id and all later rows of the same cloud object, following its updates and
+-- moves (inventory/predecessors.sql).
 create or replace function kl_internal.later_contents(p_state_id uuid, p_id bigint)
 returns table (id bigint, version_no bigint, closed_no bigint, path text, address text)
 language plpgsql stable rows 2
@@ -27,8 +28,9 @@ begin
 end;
 $$;
 
--- Each content of p_ids, and the later contents with which its object has returned to the state.
--- A returned object may have no link to its last content, so later_contents can miss it.
+-- Pair each object row of p_ids (old_id) with itself, and with each row (id) that added the same
+-- cloud object to the state again after a removal. Rows are matched by identity, because a re-added
+-- object may have no link to its previous row, so that later_contents can miss it.
 create or replace function kl_internal.reappearances(p_state_id uuid, p_ids bigint[])
 returns table (old_id bigint, id bigint)
 language sql stable
@@ -49,7 +51,7 @@ as $$
             where object.state_id = p_state_id
                 and object.opened_no > (select min(old.closed_no) from old)
             order by object.opened_no
-            offset 0  -- by version, and not through all objects
+            offset 0  -- forces an index scan by version, instead of reading all objects
         ) as written
         left join lateral kl_internal.link_to(p_state_id, written.id) as link on true
         where link.previous_id is null or link.relation in ('restored', 'successor')
@@ -91,7 +93,8 @@ as $$
         from kl_internal.identities_of(p_state_id, p_restored) as old
         cross join lateral kl_internal.object_of(p_state_id, old.id) as object
         cross join lateral kl_internal.version_of(p_state_id, object.closed_no) as ending
-        -- Restoring an object that is still at its old address cannot give it a second address.
+        -- Skip an object that is still at its old address, because restoring it cannot give it a
+        -- second address.
         where old.mode = 'managed' and not exists (
             select
             from kl_internal.open_object(p_state_id, old.path) as present
@@ -107,7 +110,7 @@ as $$
             where object.state_id = p_state_id
                 and object.opened_no >= (select min(restored.closed_no) from restored)
             order by object.opened_no
-            offset 0  -- by version, and not through all current objects
+            offset 0  -- forces an index scan by version, instead of reading all current objects
         ) as written
         where written.closed_no is null
         union
@@ -118,7 +121,7 @@ as $$
             from kl_internal.resource_cache as cached
             where cached.resource_id = restored.document #>> '{attributes,id}'
                 and (restored.unique_id = restored.object_id or restored.arn is not null)
-            offset 0  -- by ID, and not through the whole state
+            offset 0  -- forces an index lookup by ID, instead of reading the whole state
         ) as cached
         where cached.state_id = p_state_id
         except

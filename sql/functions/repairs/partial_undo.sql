@@ -1,9 +1,10 @@
 -- If some objects block an undo, the error message suggests a command that undoes the other
 -- objects. The suggestion is tested with a dry run, so it passes the same checks as the undo
--- itself.
+-- itself. A "step" is what the change did to one object (undo_steps.sql).
 
--- The end of the error message, or "" if no step is left. The caller must raise that error, which
--- discards the staged objects. p_blocked: the addresses of the first refusal.
+-- Return the suggestion to append to the error message, or "" if no step can be undone. The caller
+-- must raise that error, to discard the objects that the dry run has staged. p_saves: the version
+-- numbers of the change. p_blocked: the addresses that blocked the full undo.
 create or replace function kl_internal.advise_partial_undo(
     p_state   kl_internal.states,
     p_saves   int8multirange,
@@ -83,7 +84,9 @@ begin
         cross join lateral kl_internal.paths_below(
             array_remove(array[step.old_address, step.new_address], null)
         ) as ends (paths)
-        where step.kind <> 'relinked';  -- select_steps never selects this kind by address
+        -- Drop the steps that changed only dependencies or the provider. The suggested command
+        -- lists addresses, and select_steps never selects those steps by address.
+        where step.kind <> 'relinked';
     end loop;
     return v_steps;
 end;

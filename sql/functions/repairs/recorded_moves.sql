@@ -55,7 +55,7 @@ as $$
     from kl_internal.moves as move
     where move.state_id = p_state_id and hashtext(move.from_address) = hashtext(p_address)
         and move.from_address = p_address and not move.has_arrived
-    offset 0;  -- by address, and not by version
+    offset 0;  -- forces an index lookup by address instead of by version
 $$;
 
 -- The command that reverses a move between states, or null if its addresses were not recorded.

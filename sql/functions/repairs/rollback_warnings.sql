@@ -47,7 +47,8 @@ begin
 end;
 $$;
 
--- The outputs that a rollback or an undo of only p_paths leaves different from version p_to_no.
+-- Return a warning that lists the outputs outside p_paths which differ from version p_to_no. A
+-- rollback or an undo that is limited to p_paths does not restore them.
 create or replace function kl_internal.warn_of_other_outputs(
     p_state_id uuid,
     p_to_no    bigint,
@@ -172,7 +173,8 @@ as $$
     );
 $$;
 
--- Raises: KL001 if a move has taken one of p_restored out of the paths that are rolled back.
+-- Refuse a rollback of p_paths if the object of an old row in p_restored has since moved outside
+-- p_paths. Restoring the row would give the object two addresses. Raises: KL001.
 create or replace function kl_internal.refuse_half_of_move(
     p_state    kl_internal.states,
     p_paths    kl_internal.paths,
@@ -211,7 +213,7 @@ begin
 end;
 $$;
 
--- The first ten distinct names, for a message.
+-- Format names for a message: the first ten distinct ones, sorted, and then "and N more" if needed.
 create or replace function kl_internal.name_some(p_names text[])
 returns text
 language sql immutable

@@ -1,7 +1,9 @@
--- The warnings of a repair about permanent slices. slices/membership.sql has the rules, and defines
--- an arrival: an object that a repair moves or restores.
+-- The warnings about permanent slices that a repair (a state mv, an undo or a rollback) returns. An
+-- "arrival" is an object that the repair moves or restores, and its "owner" is the slice that it
+-- belongs to. slices/membership.sql has the rules.
 
--- The arrivals whose owner changes, or was unknown. Call it after their blocks are claimed.
+-- Return warnings for the arrivals that change their slice, or whose previous slice is unknown.
+-- Call this after claim_for_arrivals has assigned their blocks to slices.
 create or replace function kl_internal.warn_of_new_owners(
     p_state    kl_internal.states,
     p_arrivals kl_internal.arrival[]
@@ -37,7 +39,7 @@ $$;
 
 -- A state mv that names no slice usually gives its objects to the slice that covers the
 -- destination. Warn of the objects that keep their slice instead, because they return to a former
--- address. p_grown: the result of claim_for_arrivals.
+-- address. p_grown: all paths of the slices to which claim_for_arrivals has added blocks.
 create or replace function kl_internal.warn_of_kept_owners(
     p_arrivals kl_internal.arrival[],
     p_grown    kl_internal.paths
@@ -59,8 +61,9 @@ as $$
     );
 $$;
 
--- Warn of the objects in a repair's preview that are outside p_slice (the slice that the command
--- was run for), and of those that leave their slice for another state.
+-- Warn of the objects that a repair changes outside p_slice (the slice that the command was run
+-- for), and of those that leave their slice for another state. p_preview: the repair's JSON result,
+-- which lists them in the field "objects".
 create or replace function kl_internal.warn_of_owners(
     p_state_id uuid,
     p_slice    text,

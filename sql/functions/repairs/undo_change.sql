@@ -178,14 +178,16 @@ begin
         select step
         from unnest(p_steps) as step
         where (v_paths @> step.old_path or v_paths @> step.new_path)
-            -- The old dependencies of a relinked object may name an address whose move is not
-            -- undone.
+            -- Skip the objects whose only change was to their dependencies or provider. Their old
+            -- dependencies may name an address whose move this partial undo does not take back.
             and step.kind <> 'relinked'
     );
 end;
 $$;
 
--- Check the steps, and stage their result. Returns the objects to close.
+-- Check that the steps can be undone, and put the resulting objects into staged_objects. Returns
+-- the IDs of the current rows that the undo replaces or removes. p_saves: the change's version
+-- numbers.
 -- Raises: KL001, KL202, KL307, each with the addresses that block the undo.
 create or replace function kl_internal.stage_undo(
     p_state kl_internal.states,
@@ -218,7 +220,8 @@ end;
 $$;
 
 -- Stage the moved objects at their old addresses. Returns the IDs of their dependents, whose stored
--- dependencies are rewritten. p_replaced: the objects that the steps themselves close.
+-- dependencies are rewritten. p_replaced: the rows that the steps already replace or remove, which
+-- are not treated as dependents.
 create or replace function kl_internal.stage_moves_back(
     p_state    kl_internal.states,
     p_steps    kl_internal.undo_step[],
@@ -256,7 +259,8 @@ begin
     );
     perform kl_internal.stage_moved(p_state.id, v_ids, v_addresses, v_dependents);
 
-    -- An object that was also edited gets its old content instead.
+    -- Unstage the objects that the change both moved and edited. They need their old values instead
+    -- of the current ones, and stage_undo stages those next.
     delete from kl_internal.staged_objects as staged
     where staged.xact = pg_current_xact_id()
         and kl_internal.object_path(staged.address, staged.deposed) in (
@@ -269,7 +273,8 @@ begin
 end;
 $$;
 
--- The fields "objects" and "action" of the preview.
+-- Return two fields of kl.undo_change's result. "objects" lists what the undo does to each object.
+-- "action" is their common action, "replace" if their actions differ, or "no-op" without objects.
 create or replace function kl_internal.describe_steps(
     p_state_id uuid,
     p_steps    kl_internal.undo_step[]
@@ -289,8 +294,8 @@ as $$
             as side (id, action)
         where step.kind not in ('moved', 'relinked')
         union all
-        -- List relinked objects only if no step is a move. With a move, they are merely the
-        -- dependents of the moved objects.
+        -- List the relinked objects (only their dependencies or provider changed) only if no step
+        -- is a move. With a move, they are merely the dependents of the moved objects.
         select step.old_id, 'replace', null
         from unnest(p_steps) as step
         where step.kind = 'relinked'

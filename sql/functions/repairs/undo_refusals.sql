@@ -1,4 +1,5 @@
--- The reasons for which kl.undo_change writes nothing.
+-- The checks with which kl.undo_change refuses an undo. In this file, p_saves has the version
+-- numbers of the change to undo, and p_steps has what it did to each object (undo_steps.sql).
 
 -- Refuse to undo a move between two states, because undoing it in only one would leave the objects
 -- in both states, or in neither. Raises: KL001.
@@ -30,7 +31,8 @@ begin
 end;
 $$;
 
--- An undo reads the version before the change, and all later ones. Raises: KL002, KL202.
+-- Refuse the undo if a version that it must read is encrypted or pruned. It reads the version
+-- before the change's first one (p_first_no), and all later ones. Raises: KL002, KL202.
 create or replace function kl_internal.require_readable_since(
     p_state    kl_internal.states,
     p_first_no bigint
@@ -61,7 +63,8 @@ begin
 end;
 $$;
 
--- Raises: KL307 if another change has written a managed object of the steps since.
+-- Refuse the undo if a later change has written one of the managed objects in p_steps. Raises:
+-- KL307.
 create or replace function kl_internal.refuse_later_writes(
     p_state_id uuid,
     p_saves    int8multirange,
@@ -105,7 +108,8 @@ begin
 end;
 $$;
 
--- The versions of other changes that have changed a path after p_saves first wrote it.
+-- Return the versions outside p_saves that changed the object at p_path after a version in p_saves
+-- first wrote it.
 create or replace function kl_internal.later_writes(
     p_state_id uuid,
     p_saves    int8multirange,
@@ -140,7 +144,7 @@ begin
     )
     select other.no
     from others as other
-    -- Changes that a rollback has taken back no longer count.
+    -- Leave out the writes that a later rollback has undone by restoring the earlier values.
     where not exists (
         select
         from others as undone
@@ -152,7 +156,8 @@ end;
 $$;
 
 -- Whether a version replaced or removed the row p_closed_id only because of a refresh or of
--- Terraform's bookkeeping. Such a write does not block an undo. p_opened_id: the new row, or null.
+-- Terraform's bookkeeping, such as updated dependencies. Neither kind of write blocks an undo.
+-- p_opened_id: the new row, or null.
 create or replace function kl_internal.is_incidental(
     p_version   kl_internal.state_versions,
     p_path      text,
@@ -165,7 +170,8 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
     v_state_id constant uuid := p_version.state_id;
-    -- An apply also stores the refreshed values of the objects that its plan leaves alone.
+    -- Treat an apply as a refresh if its plan did not change this object, because an apply also
+    -- stores the refreshed values of unchanged objects.
     v_is_refresh constant boolean := kl_internal.is_refresh(p_version) or exists (
         select
         from kl_internal.run_of(v_state_id, kl_internal.uuid_or_null(p_version.run_id)) as run
@@ -223,7 +229,8 @@ begin
 end;
 $$;
 
--- Raises: KL307 if a removed object has another address now.
+-- Refuse to restore an object that the state now manages at another address. p_closed: the current
+-- rows that the undo replaces or removes, which do not count. Raises: KL307.
 create or replace function kl_internal.refuse_second_address(
     p_state_id uuid,
     p_steps    kl_internal.undo_step[],

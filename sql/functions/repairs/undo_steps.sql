@@ -1,5 +1,7 @@
--- What a change did to each object. old_id and new_id are the contents before and after it, and
--- current_id is the content that the new path has now.
+-- Return one "step" for each object that a change wrote, which says what the change did to it.
+-- p_saves: the change's version numbers. A "content" is a row of kl_internal.objects. old_id and
+-- new_id are the contents before and after the change, and current_id is the content that the new
+-- path has now. "Bookkeeping" is a difference that is not an update, such as a new computed value.
 --
 --     kind         the change has                                its undo
 --     added        added the object                              removes it
@@ -26,7 +28,8 @@ as $$
             int8multirange(range_merge(p_saves)) - p_saves
         ) as change
     ),
-    -- The last content that the change gave to each object which existed before it.
+    -- For each object that existed before the change, follow its updates and moves to the last
+    -- content that the change wrote.
     followed as materialized (
         select change.old_id, own.last_id, own.is_edited
         from changes as change
@@ -56,7 +59,8 @@ as $$
         where present.digest is distinct from
             case when change.new_id is not null then named.digest end
             or starts_with(named.address, 'output.') and exists (
-                -- A concurrent run has written the output between two saves.
+                -- Also include an output that a concurrent run wrote between two of the change's
+                -- versions.
                 select
                 from kl_internal.objects_ever_at(p_state_id, array[named.path]) as other
                 cross join kl_internal.object_of(p_state_id, change.old_id) as old
@@ -98,7 +102,8 @@ begin
         select case
             when link.relation = 'updated' or old_block.type <> new_block.type then true
             when old.body::text = new.body::text then false
-            -- An edit or a rollback writes every value on purpose, even a computed attribute.
+            -- Count any difference as an edit if a state edit or a rollback wrote it. Both write
+            -- every value on purpose, even a computed attribute.
             when version.source in ('edit', 'rollback') then true
             when link.relation in ('bookkeeping', 'identical') then false
             else kl_internal.object_values(old.body) <> kl_internal.object_values(new.body)

@@ -1,6 +1,9 @@
--- The warnings of kl.undo_change for an undo that it accepts.
+-- The warnings of kl.undo_change for an undo that it accepts. In this file, p_saves has the version
+-- numbers of the change to undo, and p_steps has what it did to each object (undo_steps.sql).
 
--- Warnings about the parts of the change that stay.
+-- Warn of the objects that the undo leaves as they are: outputs and data sources that have changed
+-- again, and objects with only bookkeeping changes, such as new computed values. p_before_no: the
+-- version before the change.
 create or replace function kl_internal.warn_of_kept(
     p_steps     kl_internal.undo_step[],
     p_before_no bigint
@@ -63,7 +66,7 @@ as $$
     with restored as (
         select
             step.old_address as address,
-            -- Its outermost module call, or else its resource.
+            -- The object's outermost module call, or its resource if it is in the root module.
             coalesce(
                 substring(step.old_address from '^module\.[^.[]+'),
                 split_part(step.old_address, '[', 1)
@@ -103,7 +106,7 @@ as $$
     with exchanges as materialized (
         select
             step.old_address as address, step.old_id, present.id as present_id,
-            -- Two accounts can have objects of the same name.
+            -- Show the ARNs if the IDs are equal, as for objects of the same name in two accounts.
             case when old.object_id <> new.object_id then 'id' else 'arn' end as attribute
         from unnest(p_steps) as step
         cross join lateral kl_internal.open_object(p_state_id, step.old_path) as present
