@@ -45,7 +45,9 @@ begin
 end;
 $$;
 
--- Check one value and everything in it. p_old: the stored value, or a sibling of a new element.
+-- Check the type of the edited value p_new and of everything in it. Returns the paths of the values
+-- whose type is unknown. p_old: the stored value or, for a new element, another stored element of
+-- the same collection.
 create or replace function kl_internal.check_value(
     p_path text,
     p_old  jsonb,
@@ -89,7 +91,8 @@ begin
 end;
 $$;
 
--- Check the fields or elements of p_new. The caller has checked its outermost JSON type.
+-- Check the fields or elements of p_new, and return the paths of those whose type is unknown. The
+-- caller has checked the outermost JSON type of p_new.
 create or replace function kl_internal.check_members(
     p_path text,
     p_old  jsonb,
@@ -101,7 +104,8 @@ language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    -- All elements of a list, set or map have one type, so any stored one shows it.
+    -- Pick any stored element, to infer the type of new elements from it. All elements of a list,
+    -- set or map have the same type.
     v_sibling   constant jsonb := (
         select stored.value
         from kl_internal.members(p_old) as stored
@@ -217,7 +221,8 @@ as $$
     end;
 $$;
 
--- The type of a block of a schema, with its nesting mode.
+-- Convert a block of a provider's schema to a Terraform type. The nesting modes SINGLE and GROUP
+-- give ["object", {...}]. The other modes wrap that type, as in ["list", ["object", {...}]].
 create or replace function kl_internal.block_type(p_block jsonb, p_nesting text)
 returns jsonb
 language plpgsql stable strict

@@ -1,7 +1,7 @@
 -- The rule: an edit is a delta (commit_delta.sql) that a user has written by hand. It may change
 -- the attribute values of existing instances, and nothing else. No provider has seen those values,
--- so its version has the source "edit" and, unlike an apply, covers no scope (see p_scopes in
--- write_version.sql).
+-- so an edit is not recorded as an apply: its version has the source "edit", and write_version gets
+-- an empty p_scopes (the paths that an apply covers).
 --
 -- Example: {"size": 1} may become {"size": 2} or {"size": null}, but neither {"size": "2"} nor
 -- {"sise": 2} (edited_values.sql). What was masked stays masked (edited_masks.sql), and open drift
@@ -156,8 +156,9 @@ begin
 end;
 $$;
 
--- Write the staged objects as an edit. The document keeps its Terraform version, on which masks
--- depend. p_run_id and p_request are null for a preview.
+-- Write the staged objects as an edit that replaces the rows p_closed, and return the new version.
+-- The state's terraform_version is left unchanged, because masking depends on which Terraform
+-- release wrote the state. p_run_id and p_request are null for a preview.
 create or replace function kl_internal.write_edit(
     p_state_id uuid,
     p_closed   bigint[],
