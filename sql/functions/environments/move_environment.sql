@@ -1,10 +1,12 @@
 -- Helpers for kld environment place, which copies the rows of an environment between two databases
--- of the same release.
+-- of the same Kilolock release.
 --
--- This works because no row has a foreign key to another state. Only renames, state_reads,
--- upstreams, moves, pending_moves, sensitive_marks and resource_cache name another state.
+-- An environment can be copied alone because no row has a foreign key to another state. Only the
+-- tables renames, state_reads, upstreams, moves, pending_moves, sensitive_marks and resource_cache
+-- name another state.
 
--- The tables with rows of states, in an order in which they can be filled.
+-- The tables whose rows belong to a state, in an order that satisfies their foreign keys during a
+-- copy. key is the column that holds the state's ID.
 create or replace view kl_internal.state_tables as
 select
     c.relname as name, k.attname as key,
@@ -59,7 +61,8 @@ as $$
     from kl_internal.environment_tables as own;
 $$;
 
--- Delete all that kl_internal.copy_commands copies, and the caches.
+-- Delete an environment's states, with all rows that kl_internal.copy_commands would copy for the
+-- environment, and with their cached rows.
 create or replace function kl_internal.delete_states(p_environment_id uuid)
 returns void
 language plpgsql volatile
@@ -82,7 +85,8 @@ begin
 end;
 $$;
 
--- Raises: KL001 if this database is an installation with its own states or tokens.
+-- Check that this database can be the target of a move. Raises: KL001 if it has tokens or its own
+-- states. The states of environments that another database has placed here (is_guest) do not count.
 create or replace function kl_internal.require_no_installation()
 returns void
 language plpgsql stable
@@ -101,8 +105,9 @@ begin
 end;
 $$;
 
--- Prepare to receive the states of an environment that another database lists.
--- p_rows: its rows in environments and workspaces. Leftovers of an earlier attempt are deleted.
+-- Prepare this database to receive an environment from the main database, which keeps the tokens.
+-- Delete the leftovers of an earlier attempt, and insert the environment with is_guest set. p_rows
+-- is {"environment": ROW, "workspace": ROW}, from the tables environments and workspaces.
 create or replace function kl_internal.receive_environment(p_rows json)
 returns void
 language plpgsql volatile
@@ -125,7 +130,8 @@ begin
 end;
 $$;
 
--- Verify the copied states, including deleted ones, and advance the sequences past their rows.
+-- Finish a move in the target database: advance the sequences past the copied IDs, and check the
+-- copied states for corruption, including deleted ones. Returns one row for each problem.
 create or replace function kl_internal.finish_copy(p_environment_id uuid)
 returns table (state text, problem text)
 language plpgsql volatile
@@ -161,8 +167,9 @@ begin
     ));
     analyze kl_internal.states, kl_internal.state_versions, kl_internal.objects,
         kl_internal.blocks, kl_internal.dependency_sets;
-    -- Mark the secrets that terraform_remote_state reads across the boundary of this environment.
-    -- The two states may have been in different databases until now.
+    -- Recompute which values are sensitive in each state that reads another with
+    -- terraform_remote_state, if exactly one of the two is in this environment. The two states may
+    -- have been in different databases until now.
     perform kl_internal.mark_secrets(r.id)
     from (
         select distinct r.reader_id as id

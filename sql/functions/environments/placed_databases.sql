@@ -1,6 +1,6 @@
--- An environment can be in a database of its own (kld environment place). The main database still
--- has its row and the tokens. A server looks up the environment there, then connects to the other
--- database.
+-- kld environment place can move an environment's states to a separate database. The main database
+-- keeps the environment's row and the tokens. A Kilolock server looks up the environment in the
+-- main database, and then connects to the database that stores the states.
 create or replace function kl.placed_databases(p_state text default null)
 returns table (database text, caller text)
 language plpgsql stable security definer
@@ -23,13 +23,15 @@ end;
 $$;
 
 comment on function kl.placed_databases(text) is
-'Find the other database that stores a state, and the caller''s grants there. For servers.
+'Find the other database that stores a state, and the caller''s grants there (called by the server).
 
-p_state: null for all other databases. No row: the state is in this database. database: a connection
-string without credentials. caller: the value to set as kl.caller in a transaction in that database.
+If p_state is null, all other databases are listed. There is no row if the state is in this
+database. database: a connection string without credentials. caller: the value to set as kl.caller
+in a transaction in that database.
 Raises: KL101.';
 
--- An advisory lock in the environment's database: shared by writers, exclusive during a move.
+-- Return the key of an environment's advisory lock, which is taken in the database that stores its
+-- states. Writers take the lock in shared mode, and a move takes it exclusively.
 create or replace function kl_internal.environment_key(p_environment_id uuid)
 returns bigint
 language sql immutable
@@ -68,8 +70,9 @@ begin
 end;
 $$;
 
--- Block writes to an environment until the session ends. False: a write is in progress, so retry.
--- Waiting for the lock in PostgreSQL would block other sessions.
+-- Try to block writes to an environment until the session ends, and return whether that succeeded.
+-- If a write is in progress, return false, and the caller retries. The function does not wait for
+-- the advisory lock, because a waiting request would block other sessions.
 -- Raises: KL303 if a state is locked, because an apply must be able to save.
 create or replace function kl_internal.close_environment(p_environment_id uuid)
 returns boolean
@@ -82,7 +85,9 @@ begin
     if not pg_try_advisory_lock(kl_internal.environment_key(p_environment_id)) then
         return false;
     end if;
-    perform kl_internal.require_unlocked(p_environment_id);  -- no state can be locked from here on
+    -- Check again: a client may have locked a state since the first check, but none can from now
+    -- on.
+    perform kl_internal.require_unlocked(p_environment_id);
     return true;
 end;
 $$;
@@ -114,7 +119,8 @@ begin
 end;
 $$;
 
--- Raises: KL310 if the states of an environment are in another database.
+-- Check that an environment's states are in this database. p_database is the environment's column
+-- "database", which is null in that case. Raises: KL310.
 create or replace function kl_internal.require_here(p_database text)
 returns void
 language plpgsql stable
