@@ -46,11 +46,12 @@ comment on function kl.blast_radius(text, text, boolean) is
 p_address: a resource or a module. depth: the distance in the graph. Stored dependencies have no
 instance keys, so all instances of a dependent count. p_across_states: continue into the states that
 read the outputs of this one, and into their readers. A state does not record what its outputs
-depend on, so every reader counts: its terraform_remote_state, and everything that depends on it.
-The kl.object_users of the resource, and of its dependents in this state, count as well. depth is
-null for every row that is reached across a state boundary. hops: how many state boundaries the
-shortest path crosses. For output.NAME, readers that are known not to use it are left out. A warning
-with SQLSTATE 01KL1 names the states in kl.unlinked_reads that may also be readers.
+depend on, so the result has every terraform_remote_state that reads this state, and all their
+dependents. It also has the objects in other states that contain the ID or ARN of the resource, or
+of one of its dependents in this state (see kl.object_users). depth is null for every row that is
+reached across a state boundary. hops: how many state boundaries the shortest path crosses. For
+output.NAME, readers that are known not to use it are left out. A warning with SQLSTATE 01KL1 names
+the states in kl.unlinked_reads that may also be readers.
 Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL203, KL206.';
 
 create or replace function kl.dependencies_of(
@@ -74,6 +75,7 @@ depth: the distance in the graph. p_depth: the maximum depth. address is null fo
 not in the state. Stored dependencies have no instance keys, so all instances of a dependency count.
 Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL203, KL206.';
 
+-- List the instances that depend on p_address or, if p_dependents is false, that it depends on.
 create or replace function kl_internal.related_objects(
     p_state      text,
     p_address    text,

@@ -9,9 +9,10 @@ as $$
 $$;
 
 comment on function kl.blast_radius_across_states(text, text) is
-'List the same resources as kl.blast_radius with p_across_states, by hops, state and address.
+'List the same resources as kl.blast_radius with p_across_states, sorted by hops, state and address.
 
-A resource that is reached with different hops has a row for each.
+hops: how many state boundaries a path to the resource crosses. A resource that is reached with
+different numbers of hops has a row for each number.
 Raises: KL001, KL101, KL102, KL201, KL203, KL206.';
 
 -- List the dependents of an address in its own state and in other states. This function reads only
@@ -99,7 +100,8 @@ begin
         cross join lateral kl_internal.with_readers(u.id, u.sources, u.readers) as d
         order by s.short_name, d.path collate "C";
 
-        -- Each state's readers are followed once, which ends cycles.
+        -- Continue only from the states that were not visited before, so that the loop ends even if
+        -- states read each other.
         select array_agg(s.state) || array_agg(s.short_name), v_seen || array_agg(s.state_id)
         into v_names, v_seen
         from kl.states as s
@@ -134,8 +136,9 @@ end;
 $$;
 
 -- List the instances p_readers, which use values of another state, and all their dependents.
--- p_sources has the configuration address of each instance. An instance that the state does not
--- store is a terraform_remote_state that kl has only recorded.
+-- p_sources has the address of each of p_readers without instance keys. If the state does not store
+-- one of p_readers, it is listed as a terraform_remote_state: kl has recorded it from the
+-- configuration (kl.record_state_reads).
 create or replace function kl_internal.with_readers(
     p_state_id uuid,
     p_sources  text[],
@@ -149,7 +152,8 @@ as $$
         select d.address, d.config_address, d.type, d.path, true as is_stored
         from kl_internal.with_dependents(p_state_id, p_sources) as d
         where not d.is_deposed and (
-            -- With for_each, other instances of a data source may read other states.
+            -- Leave out the other instances of the blocks in p_sources, unless they are dependents
+            -- themselves. With for_each, they may read different states.
             d.config_address <> all (p_sources) or d.address = any (p_readers)
             or d.dependencies && p_sources
         )
@@ -160,7 +164,8 @@ as $$
     order by a.address, a.is_stored desc;
 $$;
 
--- The objects of the given configuration addresses and of all their dependents.
+-- List the objects of the blocks p_sources (addresses without instance keys), and of all their
+-- direct and indirect dependents.
 create or replace function kl_internal.with_dependents(p_state_id uuid, p_sources text[])
 returns table (
     address text, config_address text, type text, path text, dependencies text[], is_deposed boolean

@@ -33,11 +33,12 @@ $$;
 comment on function kl.changed_modules(text, text, text) is
 'Count the objects that were added, changed and removed between two versions, by module.
 
-p_from, p_to: as for kl.diff_versions, which shows the objects. module: without instance keys; null
-for the root module.
+p_from, p_to: as for kl.diff_versions, which lists the objects themselves. module: the module''s
+address without instance keys, or null for the root module.
 Raises: KL001, KL101, KL102, KL201, KL202, KL206.';
 
--- The module of a block without instance keys.
+-- Return the address of the module that contains a block, with its instance keys removed:
+-- module.app["eu"].module.db becomes module.app.module.db. Returns null for the root module.
 create or replace function kl_internal.config_module(p_block kl_internal.blocks)
 returns text
 language sql immutable parallel safe

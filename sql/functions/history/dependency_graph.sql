@@ -36,11 +36,15 @@ $$;
 comment on function kl.dependency_graph(text, text, boolean) is
 'List the resources of a state, each with its direct dependencies.
 
-p_address: only this resource and its dependencies, or with p_dependents its dependents. depth: the
-distance from p_address. instances: the number of instances; 0 if the resource is not in the state.
+p_address: list only this resource and its dependencies or, if p_dependents is true, this resource
+and its dependents. depth: the distance from p_address. instances: the number of instances; 0 if the
+resource is not in the state.
 Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL203, KL206.';
 
--- The configuration paths of the current objects at an address. Raises: KL203.
+-- Return the blocks that have current objects at or below p_address, which names an instance, a
+-- resource or a module. Each block is returned as a configuration path: its address without
+-- instance keys, encoded as in core/address_path.sql. For example, aws_instance.web[0] gives the
+-- path of aws_instance.web. Raises: KL203 if the state has no current object there.
 create or replace function kl_internal.current_config_paths(
     p_state   kl_internal.states,
     p_address text

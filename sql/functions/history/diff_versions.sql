@@ -31,17 +31,19 @@ comment on function kl.diff_versions(text, text, text) is
 
 p_from: "previous" shows the last change up to p_to: all saves of its run, and none of other runs.
 "@run" shows the same for the run that saved p_to, even if it changed nothing. "v0" is the empty
-state before the first version. p_from may be later than p_to. p_from, p_to: otherwise as for
-kl.version_no. Outputs are objects, too (output.NAME). changes: the attributes that differ,
-[{"path", "old", "new"}], with secrets masked. other_changes: the same for other fields, such as
-status and provider; old and new are missing if they may hold a secret. changed_parts: all fields
-that differ. A single row "encrypted" means that the client encrypted one of the versions. A state
-is empty before its first version; for an unknown version, see kl.resources_at.
+state before the first version. p_from may be later than p_to. All other values of p_from and p_to
+are resolved as by kl.version_no. Outputs are objects, too (output.NAME). changes: the attributes
+that differ, [{"path", "old", "new"}], with secrets masked. other_changes: the same for other
+fields, such as status and provider; old and new are missing if they may hold a secret.
+changed_parts: all fields that differ. A single row whose change is "encrypted" means that the
+client encrypted one of the versions. A state is empty before its first version. If the contents of
+a version are pruned or unknown, there are no rows and a warning, as in kl.resources_at.
 Raises: KL001, KL101, KL102, KL201, KL202, KL206.';
 
--- Resolve p_from and p_to to version numbers. others has the versions in between that other runs
--- saved, which the diff leaves out. There is no row if the contents of a version to compare are
--- unknown (queried_version.sql). Raises: KL202.
+-- Resolve p_from and p_to to version numbers. If p_from is "previous" or "@run", the diff shows one
+-- run, and "others" has the versions that other runs saved in between, which the diff leaves out.
+-- There is no row if the contents of a version to compare are unknown (queried_version.sql).
+-- Raises: KL202.
 create or replace function kl_internal.find_two_versions(
     p_state kl_internal.states,
     p_from  text,
@@ -84,6 +86,8 @@ begin
 end;
 $$;
 
+-- Return the rows of kl.diff_versions for two version numbers. The changes that the versions in
+-- p_others made are left out.
 create or replace function kl_internal.compare_versions(
     p_state_id uuid,
     p_from_no  bigint,
@@ -127,7 +131,8 @@ begin
 end;
 $$;
 
--- The differences between two contents of an object. No row if an ID is null. Inlined.
+-- Compare two revisions of an object, given as IDs in kl_internal.objects. Returns one row, with
+-- columns as in kl.diff_versions, or no row if either ID is null. Inlined.
 create or replace function kl_internal.compare_contents(
     p_state_id uuid,
     p_old_id   bigint,

@@ -1,4 +1,5 @@
--- The number of a version that its client did not encrypt. Raises: KL002.
+-- Resolve a version reference, such as "current" or "v3", to its number, and check that the version
+-- is stored in clear text. Raises: KL002 if its client encrypted it.
 create or replace function kl_internal.find_clear_version(
     p_state   kl_internal.states,
     p_version text

@@ -2,8 +2,10 @@
 -- including indirect ones. The lists have configuration addresses, without instance keys, so all
 -- instances of a resource form one node.
 
--- Each resource with its direct dependencies, and its distance from p_start.
--- p_start: configuration paths; null: all resources, without distances.
+-- List the resources that are reachable from p_start, each with its direct dependencies and its
+-- distance from p_start.
+-- p_start: addresses without instance keys, encoded as paths (core/address_path.sql). If it is
+-- null, all resources are listed, without distances.
 -- p_dependents: follow dependents instead of dependencies.
 create or replace function kl_internal.find_dependencies(
     p_state_id   uuid,
@@ -36,7 +38,9 @@ begin
 end;
 $$;
 
--- A breadth-first search from p_start.
+-- Search p_edges breadth-first from p_start, and return each node reached, with its dependencies
+-- and its distance. An edge's source depends on its target. p_dependents: follow the edges
+-- backwards.
 create or replace function kl_internal.walk_dependencies(
     p_edges      kl_internal.dependency[],
     p_start      text[],
@@ -75,7 +79,9 @@ begin
 end;
 $$;
 
--- Omit transitive dependencies. Those in a cycle are kept: old states can have cycles.
+-- Return p_edges without the indirect dependencies: given a -> b and b -> c, drop a -> c. An edge
+-- whose reverse also exists is not used to drop others, so the edges of a cycle are kept. Old
+-- states can have cycles.
 create or replace function kl_internal.direct_dependencies(p_edges kl_internal.dependency[])
 returns kl_internal.dependency[]
 language sql immutable
@@ -116,7 +122,8 @@ as $$
     );
 $$;
 
--- The edges among the given resources and all their dependencies, or all their dependents.
+-- Return the dependency edges that are reachable from the resources p_start. The search follows
+-- dependencies or, if p_dependents is true, dependents.
 create or replace function kl_internal.reachable_dependencies(
     p_state_id   uuid,
     p_start      text[],
@@ -143,7 +150,7 @@ begin
                     from kl_internal.dependency_sets as d
                     cross join lateral unnest(d.config_paths) as t (path)
                     where d.state_id = p_state_id and (t.path in (select unnest(v_nodes))) is true
-                    offset 0  -- find the few lists first, then their objects by index
+                    offset 0  -- find the few dependency lists first, then their objects by index
                 ) as l
                 cross join lateral (
                     select distinct o.block

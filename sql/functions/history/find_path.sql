@@ -1,6 +1,7 @@
 -- The query functions that take p_address resolve it here.
 
--- The path of an address that the state has or had. Raises: KL203.
+-- Convert an address to a path, the form in which objects are indexed (core/address_path.sql).
+-- Raises: KL203 if no stored version of the state has an object at or below the address.
 create or replace function kl_internal.find_path(p_state kl_internal.states, p_address text)
 returns text
 language plpgsql stable
@@ -14,7 +15,8 @@ begin
     if exists (select from kl_internal.history_below(p_state.id, v_path)) then
         return v_path;
     end if;
-    -- The state may have the same key in another Unicode form.
+    -- Compare again after Unicode normalization, and accept a unique match. The state may spell an
+    -- instance key differently, such as an accented letter as two code points instead of one.
     if v_address ~ '[^\x01-\x7f]' then
         v_equal := array(
             select distinct kl_internal.address_path(o.address)
@@ -35,7 +37,8 @@ begin
 end;
 $$;
 
--- A shell turns a["eu"] into a[eu]. Returns the end of an error message for that case, or ''.
+-- Return a hint to append to an error message if p_address has a string key without quotes, or else
+-- ''. This happens when a shell turns a["eu"] into a[eu].
 create or replace function kl_internal.quoting_hint(p_address text)
 returns text
 language sql immutable
@@ -48,7 +51,7 @@ as $$
     else '' end;
 $$;
 
--- All contents that the objects at a path and below it ever had. Inlined.
+-- Return the current and past rows of all objects at or below p_path. Inlined.
 create or replace function kl_internal.history_below(p_state_id uuid, p_path text)
 returns setof kl_internal.objects
 language sql stable

@@ -22,6 +22,6 @@ $$;
 comment on function kl.find_resources(text, jsonb) is
 'Find the resources of a type, in all states, whose attributes contain a filter.
 
-p_filter works like jsonb containment: {"versioning": [{"enabled": true}]}. Secrets are masked, also
-for the filter.
+p_filter works like jsonb containment: {"versioning": [{"enabled": true}]}. Secrets are masked
+before the filter is applied, so it cannot match them.
 Raises: KL101.';

@@ -2,7 +2,9 @@
 -- compare two versions, but leave out the versions that other runs saved in between (p_others). For
 -- example, if a run saved v5 and v7, then p_from_no is 4, p_to_no is 7, and p_others contains 6.
 
--- Each object as it was before the run first changed it, and after the run last changed it.
+-- List the objects that the run changed. old_id is the row of kl_internal.objects before the run
+-- first changed the object, or null for an addition. new_id is the row after the run last changed
+-- it, or null for a removal.
 create or replace function kl_internal.own_changes(
     p_state_id uuid,
     p_from_no  bigint,
@@ -39,7 +41,9 @@ begin
 end;
 $$;
 
--- For each series of consecutive saves, the version before it and its last version. Inlined.
+-- Return the pairs of versions to compare: for each series of consecutive versions that the run
+-- saved, the version before the series and the last one in it. A run that saved v5, v6 and v8 gives
+-- (4, 6) and (7, 8). Inlined.
 create or replace function kl_internal.own_spans(
     p_from_no bigint,
     p_to_no   bigint,
@@ -84,7 +88,7 @@ begin
 end;
 $$;
 
--- The number of a version, and those of the earlier saves of its run.
+-- Return p_version_no together with the numbers of the earlier versions that the same run saved.
 create or replace function kl_internal.saves_of_run(p_state_id uuid, p_version_no bigint)
 returns int8multirange
 language sql stable

@@ -72,15 +72,16 @@ comment on function kl.prune_state(text, interval, boolean) is
 'Permanently remove the contents of old versions of a state. Their authors and times are kept.
 
 p_keep: the retention period. These versions are kept: the one that was current at the start of the
-period, later ones, tagged ones, and the base of a running apply, a running refresh or a saved plan
-of the last 30 days. Deleted states of this name get their own rows if they have anything to remove.
-A state that was deleted before the period and has no tag loses all contents, and cannot be
-undeleted: its first_kept_no is null. p_apply: false for a dry run. bytes: the size in the tables;
-PostgreSQL reuses the space after a vacuum.
+period, later ones, tagged ones, and the version from which a running apply, a running refresh or a
+saved plan of the last 30 days started. Deleted states of this name get their own rows if they have
+anything to remove. A state that was deleted before the period and has no tag loses all contents,
+and cannot be undeleted: its first_kept_no is null. p_apply: false for a dry run. bytes: the size in
+the tables; PostgreSQL reuses the space after a vacuum.
 Locks: with p_apply, state row. Raises: KL001, KL101, KL102, KL201, KL206.';
 
--- The version that was current at a time, or an earlier one that is still in use. If the state was
--- deleted earlier and has no tag, no version is needed: returns its last number plus one.
+-- Return the number of the version from which on all versions must be kept. That is the version
+-- that was current at p_time, or an earlier one that a run, a plan or an import still needs. If the
+-- state was deleted before p_time and has no tag, return its last number plus one, to keep none.
 create or replace function kl_internal.first_needed_version(
     p_state kl_internal.states,
     p_time  timestamptz
@@ -98,8 +99,8 @@ as $$
                 max(v.version_no) filter (where v.created_at <= p_time),
                 max(v.version_no) filter (where v.pruned) + 1, 1
             ),
-            -- Keep the last version that is not the refresh of a mirror, because the next import is
-            -- compared with it.
+            -- Keep the last version that was not written by a refresh of a mirrored state, because
+            -- the next import is compared with that version.
             max(v.version_no) filter (where not v.is_mirror_refresh),
             (
                 select min(r.from_no)
@@ -112,7 +113,8 @@ as $$
                 select min(r.from_no)
                 from kl_internal.refresh_runs as r
                 where r.state_id = p_state.id and r.status = 'running'
-                    and r.renewed_at > now() - interval '15 seconds'  -- as in kl.refresh_runs
+                    -- Ignore a run whose client has died. kl.refresh_runs has the same timeout.
+                    and r.renewed_at > now() - interval '15 seconds'
             ),
             (
                 select min(s.serial_no)
@@ -126,7 +128,8 @@ as $$
     where v.state_id = p_state.id;
 $$;
 
--- The objects that are in no version from p_first_no on, and in no tagged version. Inlined.
+-- List the rows of kl_internal.objects that can be deleted: those that belong neither to version
+-- p_first_no or a later one, nor to a tagged version. Inlined.
 create or replace function kl_internal.unneeded_objects(
     p_state    kl_internal.states,
     p_first_no bigint
@@ -165,6 +168,8 @@ as $$
     );
 $$;
 
+-- Delete the objects p_objects and the rows that only they needed, and flag p_versions as pruned.
+-- p_first_no is the version from which on all are kept.
 create or replace function kl_internal.forget_versions(
     p_state_id uuid,
     p_first_no bigint,
@@ -180,7 +185,7 @@ begin
         select
         from kl_internal.state_versions as v
         where v.state_id = p_state_id and v.version_no >= p_first_no
-    ) then  -- the state can no longer be undeleted
+    ) then  -- no version is kept, so the state cannot be undeleted: delete its other data, too
         delete from kl_internal.slices as s where s.state_id = p_state_id;
         delete from kl_internal.provider_configs as c where c.state_id = p_state_id;
         delete from kl_internal.drift_rules as r where r.state_id = p_state_id;

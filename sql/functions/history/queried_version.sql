@@ -1,12 +1,15 @@
--- A query over all states must not fail because one state lacks the requested version. Before its
--- first version, a state counts as empty. If its contents at the requested time are unknown, it has
--- no rows, and a warning names it.
+-- These functions resolve version references for queries. A query over all states must not fail
+-- because one state lacks the requested version, so:
+-- - Before its first version, a state counts as empty.
+-- - If a state's contents at the requested time are unknown, it has no rows, and a warning names
+--   it. This applies to pruned versions, and to history that was not imported from another backend.
 --
 -- A caller that cannot show a warning sets kl.exact_versions, and gets an error in both cases.
 -- Functions that write or export a version call kl_internal.find_version, which raises that error
 -- regardless of the setting.
 
--- The number of a version, 0 for the empty state before the first, or null if it is unknown.
+-- Resolve p_version to a version number. Returns 0 for the empty state before the first version,
+-- and null, with a warning, if the contents are unknown.
 create or replace function kl_internal.queried_version(p_state kl_internal.states, p_version text)
 returns bigint
 language plpgsql stable
@@ -88,7 +91,7 @@ begin
 end;
 $$;
 
--- Inlined.
+-- Whether the caller wants an error, instead of a warning, for an unavailable version. Inlined.
 create or replace function kl_internal.needs_exact_versions()
 returns boolean
 language sql stable

@@ -30,8 +30,9 @@ declare
 begin
     return query
     with lives as (
-        -- opened_by and closed_by identify the changes that wrote and ended this content: the ID of
-        -- the run, which may have saved several versions, or else the version number.
+        -- One row for each revision of each object. opened_by identifies the change that wrote the
+        -- revision, and closed_by the change that replaced or removed it. Each is the ID of a run,
+        -- which may have saved several versions, or the version number if there was no run.
         select
             c.*, e.created_at as closed_at, e.source as closed_source, e.actor as closed_actor,
             coalesce(c.run_id, c.opened_no::text) as opened_by,
@@ -48,7 +49,7 @@ begin
             lag(l.document) over w as last_document, lag(l.compared) over w as last_compared,
             lag(l.provider) over w as last_provider, lag(l.dependencies) over w as last_dependencies
         from lives as l
-        -- Skip intermediate contents, which one apply both saved and ended.
+        -- Skip intermediate revisions, which the same apply wrote and then replaced or removed.
         where l.closed_by is distinct from l.opened_by
         window w as (partition by l.path order by l.opened_no)
     )

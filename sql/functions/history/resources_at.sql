@@ -34,10 +34,10 @@ $$;
 comment on function kl.resources_at(text, text) is
 'List the resources of a state as they were at a version, with secrets masked.
 
-path sorts them in document order. create_version_no: the version that wrote this content of the
-object. p_version: as for kl.version_no. A state is empty before its first version. If the version
-is pruned, or p_version is a time at which the state is unknown or encrypted, the function returns
-no rows and raises a warning with SQLSTATE 01KL1.
+Order by path to get the order of the state document. create_version_no: the version that wrote this
+content of the object. p_version: as for kl.version_no. A state is empty before its first version.
+If the version is pruned, or p_version is a time at which the state is unknown or encrypted, the
+function returns no rows and raises a warning with SQLSTATE 01KL1.
 Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL202, KL206.';
 
 create or replace function kl.resource_at(
@@ -82,6 +82,6 @@ $$;
 comment on function kl.resource_at(text, text, text) is
 'Show one resource as it was at a version of its state, with secrets masked.
 
-Without a key, p_address means all instances. No row: the resource did not exist at that version.
-p_version: as for kl.resources_at.
+Without an instance key, p_address means all instances. There is no row if the resource did not
+exist at that version. p_version: as for kl.resources_at.
 Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL202, KL203, KL206.';

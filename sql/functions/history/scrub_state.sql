@@ -1,5 +1,6 @@
--- Only values are replaced, because masking and Terraform rely on the attribute names. So if a
--- password was "password", the attribute of that name remains, and the result lists it.
+-- Scrubbing replaces a leaked secret in JSON values, but never in attribute names, because masking
+-- and Terraform rely on the names. For example, if the secret is "password", an attribute named
+-- password keeps its name, and kl.scrub_state lists its object as still containing the string.
 
 create or replace function kl.scrub_state(p_state text, p_text text, p_apply boolean default false)
 returns table (place text, address text, from_no bigint, to_no bigint, deleted_at timestamptz)
@@ -43,18 +44,19 @@ comment on function kl.scrub_state(text, text, boolean) is
 
 Returns every place in this state that contains the string; with p_apply, the places that remain.
 Data of the current version never changes, so change the password there first. Deleted states of
-this name are included, and all their versions count as old. place: a table. from_no, to_no: the
-range of versions; to_no is null for the current version. The string is found literally and in JSON
-nested in JSON, but not as a number, in base64 or URL-encoded. Other states are not searched. Only
-values are replaced: place "names" is an object that has the string in its address, a key, a type or
-a sensitive path. Place "unmanaged" is a row of kl.unmanaged, which has it from the cloud.
-A string of several lines is found with any white space. A PEM block must have its END line.
+this name are included, and all their versions count as old. place: the table in which the string
+was found. from_no, to_no: the range of versions; to_no is null for the current version. The string
+is found literally and in JSON nested in JSON, but not as a number, in base64 or URL-encoded. Other
+states are not searched. Only values are replaced: place "names" is an object that has the string in
+its address, a key, a type or a sensitive path. Place "unmanaged" is a row of kl.unmanaged, which is
+not scrubbed because it is a copy of data in the cloud. A string of several lines is found even if
+its white space differs. A PEM block must have its END line.
 Locks: with p_apply, state row. Raises: KL001, KL101, KL102, KL201, KL206.';
 
 -- Replace a secret with "(scrubbed)" in the string values of a document. Return null if no value
--- contains it. p_forms is the result of text_forms. Names (keys, types, statuses and sensitive
--- paths) stay unchanged, because masking and Terraform rely on them. With p_names, only names are
--- replaced, which callers use to test whether a name contains the secret.
+-- contains it. p_forms has the secret's search patterns, from text_forms. Names (keys, types,
+-- statuses and sensitive paths) stay unchanged, because masking and Terraform rely on them. With
+-- p_names, only names are replaced, which callers use to test whether a name contains the secret.
 create or replace function kl_internal.scrub_json(
     p_json  json,
     p_forms text[],
@@ -107,8 +109,9 @@ begin
 end;
 $$;
 
--- Scrub the objects that the current version does not have, and correct the digests of the versions
--- that had them. If its client encrypts the current version, that version has no objects.
+-- Scrub the objects that are not in the current version, and correct the digests of the versions
+-- that had them. If the state is deleted, scrub all objects. Do the same if the client encrypted
+-- the current version, because an encrypted version has no objects.
 create or replace function kl_internal.scrub_objects(p_state kl_internal.states, p_forms text[])
 returns void
 language sql volatile

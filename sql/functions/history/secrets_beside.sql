@@ -43,5 +43,6 @@ comment on function kl.secrets_beside(text, text) is
 'List the other sensitive attributes of the objects that contain a string, in any version.
 
 They may have the same secret in another encoding, which kl.scrub_state does not replace. Call this
-function first, because it cannot find those objects afterwards. It needs the permission admin.
+function before kl.scrub_state, because it finds the objects by the string that scrubbing removes.
+It needs the permission admin.
 Raises: KL001, KL101, KL102, KL201, KL206.';

@@ -39,7 +39,8 @@ declare
 begin
     return query
     with saves as (
-        -- A refresh that found nothing and is left out is counted with the next listed version.
+        -- The versions to list, each with the previous listed version (from_no). A refresh that
+        -- found nothing is normally left out, and adds to "versions" of the next listed row.
         select
             v.version_no, case when not p_every_save then v.run_id end as run_id,
             coalesce(lag(v.version_no) over (order by v.version_no), 0) as from_no

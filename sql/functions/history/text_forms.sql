@@ -1,7 +1,9 @@
 -- How kl.scrub_state recognizes a secret in documents whose strings may be nested JSON.
 
--- The search patterns for a secret: a substring common to all its forms, as a prefilter, and a
--- regular expression. Raises KL001 for a string that is unsafe to replace.
+-- Return two search patterns for the secret p_text, which may be stored with JSON escapes:
+-- 1. A substring that escaping leaves unchanged, or '', to skip most documents cheaply.
+-- 2. A regular expression that matches the secret at any depth of escaping.
+-- Raises KL001 for a string that is unsafe to replace.
 create or replace function kl_internal.text_forms(p_text text)
 returns text[]
 language plpgsql immutable
@@ -23,7 +25,8 @@ begin
             message = 'the string to scrub needs at least 6 characters; a shorter one could match '
                 'unrelated values';
     end if;
-    -- Replacing only the start of a key would keep the rest, and hide it from the next search.
+    -- Refuse an incomplete PEM block. Replacing only the start of a key would leave its remainder
+    -- in the state, where a later search for the whole key would not find it.
     if regexp_count(p_text, '-----BEGIN ') > regexp_count(p_text, '-----END ') then
         raise exception using
             errcode = 'KL001', detail = '{}',
@@ -46,8 +49,8 @@ begin
 end;
 $$;
 
--- A regular expression for a string at any depth of JSON escaping. A line feed stands for any
--- white space, or none.
+-- Return a regular expression that matches p_text in a JSON string, however often it was escaped. A
+-- line feed in p_text matches any amount of white space, including none.
 create or replace function kl_internal.text_pattern(p_text text)
 returns text
 language sql immutable
@@ -69,7 +72,8 @@ as $$
         select string_agg(format('u(?:%s|%s)', h.hex, upper(h.hex)), '\\+' order by n.no)
         from unnest(case
             when ascii(c.char) < 65536 then array[ascii(c.char)]
-            else array[55232 + ascii(c.char) / 1024, 56320 + ascii(c.char) % 1024]  -- UTF-16
+            -- JSON escapes a character above U+FFFF as a UTF-16 surrogate pair.
+            else array[55232 + ascii(c.char) / 1024, 56320 + ascii(c.char) % 1024]
         end) with ordinality as n (code, no)
         cross join lateral lpad(to_hex(n.code), 4, '0') as h (hex)
     ) as u (escapes);

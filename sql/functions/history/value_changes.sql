@@ -1,4 +1,5 @@
--- The differences between two contents of an object, as diffs and timelines show it.
+-- These functions compute the differences between two revisions of an object, for diffs and
+-- timelines.
 
 -- The paths where the attributes differ: [{"path": "a.b[0]", "old": ..., "new": ...}]. old or new
 -- is missing if that side does not have the path. p_old and p_new are pairs of [real, masked]
@@ -35,9 +36,10 @@ begin
 end;
 $$;
 
--- List the differences at and below p_path. p_old and p_new are the masked forms of p_real_old and
--- p_real_new. The recursion stops where either side is masked, so a path never reveals a key of a
--- masked value. p_schema: as for kl_internal.member_schema, or null.
+-- List the differences at and below the attribute path p_path, in the format of value_changes.
+-- p_old and p_new are p_real_old and p_real_new with secrets masked. The recursion stops where
+-- either side is masked, so a path never reveals a key of a masked value. p_schema is the
+-- provider's schema for this value (see kl_internal.member_schema), or null.
 create or replace function kl_internal.changes_below(
     p_path     text,
     p_real_old jsonb,
@@ -146,7 +148,8 @@ as $$
     order by 1, 2;
 $$;
 
--- The fields that differ: attributes (or the value of an output), status, dependencies and so on.
+-- Return the names of the top-level fields that differ between two revisions of an object, such as
+-- attributes, status and dependencies. The value of an output is reported as "attributes".
 create or replace function kl_internal.changed_parts(
     p_old              jsonb,
     p_old_provider     text,
@@ -171,7 +174,8 @@ as $$
     );
 $$;
 
--- The displayable value of a field other than attributes. Some, such as private, may hold secrets.
+-- Return the value that a diff shows for p_part, an object's field other than attributes. Returns
+-- null for a field that may hold secrets, such as "private".
 create or replace function kl_internal.shown_part(
     p_part         text,
     p_document     jsonb,

@@ -92,9 +92,12 @@ as $$
     group by l.digest, l.address, l.problem;
 $$;
 
--- The digest of a version is the xor of the digests of its objects. So each version must differ
--- from the one before by the objects that it opened and closed. Changes of pruned versions count
--- for the next kept version: objects opened and closed in between cancel out.
+-- List the versions that are missing, or whose digest or counts do not match their contents.
+--
+-- The digest of a version is the xor of the digests of its objects. It must therefore differ from
+-- the previous version's by exactly the object rows that the version added (opened_no) and ended
+-- (closed_no). The changes of pruned versions are attributed to the next kept version. A row that
+-- was both added and ended in between cancels out.
 create or replace function kl_internal.damaged_versions(p_state kl_internal.states)
 returns table (version_no bigint, address text, deposed_key text, problem text)
 language sql stable
@@ -150,6 +153,8 @@ as $$
     where p.problem is not null;
 $$;
 
+-- Whether the chunks of an encrypted version match the SHA-256 hash that is stored in the column
+-- "rest" of version p_rest_no.
 create or replace function kl_internal.is_encrypted_whole(
     p_state_id   uuid,
     p_version_no bigint,

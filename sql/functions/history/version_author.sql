@@ -21,11 +21,12 @@ comment on function kl.version_author(text, text) is
 'Show who wrote a version: the name of the token, the person, the git commit and the CI run.
 
 proven: the names of the columns that an identity provider has verified. The client reported the
-others. person_id: the verified oid or sub, if person is only a preferred_username.
+others. person_id: the verified OpenID Connect claim oid or sub. It is set only if person comes from
+the claim preferred_username, which does not count as proven.
 Raises: KL001, KL101, KL102, KL201, KL202, KL206.';
 
--- The row of kl.version_author for a version. Versions older than the migration sign_in recorded
--- only the ID of their token, so its name is looked up. Inlined.
+-- Return the row of kl.version_author for a version. Versions written before the schema migration
+-- sign_in recorded only the ID of their token, so the token's name is looked up. Inlined.
 create or replace function kl_internal.author_of(p_version kl_internal.state_versions)
 returns table (
     token_name text, person text, git_commit text, ci_run text, proven text[], person_id text

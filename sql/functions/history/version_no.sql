@@ -14,15 +14,23 @@ $$;
 comment on function kl.version_no(text, text) is
 'Resolve a version reference to a version number.
 
-p_version: current; previous: the version before the last change, however often Terraform saved
-during it; @N: N versions before the current one; a serial; vN: number N; a version ID, or its first
-eight digits or more; a tag; a timestamp: the version that was current then. previous never reaches
-back past a save of another run, so that a rollback keeps that run''s work. In a SQL query, previous
-and a timestamp give null if they reach before the first version or name a pruned one; see
-kl.resources_at.
+p_version is one of:
+- "current";
+- "previous": the version before the last change;
+- "@N": N versions before the current one;
+- "vN": version number N;
+- a number: the latest version with that Terraform serial;
+- a version ID, or its first eight hexadecimal digits or more;
+- a tag;
+- a timestamp: the version that was current then.
+For "previous", the consecutive versions that one run saved count as one change. If a run saved v5,
+v7 and v8, and another saved v6, then "previous" is v6, so that a rollback keeps the other run''s
+work. In a SQL query, "previous" and a timestamp return null instead of an error if they refer to a
+pruned version or to the time before the first version; see kl.resources_at.
 Raises: KL001, KL101, KL102, KL201, KL202, KL206.';
 
--- The number of a version whose contents are stored. Raises: KL001, KL202.
+-- Resolve a version reference (see kl.version_no) to its number, and check that the version exists
+-- and is not pruned. Returns 0 for a state that has no version yet. Raises: KL001, KL202.
 create or replace function kl_internal.find_version(p_state kl_internal.states, p_version text)
 returns bigint
 language plpgsql stable
@@ -39,7 +47,8 @@ begin
 end;
 $$;
 
--- The number that a reference names. 0 if it reaches back before the first version.
+-- Resolve a version reference (see kl.version_no) to its number, even if the version is pruned.
+-- Returns 0 if the reference points before the first version.
 -- Raises: KL001 (several versions match), KL202.
 create or replace function kl_internal.match_version(p_state kl_internal.states, p_version text)
 returns bigint
@@ -50,7 +59,7 @@ declare
     v_found bigint[];
 begin
     if p_state.version_no = 0 then
-        return 0;  -- a slice of a state that is not written yet
+        return 0;  -- a slice can be read before its state has any version
     elsif p_version = 'current' then  -- a shortcut, since the next query reads the whole history
         return p_state.version_no;
     end if;
@@ -146,7 +155,8 @@ set search_path = pg_catalog, pg_temp
 as $$
     select coalesce(max(v.version_no), 0)
     from (
-        -- Some versions change nothing, such as those of refreshes that found nothing.
+        -- Find the last version that differs from its predecessor. This skips, for example, the
+        -- versions of refreshes that found nothing.
         select c.version_no, c.run_id
         from kl_internal.state_versions as c
         left join kl_internal.state_versions as b
