@@ -35,7 +35,9 @@ as $$
     where jsonb_typeof(c.result) = 'object';
 $$;
 
--- check_results is one list for the whole state. A slice sees the results of its own addresses.
+-- A state document has one list check_results for the whole state, but a slice sees only the
+-- results of its own addresses. The next two functions filter the list for a read and merge it
+-- after a write. p_rest has the document's top-level fields, including that list.
 
 -- Return only the check results whose addresses are in p_paths, as {"check_results": [...]}.
 create or replace function kl_internal.keep_check_results(p_rest json, p_paths kl_internal.paths)
@@ -53,12 +55,13 @@ begin
     ), 'null') || '}';
 exception
     when untranslatable_character or invalid_text_representation then
-        return '{}';  -- SQL cannot parse JSON with a NUL
+        return '{}';  -- PostgreSQL cannot parse JSON that contains a NUL, so return no results
 end;
 $$;
 
--- The top-level fields of the state, with the check results at p_paths taken from p_new. Without
--- p_paths, each new result replaces that of the same address.
+-- Return p_rest with its check results at p_paths replaced by those in p_new, the top-level fields
+-- that a client has sent. If p_paths is null, replace the results of the addresses that p_new
+-- lists.
 create or replace function kl_internal.merge_check_results(
     p_rest  json,
     p_new   json,
@@ -80,7 +83,8 @@ begin
     if p_paths = '{}' then
         return p_rest;
     end if;
-    -- Ordered as in pyengine/statefile, so that equal results are equal strings.
+    -- Sort the fields and the results as pyengine/statefile does, so that equal results are equal
+    -- strings.
     return (
         select '{' || string_agg(
             to_json(m.key) || ':' || m.value, ',' order by m.key collate "C"
@@ -109,6 +113,6 @@ begin
     );
 exception
     when untranslatable_character or invalid_text_representation then
-        return p_rest;  -- SQL cannot parse JSON with a NUL
+        return p_rest;  -- PostgreSQL cannot parse JSON that contains a NUL, so keep the old results
 end;
 $$;

@@ -1,6 +1,7 @@
--- The rows of kl.incomplete_states for states that are stored, but whose content is hidden. After a
--- user's query, the notices read the branches that concern it. To keep that fast, each branch has a
--- partial index.
+-- The rows of kl.incomplete_states for states that are stored, but whose content queries cannot
+-- fully see. Each row is called a gap. After a user's query, the code in notices/ reads the
+-- relevant branches of this union, to warn that the result may be incomplete. To keep that fast,
+-- each branch has a partial index.
 create or replace view kl_internal.content_gaps as
 select gap.* from kl_internal.encrypted_gaps as gap
 union all
@@ -80,8 +81,10 @@ join kl_internal.states as state on state.id = hidden.state_id
 where object.closed_no is not null or state.deleted_at is not null
 group by state.id, masking.cause, masking.past_remedy;
 
--- The rows of kl.incomplete_states for current objects with hidden strings. This view reads every
--- such object, which is slow, so the notices of a query use kl_internal.hidden_groups instead.
+-- The rows of kl.incomplete_states for current objects with hidden strings: strings that are masked
+-- because Kilolock cannot tell whether they are secret, as when a provider schema is missing. This
+-- view reads every such object, which is slow, so the warnings after a query use
+-- kl_internal.hidden_groups instead.
 create or replace view kl_internal.hidden_gaps as
 select
     state.id as state_id, state.name as state_name, state.environment_id, masking.cause,
@@ -107,8 +110,8 @@ from (
 join kl_internal.masking_causes as masking on masking.hidden_cause = hidden.hidden_cause
 join kl_internal.states as state on state.id = hidden.state_id;
 
--- The union of several lists of hidden attributes. A null list means that any attribute may be
--- hidden, and makes the result null.
+-- Return the union of p_lists, a JSON array of arrays with the names of hidden attributes. A null
+-- in place of an array means that any attribute may be hidden, and makes the result null.
 create or replace function kl_internal.all_names(p_lists jsonb)
 returns text[]
 language sql immutable parallel safe
@@ -135,8 +138,8 @@ from (
         )
 ) as known (hidden_cause, cause, remedy, past_remedy);
 
--- The kind of each cause in kl_internal.content_gaps. Add a new cause here, too, because the
--- notices treat any other cause as a finding of an import.
+-- The kind of each cause in kl_internal.content_gaps. Add a new cause here, too, because
+-- notices/incomplete_notice.sql treats an unlisted cause as a problem that an import reported.
 --
 --   masking     queries see the objects, but not all of their strings
 --   unreadable  queries cannot see the objects of some versions at all
@@ -151,9 +154,10 @@ values
     ('pruned history', 'unreadable'),
     ('unknown history', 'unreadable');
 
--- The past contents of objects that have hidden strings, in the states that the caller may read.
--- Some current contents are included, too. The second branch covers the versions that are not yet
--- in the index of changes. Unlike kl_internal.unindexed_changes, it need not compare them.
+-- The past revisions of objects that have hidden strings, in the states that the caller may read.
+-- Some current revisions are included, too. The first branch reads the cached index of changes. The
+-- second covers the versions that are still queued for that index. It reads their objects directly,
+-- because kl_internal.unindexed_changes would also compare the versions, which is not needed here.
 create or replace view kl_internal.hidden_contents as
 select
     indexed.state_id, indexed.new_id as id, indexed.type, indexed.hidden_cause,

@@ -29,7 +29,8 @@ join kl_internal.state_versions as version
     on version.state_id = state.id and version.version_no = state.version_no
 where state.deleted_at is not null and version.pruned;
 
--- For the history views, the deletion of a state is like one more version, which has no objects.
+-- One row for each deleted state, which describes the deletion as if it were one more version,
+-- without objects. The history views use it as the version that ended the state's last objects.
 create or replace view kl_internal.deletions as
 select
     state.id as state_id, state.version_no + 1 as version_no,

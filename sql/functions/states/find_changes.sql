@@ -1,6 +1,7 @@
--- Compare an uploaded document with the state, or with a slice of it, and return the changes.
--- Objects that the slice may not write are removed from the staging tables. p_digests has the
--- digests of the document's objects, or is null if the client encrypted it.
+-- Compare an uploaded document with the state, or with a slice of it, and return the changes. The
+-- document's new and changed objects are in the staging tables. Those that the slice may not write
+-- are removed from there, unless Terraform has just created them. p_digests has the digests of all
+-- the document's objects, or is null if the client encrypted it.
 -- Raises: KL001, KL307, KL308.
 create or replace function kl_internal.find_changes(
     p_state_id   uuid,
@@ -35,7 +36,8 @@ begin
             message = 'another client wrote the state concurrently; try again';
     end if;
 
-    -- Another client may have written the same objects since this one called kl.missing_objects.
+    -- Unstage the objects that the state already has. Another client may have written them since
+    -- this client called kl.missing_objects.
     delete from kl_internal.staged_objects as s
     where s.xact = pg_current_xact_id() and s.digest not in (select unnest(v_found.missing));
 
@@ -65,10 +67,12 @@ begin
             from kl_internal.objects as o
             where o.state_id = p_state_id and o.id = any (v_found.gone) and p_slice.writes @> o.path
         );
-        -- "stale" means that the document differs from the state in an object that only outputs
-        -- read. After kl.narrow_slice, that does not prove the outputs wrong: the plan stores the
-        -- drift that its outputs read, and drops other drift. Only another client's write can
-        -- outdate those outputs, so check for such a write.
+        -- Decide whether the document's outputs may be outdated, in which case withhold_outputs
+        -- leaves them out of the write. So far, "stale" means that the document differs from the
+        -- state in an object that only outputs read. After kl.narrow_slice (narrower is null), that
+        -- does not prove the outputs wrong: the plan stores the drift that its outputs read, and
+        -- drops other drift. Only another client's write can then outdate the outputs, so check
+        -- whether the stored objects have changed since the plan.
         if v_outside.stale and not v_row.permanent and v_row.narrower is null then
             v_outside.stale := kl_internal.changed_seen(v_row) <> '{}';
         end if;
@@ -96,7 +100,8 @@ create or replace function kl_internal.compare_objects(
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
-    -- A full join is never a nested loop, whatever the row estimates.
+    -- Use a full join, because PostgreSQL never runs it as a nested loop, even if the row estimates
+    -- are wrong.
     select
         coalesce(array_agg(o.id) filter (where d.digest is null), '{}'),
         coalesce(array_agg(d.digest) filter (where o.id is null), '{}')
@@ -106,19 +111,20 @@ as $$
     full join unnest(p_digests) as d (digest) on d.digest = o.digest;
 $$;
 
--- A document's changes to objects that the slice may not write. Objects that Terraform created are
--- written anyway: they exist in the cloud and must not be lost.
+-- Classify a document's changes to objects that the slice may not write. Objects that Terraform
+-- created are written anyway: they exist in the cloud and must not be lost. p_gone has the IDs of
+-- the stored objects that the document changes or removes.
 create or replace function kl_internal.changes_outside(
     p_state_id  uuid,
     p_slice     kl_internal.slice_paths,
     p_gone      bigint[],
     out kept    uuid[],    -- digests of staged objects to write
-    out closed  bigint[],  -- the stored objects that they replace
-    out made    text[],    -- their configuration addresses
-    out refused text[],    -- addresses of all other changes
+    out closed  bigint[],  -- IDs of the stored objects that "kept" replaces
+    out made    text[],    -- addresses of the objects in "kept", without instance keys
+    out refused text[],    -- addresses of all other changed managed objects
     out taken   text[],    -- addresses of new objects that belong to another slice
     out skipped text[],    -- names of outputs that belong to another slice
-    out stale   boolean    -- whether something changed that only outputs need
+    out stale   boolean    -- whether a managed object differs that only outputs read
 )
 language sql stable
 set search_path = pg_catalog, pg_temp

@@ -1,6 +1,7 @@
 -- Find a state by its name, and check that the caller has p_permission for it. A function may pass
--- state:view only if its result contains no secret. A state that has no version yet is found only
--- if it has the slice p_slice, or any slice if p_slice is null.
+-- state:view only if its result contains no secret. p_slice is the slice that the caller wants to
+-- use, or '' for the whole state. A state that has no version yet is found only if it has the slice
+-- p_slice, or any slice if p_slice is null.
 create or replace function kl_internal.find_state(
     p_state      text,
     p_permission text,
@@ -46,7 +47,7 @@ begin
         and s.version_no > 0
     order by s.deleted_at desc;  -- null is first
     if not found then
-        perform kl_internal.find_state(p_state, p_permission);  -- raises the error
+        perform kl_internal.find_state(p_state, p_permission);  -- raises "not found"
     end if;
 end;
 $$;
@@ -125,8 +126,8 @@ begin
     end if;
 
     if name like '%/lock' then
-        -- If "prod/lock" were a valid name, a client could lock that separate state by mistake, and
-        -- "prod" would stay unprotected.
+        -- Refuse the suffix of the HTTP lock endpoint. If "prod/lock" were a valid name, a client
+        -- could lock that separate state by mistake, and "prod" would stay unprotected.
         raise exception using
             errcode = 'KL001', detail = json_build_object('state', p_state),
             message = format(
@@ -201,7 +202,8 @@ begin
             ),
             detail = json_build_object('principal', v_principal, 'slice', v_missing);
     end if;
-    -- The same message whether the state exists or not.
+    -- Raise the same error whether or not the state exists, so that it does not reveal which do.
+    -- The internal permission "finish" is reported as state:write, which includes it.
     p_permission := case p_permission when 'finish' then 'state:write' else p_permission end;
     raise exception using
         errcode = 'KL102',

@@ -52,4 +52,5 @@ comment on column kl.freshness.last_refresh_version_no is 'The version of the la
 comment on column kl.freshness.last_refresh_actor is 'Who ran the last refresh.';
 comment on column kl.freshness.age is 'The time since the last apply or refresh.';
 comment on column kl.freshness.drift_failed_version_no is
-'The last version whose write could not update the drift. Null after a refresh of the whole state.';
+'The last version that was stored although updating the drift findings failed. A refresh of the
+whole state resets it to null.';

@@ -1,5 +1,6 @@
--- The notices about hidden states come from this view (incomplete_notice.sql). It reads no
--- view of kl, so that connect_databases.sql adds the rows of other databases.
+-- The warnings that a query's result may be incomplete are based on this view
+-- (notices/incomplete_notice.sql). It must not read another view of kl, because
+-- connect_databases.sql would then not extend it with the rows of environments in other databases.
 create or replace view kl.incomplete_states
 with (security_barrier)
 as
@@ -26,11 +27,11 @@ comment on column kl.incomplete_states.affects_present is
 'Whether a query of current objects may be partial.';
 comment on column kl.incomplete_states.affects_history is
 'Whether a query of past objects or changes may be partial.';
-comment on column kl.incomplete_states.short_name is 'The name of the state for commands.';
+comment on column kl.incomplete_states.short_name is 'The state''s name, as commands take it.';
 comment on column kl.incomplete_states.env_public_id is 'The ID of the state''s environment.';
 comment on column kl.incomplete_states.attributes is
-'The attributes with hidden strings, and any of the columns account, region and tags that they
-affect. Null if anything may be hidden.';
+'The attributes whose strings are masked for this cause. The list also names the columns account,
+region and tags of kl.inventory if they are affected. Null if anything may be hidden.';
 
 -- The rows of kl.incomplete_states, as a union with one branch for each cause. A branch shows only
 -- what the caller may view. Its affects_present and affects_history are constants, so the planner

@@ -65,17 +65,18 @@ $$;
 comment on function kl.migrate_version(
     text, numeric, text, text, json, uuid[], text, text, timestamptz, text, boolean
 ) is
-'Import a version from another backend with its original date, unless the state has advanced in
-Kilolock.
+'Import a version from another backend with its original date, unless the state has been changed in
+Kilolock since the last import.
 
-Versions that only refreshes wrote do not block the import. Their drift stays open, unless
-Terraform has given the argument a new value since the previous import.
-The document is staged as for kl.write_state. p_origin: its location. p_revision: its ID there.
-p_after: the revision that was imported last. The state stays locked until a call sets p_is_latest,
-so that Terraform cannot plan from a partial history.
+Versions that only refreshes wrote do not block the import. Their drift stays open, unless Terraform
+has given the argument a new value since the previous import. The document is staged as for
+kl.write_state. p_origin: the state''s location in the other backend. p_revision: the version''s ID
+in that backend. p_after: the revision that was imported last. The state stays locked until a call
+sets p_is_latest, so that Terraform cannot plan from a partial history.
 Locks: state row. Raises: KL001, KL101, KL102, KL206, KL302, KL303, KL307.';
 
--- Check that a revision may follow the state's last import, and take the import's lock.
+-- Check that p_revision, a version's ID in the backend at p_origin, may be imported next, and lock
+-- the state for the import. p_after is the revision that the client believes was imported last.
 -- Raises: KL302, KL303.
 create or replace function kl_internal.lock_for_import(
     p_state    text,
@@ -95,7 +96,7 @@ begin
     if v_status.refusal is not null and not v_status.only_refreshed then
         raise exception using errcode = 'KL302', detail = '{}', message = v_status.refusal;
     elsif v_status.revision is distinct from p_after
-        and v_status.revision is distinct from p_revision  -- a retry
+        and v_status.revision is distinct from p_revision  -- allows a retry of the last import
     then
         raise exception using
             errcode = 'KL302', detail = '{}',
@@ -130,9 +131,9 @@ end;
 $$;
 
 comment on function kl.imported_revisions(text) is
-'List the revisions of its source that were imported into a state, oldest first.
+'List the revisions (version IDs in another backend) that were imported into a state, oldest first.
 
-An import reports the source''s other revisions as missing history.
+If that backend has revisions that are not in this list, an import reports them as missing history.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 create or replace function kl.migration_status(p_state text, p_origin text)
@@ -197,12 +198,13 @@ comment on function kl.migration_status(text, text) is
 'Show the last revision that was imported into a state from a location.
 
 There is no row if the state does not exist. refusal: why kl.migrate_version refuses another
-revision, or null. It does not apply if only_refreshed is true, which means that only refreshes have
-written since the import. origin: the location that the state was imported from, regardless of
-p_origin. is_empty: the state has no resources and no outputs. was_planned: a root module has locked
-or planned it in Kilolock, so kl mirror no longer updates it. is_restorable: only refreshes of a
-mirror have written since, so an import may replace them with the same revision. was_planned and
-is_restorable can be true only if the import has finished (is_latest).
+revision, or null. The refusal does not apply if only_refreshed is true, which means that only
+refreshes have written since the import. origin: the location that the state was imported from,
+regardless of p_origin. is_empty: the state has no resources and no outputs. was_planned: a root
+module has locked or planned it in Kilolock, so kl mirror no longer updates it. is_restorable: only
+refreshes of a mirror have written since the import, so the same revision may be imported again to
+overwrite their changes. was_planned and is_restorable can be true only if the import has finished
+(is_latest).
 Raises: KL001, KL101, KL102, KL206.';
 
 create or replace function kl.external_state_reads()
@@ -259,7 +261,8 @@ begin
             from kl_internal.current_resources as k
             where k.type = 'terraform_remote_state' and k.reads_state is not null
         )
-        -- Also leave out the data sources in other databases that have a Kilolock URL.
+        -- Also leave out the data sources with a Kilolock URL whose states are in other databases.
+        -- kl_internal.current_resources covers only this database.
         and kl_internal.read_state_url(c.config ->> 'address') is null
         and not kl_internal.is_superseded_read(r.state_id, r.address, r.create_version_no)
     union all
@@ -282,6 +285,7 @@ Kilolock.
 After a migration they return stale values. location: BUCKET/KEY, a path, or as in
 kl.unlinked_reads. linked: an unencrypted state was imported from there, so its sensitive outputs
 are masked in this reader. arguments: the part of its config that selects the state, without
-credentials. A tfe_outputs has that type as its backend, the location ORGANIZATION/WORKSPACE, and
-null for linked, because its provider marks the secrets.
+credentials. For a tfe_outputs data source, backend is "tfe_outputs" and location is
+ORGANIZATION/WORKSPACE. Its linked is null, because its provider already marks the secrets as
+sensitive.
 Raises: KL101, KL102.';

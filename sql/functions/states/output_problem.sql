@@ -1,5 +1,6 @@
--- One output whose type is invalid, or does not fit its value, keeps Terraform and OpenTofu from
--- reading the whole state. Neither writes such an output, so refusing it loses no apply.
+-- These functions detect an output whose type is invalid, or does not fit its value. One such
+-- output keeps Terraform and OpenTofu from reading the whole state, so Kilolock refuses to store
+-- it. Neither tool writes such an output, so this never discards the result of an apply.
 
 -- Raise KL001 if Terraform could not load an output that this transaction has staged.
 create or replace function kl_internal.require_readable_outputs()
@@ -43,7 +44,8 @@ as $$
     where p.problem is not null;
 $$;
 
--- Why Terraform cannot load an output. Null: it can, or the output is too large to check.
+-- Return the reason why Terraform cannot load the output p_body. Returns null if the output is
+-- valid, or too large to check.
 create or replace function kl_internal.output_problem(p_body json)
 returns text
 language plpgsql immutable
@@ -55,7 +57,7 @@ begin
     if v_output ? '(abbreviated)' then
         return null;
     end if;
-    -- Terraform's JSON decoder ignores the case of field names.
+    -- Convert the field names to lower case, because Terraform's JSON decoder ignores their case.
     select jsonb_object_agg(lower(f.key), f.value) into v_output
     from jsonb_each(case jsonb_typeof(v_output) when 'object' then v_output end) as f;
     return case
@@ -81,7 +83,7 @@ begin
     if jsonb_typeof(p_type) is distinct from 'array' then
         return coalesce(p_type in ('"string"', '"number"', '"bool"', '"dynamic"'), false);
     elsif jsonb_array_length(p_type) <> 2
-        -- An object may list its optional attributes.
+        -- Allow a third element in an object type, which lists its optional attributes.
         and not (p_type ->> 0 = 'object' and jsonb_array_length(p_type) = 3) is true
     then
         return false;

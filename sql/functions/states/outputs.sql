@@ -11,7 +11,7 @@ where c.mode = 'output';
 comment on view kl.outputs is
 'One row for each output of each state. An output that was ever sensitive is masked.
 
-A value that is named like a secret is masked, too.';
+A value whose name suggests a secret, such as password, is masked, too.';
 
 create or replace function kl.read_outputs(
     p_state  text,

@@ -54,7 +54,8 @@ begin
     select h.serial, h.lineage into serial, lineage
     from kl_internal.slice_head(v_state.id, read_state.version_no, p_slice) as h;
     if not v_may_read then
-        -- With serial 0, a plan or a copy that is based on the outputs alone counts as stale.
+        -- The caller gets only the outputs. Report serial 0, so that a plan or a copy that is based
+        -- on this partial document counts as stale.
         serial := 0;
     end if;
     if not encrypted then
@@ -99,9 +100,9 @@ $$;
 comment on function kl.read_state_page(text, uuid, text, bigint, text) is
 'Read the next resources of a version, as a fragment of the state document.
 
-p_version_id: null for a state that has no version yet. p_after: '''' at first, then the last_path
-of the previous page; last_path is null after the last page. If it is U+10FFFF, the next page is
-known to be empty. resources is null for a page that has only outputs.
+p_version_id: null for a state that has no version yet. p_after: '''' for the first page, then the
+last_path of the previous page. Stop when last_path is null (this page is empty) or U+10FFFF (this
+page is the last). resources is null for a page that has only outputs.
 Raises: KL001, KL101, KL102, KL201, KL202, KL205, KL206.';
 
 create or replace function kl.read_encrypted_page(
@@ -131,8 +132,10 @@ comment on function kl.read_encrypted_page(text, uuid, integer) is
 p_chunk_no counts from 0. Returns null after the last chunk.
 Raises: KL001, KL101, KL102, KL201, KL202, KL206.';
 
--- The number of a version whose contents are stored. During a paged read, it may be pruned, or the
--- name may go to another state. A replica may also not have it yet. Raises: KL202.
+-- Return the number of the version p_version_id, or 0 for null. Each page of a download repeats
+-- this lookup, because the version may have been pruned in the meantime, or the state's name may
+-- now belong to another state. A replica may also not have the version yet. Raises: KL202 in these
+-- cases.
 create or replace function kl_internal.find_contents(p_state_id uuid, p_version_id uuid)
 returns bigint
 language plpgsql stable
@@ -159,7 +162,8 @@ $$;
 -- Every download calls the next three functions. They are not in language sql, because PostgreSQL
 -- before 18 would plan them again for each call, which takes longer than reading a small state.
 
--- The paths of a slice that the caller may read. With outputs:read alone, only the outputs.
+-- Return the address ranges that the caller may read in a slice, or in the whole state if p_slice
+-- is ''. A caller that has only the permission outputs:read gets only the outputs.
 create or replace function kl_internal.readable_paths(p_state_id uuid, p_slice text)
 returns kl_internal.paths
 language plpgsql stable
@@ -238,7 +242,8 @@ begin
     select
         string_agg(kl_internal.resource_text(b, i.instances), ',' order by i.path)
             filter (where b.mode <> 'output'),
-        -- U+10FFFF marks the last page. Null would say that the page is empty.
+        -- A page that is not full is the last one. Return U+10FFFF, which sorts after all paths, so
+        -- that the client can stop. Null is not used, because it means that the page is empty.
         case when sum(i.objects) < p_limit then chr(1114111) else max(i.path) end
     into resources, last_path
     from (
@@ -263,7 +268,8 @@ begin
 end;
 $$;
 
--- A resource in state document form. Inlined.
+-- Return the JSON text of one element of "resources" in a state document. p_instances has the JSON
+-- of its instances, separated by commas. Inlined.
 create or replace function kl_internal.resource_text(p_block kl_internal.blocks, p_instances text)
 returns text
 language sql parallel safe
@@ -277,7 +283,8 @@ as $$
         || '"instances":[' || p_instances || ']}';
 $$;
 
--- An instance in state document form. A body is never empty. Inlined.
+-- Return the JSON text of one element of "instances" in a state document. The fields of p_body come
+-- last. p_body is never {}, so the result has no trailing comma. Inlined.
 create or replace function kl_internal.instance_text(
     p_index_key    text,
     p_deposed      text,

@@ -1,9 +1,10 @@
--- The dependencies between states come from these records. A state alone is not enough: a scoped
--- apply stores no data source that it only reads, and no state says which outputs are used. kl
--- calls this after an empty plan, and before and after an apply.
+-- A "read" is a terraform_remote_state instance together with the state that it reads. kl records a
+-- configuration's reads after an empty plan, and before and after an apply. The dependencies
+-- between states come from these records. The stored state is not enough: a scoped apply stores no
+-- data source that it only reads, and no state says which outputs are used.
 --
--- A read that the configuration no longer has is marked as ended, not deleted. Its row then hides
--- the data source, which the state may still contain.
+-- A read that the configuration no longer has is flagged as ended, not deleted. The state may still
+-- contain the data source, and the flag keeps kl.remote_state_reads from listing it.
 create or replace function kl.record_state_reads(
     p_state    text,
     p_reads    jsonb,
@@ -15,12 +16,14 @@ language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    -- "finish" is part of state:write. A token that expires during an apply keeps it for a while.
+    -- Require only the permission "finish", so that an apply can complete. It is the part of
+    -- state:write that a token keeps for a while if it expires during an apply.
     v_state kl_internal.states%rowtype := kl_internal.lock_state_row(
         p_state, p_create => true, p_permission => 'finish', p_slice => p_slice
     );
     v_paths kl_internal.paths := (kl_internal.find_slice(v_state.id, p_slice)).writes;
-    -- The slice "rest" has all that no other slice owns. It shares the records of the whole state.
+    -- Record the reads of the slice "rest", which has all that no other slice owns, as reads of the
+    -- whole state ('').
     v_slice text := case p_slice when 'rest' then '' else p_slice end;
 begin
     perform kl_internal.require_own_run(v_state.id);
@@ -54,7 +57,8 @@ begin
         from kl_internal.state_reads as earlier
         where earlier.state_id = v_state.id and earlier.slice = v_slice
     ),
-    -- One row for each read in given, recorded or stored. The row from given takes precedence.
+    -- One row for each read that is in "given" or "stored", or in "recorded" and not ended. The row
+    -- from "given" takes precedence.
     reads as (
         select distinct on (read.address, read.reads_state) read.*
         from (
@@ -74,7 +78,8 @@ begin
     select
         v_state.id, read.address, read.reads_state, v_slice, read.config_address,
         case
-            -- A complete list replaces the outputs. A new or resumed read has none to keep.
+            -- Use only the caller's output names if its list is complete, or if the read is new or
+            -- had ended, and so has no earlier names to keep.
             when p_complete or earlier.ended is not false then block.outputs
             -- A partial list is added to the recorded outputs. If either list is null, which means
             -- all outputs, the result is null.
@@ -92,12 +97,13 @@ begin
         select case
             -- The caller lists the read, so it is active.
             when read.is_given then false
-            -- The caller lists the same data source with another state.
+            -- The caller lists the same data source with another state, so this read has ended.
             when read.address in (select given.address from given) then true
             -- The caller omits the block or this instance. Only a complete list ends the read.
             when block.block is null or block.instances is not null then nullif(p_complete, false)
-            -- The block exists, but its instances are unknown. That does not resume a read that has
-            -- ended, or whose data source has been removed from the state.
+            -- The caller lists the block without its instances. Leave the record unchanged if the
+            -- read has ended, or its data source has been removed from the state. Any other read of
+            -- the block is active.
             when earlier.ended or earlier.stored and stored.address is null then null
             else false
         end
@@ -106,9 +112,10 @@ begin
     on conflict (state_id, address, reads_state, slice) do update
     set outputs = excluded.outputs, stored = excluded.stored, ended = excluded.ended,
         version_no = excluded.version_no,
-        -- A read that had ended starts anew.
+        -- Reset read_since if the read had ended.
         read_since = case when existing.ended then excluded.read_since else existing.read_since end;
-    -- Masking also covers ended reads, since old versions keep the values.
+    -- Register the states that were read, so that their secrets are masked in this state. Include
+    -- ended reads, because old versions still contain the values.
     perform kl_internal.record_upstreams(v_state.id, array(
         select read.reads_state
         from kl_internal.state_reads as read
@@ -125,16 +132,17 @@ comment on function kl.record_state_reads(text, jsonb, boolean, text) is
 
 p_reads: [{"block", "outputs", "instances"}] for terraform_remote_state blocks. outputs: names, or
 null for all. instances: {ADDRESS: STATE}, or null to keep the recorded ones. p_complete: the
-configuration is applied and reads nothing else, so all other reads end. If it is false, they stay.
-See kl.remote_state_reads. A sensitive output that the configuration does not use masks nothing in
-the objects of this state.
+configuration is applied and reads nothing else, so all other reads end. If p_complete is false,
+reads that are not listed stay active. See kl.remote_state_reads. A sensitive output that the
+configuration does not use masks nothing in the objects of this state.
 Locks: state row. Raises: KL001, KL002, KL101, KL102, KL205, KL206, KL309.';
 
--- The recorded reads of root modules that still exist: a deleted slice has none.
+-- The recorded reads of root modules that still exist. This leaves out the reads of deleted slices.
 create or replace view kl_internal.root_reads as
 select read.*
 from kl_internal.state_reads as read
--- "is not null" keeps the condition out of the row estimate.
+-- The planner assumes that "case ... end is not null" keeps nearly all rows, so this wrapper keeps
+-- the condition from lowering the row estimate.
 where case when read.slice = '' or exists (
     select
     from kl_internal.slices as slice

@@ -10,8 +10,8 @@ select
     case when k.was_killed then 'the client was killed' else r.error_summary end as error_summary,
     r.actor, r.folder, r.providers, r.id, r.started_at as created_at,
     nullif(r.slice, '') as slice,
-    -- A client before 0.10 reports a dry run only when it commits, so a successful run without a
-    -- version counts as one, too.
+    -- Also count a successful run that wrote no version as a dry run. A client before 0.10 does not
+    -- set dry_run at the start, but reports a dry run only when it commits.
     r.dry_run or (r.status = 'succeeded' and r.to_no is null) as dry_run
 from kl_internal.permitted_states as s
 join kl_internal.refresh_runs as r on r.state_id = s.id
@@ -23,12 +23,13 @@ cross join lateral (
 where case
     when s.deleted_at is null then true
     when s.id not in (select purged.id from kl_internal.purged_states as purged) then true
-end is not null;  -- keeps the condition out of the row estimate
+end is not null;  -- the "case" keeps the condition from lowering the planner's row estimate
 
 comment on view kl.refresh_runs is
 'One row for each refresh by Kilolock: running, succeeded, failed, cancelled or superseded.
 
 folder: the directory in which the providers ran. providers: the provider versions that ran.
 resources_changed: changes of every kind, including deletions. id and created_at repeat
-refresh_run_id and started_at. slice: null if the refresh read the whole state. superseded: the
-source of the mirrored state was newer or locked, so nothing was stored.';
+refresh_run_id and started_at. slice: null if the refresh read the whole state. The status
+superseded means that nothing was stored, because the state is a mirror, and the original in the
+other backend was newer or locked.';

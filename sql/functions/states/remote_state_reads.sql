@@ -6,7 +6,8 @@ select
     upstream.state_id as reads_state_id, source.read_since, source.outputs, source.slice,
     source.reads_origin, source.recorded_by
 from kl.remote_state_sources as source
--- A URL can name a state in full, or by its short name in the default environment.
+-- Match both names of each state, because a URL can have the full name (ws_.../env_.../NAME) or, in
+-- the default environment, only NAME.
 left join (
     select visible.state_id, visible.state as name from kl.states as visible
     union all
@@ -17,19 +18,21 @@ comment on view kl.remote_state_reads is
 'Dependencies between states: one row for each terraform_remote_state data source with a Kilolock
 URL, or with the location that a state was imported from. kl.unlinked_reads has all others.
 
-The host is not compared, since a server may have several names. reads_state_id is null if there is
-no state with that name. A data source is listed even if its URL is masked. outputs: the names that
-the configuration reads; null if it may read any, or if kl has not recorded them. slice: the
-slice of the reading root module, if kl has recorded one other than "rest". reads_origin is true if
-the data source still reads the other backend. recorded_by: who recorded the outputs: apply, or
-refresh, whose checkout may be ahead of the state. Null if nothing is recorded.';
+A URL counts as a Kilolock URL by its path, whatever its host, since a server may have several
+names. reads_state_id is null if there is no state with that name. A data source is listed even if
+its URL is masked. outputs: the names that the configuration reads; null if it may read any, or if
+kl has not recorded them. slice: the slice of the reading root module, if kl has recorded one other
+than "rest". reads_origin is true if the data source still reads the other backend. recorded_by: the
+kind of run that recorded the outputs (apply or refresh), or null. A refresh may have seen
+configuration that is not applied yet.';
 
 -- A state's stored data sources do not tell all that it reads: a scoped apply does not store
 -- those that it only reads, and encryption hides all. So kl also records the configuration's reads
 -- (kl.record_state_reads), and this view combines both. In a recorded read, "stored" means that the
 -- state had the data source at that time, and "ended" that the configuration no longer has it.
 --
--- The form "case when ... then true end is not null" keeps a condition out of the row estimate.
+-- The planner assumes that "case when ... then true end is not null" keeps nearly all rows, so this
+-- wrapper keeps a condition from lowering the row estimate.
 create or replace view kl.remote_state_sources
 with (security_barrier)
 as
@@ -56,7 +59,8 @@ left join lateral (
     from kl_internal.root_reads as read
     where read.state_id = resource.state_id and read.address = resource.address
         and read.reads_state = resource.reads_state
-        -- If the state has slices, an unstored read may belong to another slice than this object.
+        -- If the state has slices, match only the records with "stored" set. Any other record may
+        -- describe a data source of the same address in another slice.
         and (read.stored or not exists (
             select
             from kl_internal.slices as slice
@@ -69,12 +73,12 @@ where resource.reads_state is not null and case
     -- Testing the type first avoids masking the uncached objects of other types.
     when resource.type = 'terraform_remote_state' and coalesce(
         case
-            -- After a read has ended, only a data source that was written later counts.
+            -- If the read has ended, list the data source only if it was written after that.
             when recorded.ended then resource.opened_no > recorded.version_no
-            -- An active read that was not stored is in part 2, and must not appear twice.
+            -- Skip an active read without "stored", because branch 2 of the union lists it.
             else recorded.stored
         end,
-        true  -- kl has recorded nothing about this data source
+        true  -- list a data source about which kl has recorded nothing
     ) then true
 end is not null
 union all

@@ -24,7 +24,9 @@ select
     kl_internal.attribute_changes_of(
         listed.state_id,
         case
-            when listed.action in ('moved', 'replaced') then (  -- the old side is in another row
+            -- After a move or a replacement, the old object may belong to another row of this view,
+            -- so look it up in predecessors.
+            when listed.action in ('moved', 'replaced') then (
                 select link.previous_id
                 from kl_internal.predecessors as link
                 where link.state_id = listed.state_id and link.id = listed.new_id
@@ -97,9 +99,10 @@ comment on column kl.resource_changes.actor is
 comment on column kl.resource_changes.run_id is
 'The ID of Terraform''s lock, or of a run. All versions that one apply saved share it.';
 comment on column kl.resource_changes.change is
-'added, changed or removed, as in kl.diff_versions. It compares addresses; see action for objects.';
+'added, changed or removed, as in kl.diff_versions. It describes the address, so a move appears as a
+removal and an addition. The column action says what happened to the object itself.';
 comment on column kl.resource_changes.address is 'The address of the resource instance.';
-comment on column kl.resource_changes.deposed_key is 'Null for the current object of the address.';
+comment on column kl.resource_changes.deposed_key is 'The key of a deposed object, or else null.';
 comment on column kl.resource_changes.type is 'The resource type, such as aws_instance.';
 comment on column kl.resource_changes.changed_parts is
 'The fields that differ, such as attributes or status. Null unless change is changed.';
@@ -108,29 +111,32 @@ comment on column kl.resource_changes.changes is
 a removal, unless the action is moved or replaced.';
 comment on column kl.resource_changes.other_changes is
 'The differences in fields other than attributes, such as status, in the format of changes.';
-comment on column kl.resource_changes.path is 'Sorts in document order; see kl.address_path.';
+comment on column kl.resource_changes.path is
+'A sort key for the order of the state document; see kl.address_path.';
 comment on column kl.resource_changes.old_create_version_no is
 'The version that wrote the old content.';
 comment on column kl.resource_changes.old_delete_version_no is
-'The version that ended the old content.';
+'The version that replaced or removed the old content.';
 comment on column kl.resource_changes.new_create_version_no is
 'The version that wrote the new content.';
 comment on column kl.resource_changes.new_delete_version_no is
-'The version that ended the new content, as in kl.resource_history. Null if it is current.';
+'The version that replaced or removed the new content, as in kl.resource_history. Null if it is
+current.';
 comment on column kl.resource_changes.git_commit is 'The git commit, as in kl.version_author.';
 comment on column kl.resource_changes.action is
-'What happened to the managed object: added, found, updated, replaced, moved or removed. found: it
-is in the oldest known version of a state that had earlier ones. Null for a data source, for
-bookkeeping such as dependencies or a provider''s upgrade, and for the further rows of a move or a
-replacement.';
+'What happened to the managed object: added, found, updated, replaced, moved or removed. found: the
+object is in the oldest known version of a state whose earlier history is unknown. Null for a data
+source, for bookkeeping such as dependencies or a provider''s upgrade, and for all but one of the
+rows of a move or a replacement.';
 comment on column kl.resource_changes.resource_id is
-'The attribute id after the change, or before a removal, masked. Indexed for equality.';
+'The attribute "id" after the change, or before a removal. It is masked if it is secret. Indexed for
+equality.';
 comment on column kl.resource_changes.previous_address is
 'The address from which the object has moved here.';
 comment on column kl.resource_changes.state_deleted_at is
 'When the state was deleted. Null if it exists.';
 comment on column kl.resource_changes.previous_resource_id is
-'The attribute id of the object that was replaced, masked.';
+'The attribute "id" of the object that was replaced. It is masked if it is secret.';
 
 -- The changes that the caller may see, newest first. The view sorts them itself, because PostgreSQL
 -- does not push a query's "order by" into a security barrier. With this order, a query for the
@@ -160,10 +166,12 @@ where changed.change is not null and case
         from kl_internal.repeated_versions() as repeat
     ) then null
     else true
-end is not null  -- keeps the condition out of the row estimate
+end is not null  -- the "case" keeps the condition from lowering the planner's row estimate
 order by changed.created_at desc;
 
--- One function for each column of a diff, so that a query computes only those that it reads.
+-- The next three functions return the columns changed_parts, changes and other_changes of
+-- kl.resource_changes, for two IDs in kl_internal.objects. They are separate so that a query
+-- computes only the columns that it reads.
 create or replace function kl_internal.changed_parts_of(
     p_state_id uuid,
     p_old_id   bigint,

@@ -27,17 +27,18 @@ comment on view kl.resources is
 To count infrastructure, use kl.inventory. A deposed object has the address of the current one, so
 count(distinct address) counts instances.';
 comment on column kl.resources.index_key is 'The key of count (a number) or for_each (a string).';
-comment on column kl.resources.deposed_key is 'Null for the current object of the address.';
+comment on column kl.resources.deposed_key is 'The key of a deposed object, or else null.';
 comment on column kl.resources.provider is 'The provider configuration, with its alias and module.';
 comment on column kl.resources.dependencies is
-'Configuration addresses, also of indirect dependencies, as Terraform stored them.';
+'The addresses of the direct and indirect dependencies, without instance keys, as Terraform stored
+them.';
 comment on column kl.resources.create_version_no is
 'The version that wrote the object''s current content.';
 comment on column kl.resources.config_address is 'The address without instance keys.';
 comment on column kl.resources.path is
-'Sorts in document order; see kl.address_path.';
+'A sort key for the order of the state document; see kl.address_path.';
 comment on column kl.resources.resource_id is
-'The attribute id, masked like attributes. Indexed for equality. Null beyond 2,500 bytes.';
+'The attribute "id", masked if it is secret. Indexed for equality. Null if it exceeds 2,500 bytes.';
 comment on column kl.resources.arn is
 'The attribute arn, masked and indexed like resource_id.';
 comment on column kl.resources.state_id is 'The ID of the state. Join views on it.';
@@ -57,15 +58,15 @@ comment on column kl.resources.create_before_destroy is
 'The lifecycle argument, as Terraform stored it.';
 comment on column kl.resources.create_serial is 'The serial of create_version_no.';
 comment on column kl.resources.created_at is
-'When the object''s current content was written, so each edit moves it. See first_seen_at.';
+'When the object''s current content was written. For the object''s age, see first_seen_at.';
 comment on column kl.resources.create_actor is
 'Who wrote the object''s current content: its last editor, not its creator.';
 comment on column kl.resources.first_seen_at is
 'When the object first appeared. An edit, a move and a prune keep this time; a replacement does
 not. See age_known.';
 comment on column kl.resources.age_known is
-'Whether first_seen_at is when the object was added. If false, the object was found: it is in the
-oldest known version of its state, and may be much older.';
+'Whether first_seen_at is when the object was added. If false, the object was already in the oldest
+known version of its state, and may be much older.';
 
 create or replace view kl.resource_history
 with (security_barrier)
@@ -84,7 +85,10 @@ select
     c.source as create_source, c.actor as create_actor, c.run_id as create_run_id,
     coalesce(
         c.closed_no, deletion.version_no,
-        case when counted.valid_to is not null then c.opened_no end  -- a later row continues it
+        -- If a state was deleted and imported again, each period of its history is shown from only
+        -- one of the two copies. Report a row that is cut off at the end of its period (valid_to)
+        -- as ended, because a later row continues it.
+        case when counted.valid_to is not null then c.opened_no end
     ) as delete_version_no,
     coalesce(e.serial, deletion.serial)::numeric(20, 0) as delete_serial,
     least(coalesce(e.created_at, s.deleted_at), counted.valid_to) as deleted_at,
@@ -99,7 +103,7 @@ where case
     when c.created_at >= counted.valid_to
         or coalesce(e.created_at, s.deleted_at) <= counted.valid_from then null
     else true
-end is not null;  -- keeps the condition out of the row estimate
+end is not null;  -- the "case" keeps the condition from lowering the planner's row estimate
 
 comment on view kl.resource_history is
 'The history of all resource objects: one row for each content that an object has had, with secrets
@@ -116,7 +120,7 @@ comment on column kl.resource_history.type is 'The resource type, such as aws_in
 comment on column kl.resource_history.name is 'The name of the resource block.';
 comment on column kl.resource_history.index_key is
 'The key of count (a number) or for_each (a string).';
-comment on column kl.resource_history.deposed_key is 'Null for the current object of the address.';
+comment on column kl.resource_history.deposed_key is 'The key of a deposed object, or else null.';
 comment on column kl.resource_history.provider is
 'The provider configuration, with its alias and module.';
 comment on column kl.resource_history.tainted is 'Whether the next apply replaces the object.';
@@ -126,9 +130,10 @@ comment on column kl.resource_history.attributes is 'The attributes, with secret
 comment on column kl.resource_history.sensitive_attributes is
 'The paths that Terraform marked as sensitive.';
 comment on column kl.resource_history.create_version_no is 'The version that wrote this content.';
-comment on column kl.resource_history.create_serial is 'The serial of that version.';
+comment on column kl.resource_history.create_serial is 'The serial of create_version_no.';
 comment on column kl.resource_history.created_at is 'When this content was written.';
-comment on column kl.resource_history.create_source is 'The source of create_version_no.';
+comment on column kl.resource_history.create_source is
+'The kind of write that stored this content, such as apply.';
 comment on column kl.resource_history.create_actor is 'Who wrote this content.';
 comment on column kl.resource_history.create_run_id is 'The run that wrote this content.';
 comment on column kl.resource_history.delete_version_no is
@@ -138,9 +143,11 @@ comment on column kl.resource_history.delete_serial is 'The serial of delete_ver
 comment on column kl.resource_history.deleted_at is
 'When this content was changed or removed. Null if it is current.';
 comment on column kl.resource_history.delete_source is
-'The source of delete_version_no, or delete for the deletion of the state.';
-comment on column kl.resource_history.delete_actor is 'Who ended this content.';
-comment on column kl.resource_history.path is 'Sorts in document order; see kl.address_path.';
+'The kind of write that ended this content, such as apply, or delete for the deletion of the
+state.';
+comment on column kl.resource_history.delete_actor is 'Who changed or removed this content.';
+comment on column kl.resource_history.path is
+'A sort key for the order of the state document; see kl.address_path.';
 comment on column kl.resource_history.state_deleted_at is
 'When the state was deleted. Null if it exists.';
 

@@ -42,9 +42,10 @@ comment on view kl.module_calls is
 'The source and version of each module call, as of the last kl apply, empty kl plan or refresh.
 
 source has no credentials. version: the installed version of a registry module, or else the ref in
-the source. known is false in the only row of a state or slice for which kl has recorded nothing,
-and for a call that was outside the scope of every run so far. recorded_by: apply, or refresh if
-only kl refresh has seen the root module, whose checkout may be ahead of the state.';
+the source. known is false for a call that was outside the scope of every run so far. A state or
+slice for which kl has recorded nothing has a single row, in which known is false, too. recorded_by:
+apply, or refresh if only kl refresh has seen the root module. A refresh may have seen configuration
+that is not applied yet.';
 
 create or replace view kl.provider_versions
 with (security_barrier)
@@ -75,10 +76,10 @@ comment on view kl.provider_versions is
 'The providers of each state, with the version in the lock file as of the last kl apply, empty kl
 plan or refresh.
 
-recorded_by says where the row comes from: apply, refresh or state. The checkout of a refresh may be
-ahead of the state. A state names its providers without their versions. known is false if version is
-null. A state or slice that has no record and names no provider has one row with a null provider,
-unless the state is empty.';
+recorded_by says where the row comes from: apply, refresh or state. A refresh may have seen a lock
+file that is not applied yet. A row from the state has no version, because states do not store
+provider versions. known is false if version is null. A state or slice that has no record and names
+no provider has one row with a null provider, unless the state is empty.';
 
 -- The providers that a state's current objects name, but that no apply or refresh has recorded.
 create or replace function kl_internal.unrecorded_providers(p_state_id uuid)
@@ -130,7 +131,8 @@ begin
     cross join lateral (
         select coalesce(
             substring(used.address from 'provider\["([^"]+)"'),
-            -- Before 0.13, a provider had no namespace. Terraform then writes a dash.
+            -- Before Terraform 0.13, an address such as provider.aws had no namespace. Use "-" as
+            -- the namespace, as later releases of Terraform do.
             'registry.terraform.io/-/' || substring(used.address from 'provider\.([\w-]+)')
         )
         offset 0  -- keeps the regular expressions from running for each use of named.source
@@ -140,7 +142,9 @@ begin
 end;
 $$;
 
--- One row for each state and each permanent slice, with nulls if nothing is recorded.
+-- The recorded repository, modules and providers of each root module that the caller may read, or
+-- nulls if nothing is recorded. There is one row for each state, and one for each slice other than
+-- "rest" and the temporary slices of plans.
 create or replace view kl_internal.visible_inventories as
 select
     s.id as state_id, s.name as state_name, nullif(c.name, '') as slice, i.repository, i.directory,

@@ -16,7 +16,7 @@ as $$
 declare
     v_state_id uuid := case when p_state is not null then kl.state_id(p_state) end;
     v_words    text[] := regexp_split_to_array(trim(p_text), '\s+');
-    -- An ID or ARN is one word with a digit or punctuation.
+    -- Search IDs and ARNs, too, if the text looks like one: one word with a digit, ":", "/" or "-".
     v_is_id    boolean := cardinality(v_words) = 1 and v_words[1] ~ '[0-9:/-]';
     v_id       text := lower(v_words[1] collate "C");
     -- One LIKE pattern for each word. The word is converted to a path first, because paths have
@@ -102,15 +102,16 @@ end;
 $$;
 
 comment on function kl.locate_resources(text, text, boolean) is
-'Find the resources that have an ID or ARN, by index. If there are none, search for the string.
+'Find the resources whose ID or ARN equals a string or, if there are none, search for the string.
 
-The search and the columns are those of kl.search_resources. p_partial: search even if the index has
-a match. state: the name for commands. exact: the row comes from the index. Masked values are not
-found. If nothing matches, the function tries again without surrounding quotes, a trailing comma or
-[id=...].
+The search and the columns are those of kl.search_resources. p_partial: skip the indexed lookup of
+an equal ID or ARN, and always search. state: the state''s name, as commands take it. exact: the row
+comes from the indexed lookup. Masked values are not found. If nothing matches, the function tries
+again without surrounding quotes, a trailing comma or [id=...].
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
--- The instances of a state of this database or, for null, of all states in all databases. Inlined.
+-- List the current resource instances of the state p_state_id, which must be in this database. If
+-- p_state_id is null, list those of all states, including the states in other databases. Inlined.
 create or replace function kl_internal.searched_resources(p_state_id uuid)
 returns table (
     state_id uuid, address text, module text, type text, version_no bigint, changed_at timestamptz,

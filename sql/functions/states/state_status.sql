@@ -9,7 +9,8 @@ declare
     v_state_id uuid;
     v_status   json;
 begin
-    -- The first apply locks a state that does not exist yet.
+    -- Look for a locked state first. During its first apply, a state has a lock but no version, so
+    -- kl.state_id would not find it.
     select s.id into v_state_id
     from kl_internal.states as s
     join kl_internal.reservations as r on r.state_id = s.id
@@ -110,16 +111,18 @@ comment on function kl.state_status(text) is
 'Show the current version, the locks, the runs and the last refresh of a state.
 
 unreadable: resources that keep OpenTofu from reading the state, as in kl.verify_state.
-output_clashes: outputs that a slice has written, although their names belong to another slice, the
-owner. locks, reservations, apply_runs, refresh_runs and last_refresh have the columns of the views,
-with ages in seconds. current_version is null during the first apply. waiting: rejected lock
-requests, which keep their queue position until they expire. last_refresh ignores refreshes of a
-single slice. failed_apply, failing_checks: rows of kl.failed_applies and kl.check_results.
-imported_from is the row of kl.state_sources, if the state was imported.
+output_clashes: outputs that a slice has written, although their names belong to another slice (the
+field owner). locks, reservations, apply_runs, refresh_runs and last_refresh have the columns of
+kl.state_locks, kl.resource_reservations, kl.apply_runs and kl.refresh_runs, with ages in seconds.
+current_version is null during the first apply. waiting: rejected lock requests, which keep their
+queue position until they expire. last_refresh ignores refreshes of a single slice. failed_apply,
+failing_checks: rows of kl.failed_applies and kl.check_results. imported_from is the row of
+kl.state_sources, if the state was imported.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
--- The last refresh of the whole state that wrote a version. If there is no such run, use the last
--- version that was imported with the source "refresh".
+-- Return the last refresh of the whole state that wrote a version, as a row of kl.refresh_runs in
+-- JSON. If there is no such run, build the row from the last version that was imported with the
+-- source "refresh".
 create or replace function kl_internal.last_refresh(p_state_id uuid)
 returns json
 language sql stable

@@ -19,7 +19,7 @@ where case
         where repeat.has_its_date
     ) then null
     else true
-end is not null;  -- keeps the condition out of the row estimate
+end is not null;  -- the "case" keeps the condition from lowering the planner's row estimate
 
 comment on view kl.state_versions is
 'One row for each version of each state, also of a deleted one: who wrote it, when, and how.
@@ -34,8 +34,8 @@ comment on column kl.state_versions.pruned is
 comment on column kl.state_versions.serial is
 'Terraform''s counter in the state document. It may repeat or decrease.';
 comment on column kl.state_versions.operation is
-'The operation that Terraform''s lock names, such as OperationTypeApply. OperationTypeInvalid is
-terraform import.';
+'The operation that Terraform''s lock names, such as OperationTypeApply. terraform import reports
+OperationTypeInvalid.';
 comment on column kl.state_versions.run_id is
 'The ID of Terraform''s lock, or of a run. All versions that one apply saved share it.';
 comment on column kl.state_versions.version_id is 'The ID of the version.';
@@ -71,7 +71,8 @@ as $$
 declare
     v_version kl_internal.state_versions%rowtype;
 begin
-    -- A caller can forge the row, so only its id is trusted.
+    -- Look the version up again by its ID, among the states that the caller may read, because a
+    -- caller can forge p_version.
     select v.* into v_version
     from kl_internal.state_versions as v
     join kl_internal.permitted_states as s on s.id = v.state_id
@@ -100,7 +101,8 @@ $$;
 comment on function kl.raw_state(kl.state_versions) is
 'Show the document of a version, with secrets masked: "select v.raw_state from state_versions as v".
 
-Private data and identities are left out. For a pruned version, it is null, with a warning.
+The providers'' private data and resource identities are left out. For a pruned version, the result
+is null, with a warning.
 Raises: KL002 (encrypted by the client, or over 256 MB), KL101, KL202.';
 
 create or replace function kl_internal.masked_document(p_version kl_internal.state_versions)

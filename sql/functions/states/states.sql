@@ -28,7 +28,8 @@ comment on column kl.states.object_count is
 comment on column kl.states.encrypted is
 'Whether the client encrypts the state. If so, its resources cannot be queried.';
 comment on column kl.states.short_name is
-'The name in kl list: state_name in the default environment, otherwise state.';
+'The name that kl list shows: the column state_name in the default environment, and the column state
+in any other.';
 comment on column kl.states.id is 'The same as state_id.';
 comment on column kl.states.opaque is 'An older name for encrypted.';
 comment on column kl.states.state_id is 'The ID of the state. Join views on it.';

@@ -1,4 +1,5 @@
--- Inlined.
+-- Inlined. This function has no SET clause, so that PostgreSQL can inline it into the calling
+-- query.
 create or replace function kl.unqualified_name(p_name text)
 returns text
 language sql immutable parallel safe

@@ -50,12 +50,14 @@ begin
         else kl_internal.claim_write(v_state.id, p_slice, v_lock.holder)
     end;
     if p_source = 'apply' then
-        -- The source "apply" settles drift, so only an administrator may pass it explicitly.
+        -- Only an administrator may pass the source "apply" explicitly, because a version with that
+        -- source can close drift findings.
         perform kl_internal.find_place(p_state, 'admin');
     elsif p_source = 'http_backend' and v_lock.info ->> 'Operation' = 'OperationTypeApply' then
         p_source := 'apply';
     end if;
-    -- Store the new blocks before find_slice runs, because the slice's paths must cover them, too.
+    -- Store the document's new resource blocks before find_slice runs, because the address ranges
+    -- that it computes for the slice must cover those blocks, too.
     perform kl_internal.keep_shared(v_state.id);
     v_slice := kl_internal.find_slice(v_state.id, p_slice);
     v_changes := kl_internal.find_changes(v_state.id, v_slice, p_digests, p_slice, v_run_id);
@@ -79,7 +81,8 @@ begin
             v_changes.closed, v_slice.writes,
             case
                 when p_slice = '' then v_head
-                -- A slice has its own serial and lineage, which must not replace the state's.
+                -- Do not pass on the document's serial and lineage. They are the slice's own, and
+                -- must not replace the state's.
                 else kl_internal.new_document_head(
                     p_lineage => case when v_state.version_no = 0 then gen_random_uuid()::text end,
                     p_terraform_version => p_terraform_version,
@@ -109,9 +112,10 @@ comment on function kl.write_state(
 ) is
 'Store a state document as the next version of a state, or of a slice of it.
 
-The state then has exactly the objects in p_digests. First stage those that kl.missing_objects
-returns, in the same transaction. Without p_lock_id no other client may hold a lock. outcome is
-"unchanged" for a retry.
+The state or slice then has the objects whose digests are in p_digests, and no others. First stage
+those that kl.missing_objects returns, in the same transaction. Without p_lock_id no other client
+may hold a lock. outcome is "written", or "unchanged" if the document changes nothing, as in a
+retry. p_rest: the document''s other top-level fields, such as check_results.
 Locks: state row. Raises: KL001, KL002, KL101, KL102, KL205, KL206, KL302, KL303, KL304, KL307,
 KL308.';
 
@@ -217,14 +221,17 @@ declare
     v_reason    text;
 begin
     if p_slice <> '' and p_lock.holder is not null then
-        -- The client read the slice under this lock. Since then the serial can only have risen
-        -- through objects that other slices created and removed.
+        -- Compare with the serial stored in the slice's row, not with the one that slice_head
+        -- computes from later changes. The client read the slice under this lock, so since then the
+        -- computed serial can only have risen through objects that other slices created and
+        -- removed.
         v_seen.serial := (kl_internal.require_slice(p_state.id, p_slice)).serial;
     end if;
     if p_changes.refused <> '{}'
         and v_operation = any ('{state-rm,state-mv,taint,untaint,state-replace-provider}')
     then
-        -- Without an error, Terraform would report success.
+        -- Refuse a state command that edits objects outside the slice. If the edits were only
+        -- skipped, Terraform would report success.
         raise exception using
             errcode = 'KL308', detail = json_build_object('addresses', p_changes.refused),
             message = format(
@@ -240,11 +247,13 @@ begin
     end if;
 
     v_reason := case
-        -- Terraform checks these commands itself, unless its user forces them.
+        -- Accept an old serial or another lineage from these commands. Terraform has already
+        -- checked both, unless its user forced the command.
         when v_operation = any ('{state-push,migration source state,migration destination state}')
             then v_operation
         when p_force then 'force'
-        -- Without a lock, Terraform sends another lineage only for a forced push or a migration.
+        -- Accept another lineage from a client without a lock, because Terraform sends that only
+        -- for a forced push or a migration.
         when p_lock.holder is null and not v_related and p_source = 'http_backend' then 'no lock'
     end;
     if p_slice <> '' then
@@ -289,7 +298,9 @@ begin
 end;
 $$;
 
--- Update a slice after a write through it. p_version_no: null if there is no new version.
+-- After an upload to a slice, record the results in the slice's row: the outputs that were not
+-- written to the state, and the new serial and lineage. p_version_no is the version that the upload
+-- wrote, or null if it wrote none.
 create or replace function kl_internal.update_slice(
     p_state_id   uuid,
     p_slice      text,
