@@ -1,6 +1,6 @@
 -- An object whose attributes contain no account gets the "agreed" account: the only account that
 -- the other objects of its state and provider configuration name. If they name several, there is no
--- agreement. Regions follow the same rule, but "global" is ignored.
+-- agreement. Regions follow the same rule, but "global" does not count as a region.
 
 -- Whether an object may get the agreed account and region. Google's access grants, and objects of a
 -- folder, organization or billing account, may not: a configuration of that provider is not tied to
@@ -148,7 +148,8 @@ end;
 $$;
 
 -- Compute one version's rows of kl_internal.location_counts: by how much the version changed the
--- number of objects that name each account and region.
+-- number of objects that name each account and region. For example, a version that adds 3 objects
+-- in an account and removes 1 has the difference 2 for that account.
 create or replace function kl_internal.count_locations(p_state_id uuid, p_version_no bigint)
 returns setof kl_internal.location_counts
 language plpgsql stable rows 2
@@ -158,7 +159,7 @@ set enable_nestloop = on  -- the caller may turn it off
 set enable_seqscan = off  -- a cached plan may date from when the table was small
 set enable_mergejoin = off  -- a merge join would read the whole state for each object
 set enable_hashjoin = off  -- a hash join would read the whole state for each object
-set enable_memoize = off  -- it would hash each object's attributes, and none repeat
+set enable_memoize = off  -- Memoize would hash each object's attributes, and none repeat
 set jit = off
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$

@@ -1,5 +1,6 @@
--- Link objects to their predecessors (predecessors.sql) in the cases that an ordinary write does
--- not cover: across two states, and during an upgrade of Kilolock.
+-- A row of kl_internal.objects is linked to its "predecessor", normally the previous row of the
+-- same real object (predecessors.sql). This file records the links that an ordinary write does not
+-- cover: across two states, and during an upgrade of Kilolock.
 
 -- Link the objects that kl state mv has moved between two states (step 2 of predecessors.sql).
 -- p_source and p_target are the versions that the move wrote in each state.
@@ -20,9 +21,10 @@ as $$
     );
 $$;
 
--- If another state has older history of the same import source, link the objects of this import's
--- first version to that state's objects (steps 1 and 2 of predecessors.sql). The older state is
--- deleted, or will be if its file was renamed. p_version must already have its date in the source.
+-- If p_version is the first version of an import, and an older state has earlier history of the
+-- same source, link this version's objects to the older state's, so that they keep their ages
+-- (steps 1 and 2 of predecessors.sql). The older state is deleted, or will be if its file was
+-- renamed. The caller must first set p_version.created_at to the version's date in the source.
 create or replace function kl_internal.continue_deleted_import(p_version kl_internal.state_versions)
 returns void
 language plpgsql volatile
@@ -78,7 +80,8 @@ begin
 end;
 $$;
 
--- All versions by time, and within a state by number, even if the clock was set back.
+-- Return the versions of all states, oldest first. The versions of one state stay in the order of
+-- their numbers, even if the clock was set back between them.
 create or replace function kl_internal.versions_in_order()
 returns setof kl_internal.state_versions
 language sql stable
@@ -106,8 +109,9 @@ begin
         perform kl_internal.continue_deleted_import(v_version);
         continue when v_version.source <> 'move'
             or kl_internal.closed_ids(v_version, v_version.version_no - 1) <> '{}';
-        -- This version is the target of a move between states, because it closed no object. The
-        -- source state's version was written right after it.
+        -- This move removed no object here, so this state is the target of a move between states.
+        -- Find the source state's version, which was written right after this one, and link the
+        -- moved objects.
         perform kl_internal.record_arrivals(earliest.version, v_version)
         from (
             select version
@@ -125,11 +129,13 @@ begin
 end;
 $$;
 
--- During an upgrade, change the relation "updated" to "bookkeeping" where there was no edit.
--- Releases 0.8 and 0.9 counted every difference as an update, and 0.10 most changes of computed
--- values. Their rows in predecessors cannot be rebuilt, because they preserve the dates of pruned
--- objects. A row stays "updated" if the old object is pruned, or if scrubbing a secret may have
--- removed the difference.
+-- During an upgrade, change predecessors.relation from "updated" to "bookkeeping" where Terraform
+-- rewrote an object that nobody had edited (record_bookkeeping.sql). Releases 0.8 and 0.9 counted
+-- every difference as an update, and 0.10 counted most changes of computed values.
+--
+-- The rows are corrected in place, because rebuilding them would lose the dates of pruned objects.
+-- A row stays "updated" if the old object is pruned, or if scrubbing (erasing a secret from the
+-- history) may have removed the difference.
 create or replace function kl_internal.correct_stored_updates()
 returns void
 language plpgsql volatile

@@ -17,7 +17,7 @@ select
     kl_internal.is_age_known(link.first_seen_at, link.is_found, version.follows_unknown)
         as age_known
 from kl_internal.current_resources as object
--- These joins cost nothing if their columns are not read.
+-- The planner removes each of these three joins if the query reads none of its columns.
 left join kl_internal.agreed_locations as agreed
     on agreed.state_id = object.state_id and agreed.provider = object.provider
     and agreed.state_name = object.state_name  -- lets the planner push down a name filter
@@ -25,8 +25,9 @@ left join kl_internal.predecessors as link
     on link.state_id = object.state_id and link.id = object.id
 left join kl_internal.state_versions as version
     on version.state_id = object.state_id and version.version_no = object.opened_no
--- shares_location is tested here, and not in the join with agreed_locations. As a join condition,
--- it would make every query mask the IDs of uncached objects.
+-- Infer the account and region from the other objects of the provider configuration, if
+-- shares_location allows that. The test is here, and not in the join with agreed_locations: as a
+-- join condition, it would make every query mask the IDs of uncached objects.
 cross join lateral (
     select
         case when kl_internal.shares_location(object.type, object.resource_id)
@@ -55,8 +56,9 @@ comment on column kl.inventory.deposed_key is 'Null for the current object of th
 comment on column kl.inventory.provider is 'The provider configuration, with its alias and module.';
 comment on column kl.inventory.config_address is 'The address without instance keys.';
 comment on column kl.inventory.path is 'Sorts in document order; see kl.address_path.';
-comment on column kl.inventory.resource_id is 'The attribute id, masked. Indexed for equality.';
-comment on column kl.inventory.arn is 'The attribute arn, masked.';
+comment on column kl.inventory.resource_id is
+'The attribute id, masked if it is secret. Indexed for equality.';
+comment on column kl.inventory.arn is 'The attribute arn, masked if it is secret.';
 comment on column kl.inventory.attributes is
 'The attributes as Terraform stored them, with secrets masked.';
 comment on column kl.inventory.properties is
@@ -64,7 +66,7 @@ comment on column kl.inventory.properties is
 comment on column kl.inventory.account is
 'The AWS account, Azure subscription or Google project. Null if it is not known.';
 comment on column kl.inventory.region is
-'The region or location in the cloud''s short spelling, or global. Null if it is not known.';
+'The region or location in its short spelling, such as westeurope, or global. Null if unknown.';
 comment on column kl.inventory.tags is
 'The effective tags or labels, with the provider''s defaults. {} if there are none. If this is null,
 tags_status says why.';
@@ -81,5 +83,5 @@ comment on column kl.inventory.changed_at is
 'When the object was last edited, moved, tainted or untainted; a provider''s upgrade does not
 count.';
 comment on column kl.inventory.age_known is
-'Whether first_seen_at is when the object was added. If false, the object was found: it is in the
-oldest known version of its state, and may be much older.';
+'Whether first_seen_at is when the object was added. If false, the object may be much older: it
+first appears in the oldest known version of its state, or after a gap in the history.';

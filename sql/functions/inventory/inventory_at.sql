@@ -1,4 +1,5 @@
--- Inlined, so that objects are masked only if the query reads their attributes.
+-- The planner must be able to inline this function, so that the costly masking runs only if the
+-- query reads the objects' attributes.
 create or replace function kl.inventory_at(p_at timestamptz)
 returns setof kl.inventory
 language sql stable
@@ -12,7 +13,8 @@ as $$
         object.age_known
     from kl.inventory_history as object
     where object.valid_from <= p_at and (object.valid_to is null or object.valid_to > p_at)
-        -- Always true; warns of missing states.
+        -- This condition is always true. It only calls kl.inventory_gaps, which raises a warning
+        -- about the states that the result lacks.
         and (select count(*) >= 0 from kl.inventory_gaps(p_at));
 $$;
 
@@ -34,7 +36,9 @@ declare
     v_states     text[] := '{}';
     v_names      text[];
 begin
-    perform set_config('kl.periods_checked', 'on', true);  -- for query_notices.sql
+    -- Tell kl.query_notices that the gaps at one moment are reported here, so that it need not warn
+    -- of the gaps in the whole history.
+    perform set_config('kl.periods_checked', 'on', true);
     for state_id, state_name, cause in
         select
             newest.state_id, newest.state_name,

@@ -8,8 +8,9 @@ select
     object.deposed as deposed_key, object.provider,
     kl_internal.path_address(object.config_path) as config_address, object.path,
     object.resource_id, kl_internal.indexable(shown.attributes ->> 'arn') as arn, shown.attributes,
-    -- The agreed account or region (agreed_locations.sql) comes first, because using it avoids
-    -- masking this object's attributes.
+    -- agreed_account and agreed_region are the only account and region that the objects of this
+    -- provider configuration name (agreed_locations.sql). Try them first, because reading the
+    -- object's own values requires masking its attributes, which is slow.
     coalesce(object.agreed_account, kl_internal.object_account(
         'managed', object.type, kl_internal.attributes_of(object.state_id, object.id)
     )) as account,
@@ -39,7 +40,8 @@ cross join lateral (
         from kl_internal.shown_objects as shown
         where shown.state_id = object.state_id and shown.id = object.id
     )
-    offset 0  -- masked once for all columns, and only if one is read
+    -- "offset 0" masks the attributes once for all columns, and only if the query needs them.
+    offset 0
 ) as shown (attributes);
 
 comment on view kl.inventory_history is
@@ -63,8 +65,8 @@ comment on column kl.inventory_history.provider is
 comment on column kl.inventory_history.config_address is 'The address without instance keys.';
 comment on column kl.inventory_history.path is 'Sorts in document order; see kl.address_path.';
 comment on column kl.inventory_history.resource_id is
-'The attribute id, masked. Indexed for equality.';
-comment on column kl.inventory_history.arn is 'The attribute arn, masked.';
+'The attribute id, masked if it is secret. Indexed for equality.';
+comment on column kl.inventory_history.arn is 'The attribute arn, masked if it is secret.';
 comment on column kl.inventory_history.attributes is
 'The attributes as Terraform stored them, with secrets masked.';
 comment on column kl.inventory_history.properties is
@@ -72,7 +74,7 @@ comment on column kl.inventory_history.properties is
 comment on column kl.inventory_history.account is
 'The AWS account, Azure subscription or Google project. Null if it is not known.';
 comment on column kl.inventory_history.region is
-'The region or location in the cloud''s short spelling, or global. Null if it is not known.';
+'The region or location in its short spelling, such as westeurope, or global. Null if unknown.';
 comment on column kl.inventory_history.tags is
 'The effective tags or labels, with the provider''s defaults. {} if there are none. If this is null,
 tags_status says why.';
@@ -92,12 +94,12 @@ comment on column kl.inventory_history.valid_from is 'The start of the period, i
 comment on column kl.inventory_history.valid_to is
 'The end of the period, exclusive. Null for the present.';
 comment on column kl.inventory_history.age_known is
-'Whether first_seen_at is when the object was added. If false, the object was found: it is in the
-oldest known version of its state, and may be much older.';
+'Whether first_seen_at is when the object was added. If false, the object may be much older: it
+first appears in the oldest known version of its state, or after a gap in the history.';
 
 -- The period in which each stored row of a managed object was current. It is limited to the state's
--- known_periods, and split where the agreed account or region changes (agreed_locations.sql).
--- least() ignores a null, which here means "no end".
+-- known_periods, and split where the account or region that is inferred from the other objects
+-- changes (agreed_locations.sql). least() ignores a null, which here means "no end".
 create or replace view kl_internal.object_periods
 with (security_barrier)
 as
@@ -141,4 +143,4 @@ cross join lateral (
 ) as period
 where written.is_inventory and case
     when period.valid_from < coalesce(period.valid_to, 'infinity') then true
-end is not null;  -- keeps the condition out of the row estimate
+end is not null;  -- the CASE keeps this test for an empty period from lowering the row estimate

@@ -1,10 +1,10 @@
--- The account and the region that an object itself names, for AWS, Azure and Google. The attributes
--- must be masked. docs/query/inventory.md has the rules for users.
+-- Read the account and the region from an object's own attributes, for AWS, Azure and Google.
+-- Callers must pass masked attributes. docs/query/inventory.md has the rules for users.
 --
--- A wrong result is worse than null, because it also stops the other objects of the provider
--- configuration from inferring their location (agreed_locations.sql). A data source can describe an
--- object in any account, so it gets null unless it describes the provider's own credentials, as
--- aws_caller_identity does.
+-- In doubt, these functions return null. A wrong result is worse, because it also stops the other
+-- objects of the provider configuration from inferring their location (agreed_locations.sql). A
+-- data source can describe an object in any account, so it gets null unless it describes the
+-- provider's own credentials, as aws_caller_identity does.
 --
 -- Every upload runs these functions for each new object, so the usual paths avoid queries and
 -- regular expressions.
@@ -34,15 +34,16 @@ begin
             when 'aws_sns_topic_subscription' then null  -- its ARN has the account of the topic
             else split_part(kl_internal.own_arn(p_type, p_attributes), ':', 5)
         end;
-        -- The ARN of an image or a snapshot has no account.
+        -- Fall back to owner_id, because the ARN of an image or a snapshot has no account.
         v_account := coalesce(nullif(v_account, ''), p_attributes ->> 'owner_id');
-        if ltrim(v_account, '0123456789') <> '' then  -- such as "aws"
+        if ltrim(v_account, '0123456789') <> '' then  -- not an account number, such as "aws"
             return null;
         end if;
     elsif p_type = 'azurerm_subscription' then
         v_account := lower(p_attributes ->> 'subscription_id');
     elsif p_type ^@ any ('{azurerm_,azapi_}') then
-        -- The contents of a vault or a storage account have a URL as their ID.
+        -- An object inside a vault or a storage account has a URL as its ID. A URL names no
+        -- subscription, so read it from another attribute that holds an Azure resource ID.
         foreach v_name in array case
             when p_attributes ->> 'id' ^@ 'https://'
             then array['resource_manager_id', 'key_vault_id', 'storage_account_id']
@@ -82,7 +83,9 @@ begin
             return 'global';
         end if;
         v_region := split_part(kl_internal.own_arn(p_type, p_attributes), ':', 4);
-        if coalesce(v_region, '') = '' and p_type not in (  -- these name the region of a target
+        -- If the ARN has no region, use the attribute region or availability_zone. The three types
+        -- below are excluded, because their "region" is their target's, and not their own.
+        if coalesce(v_region, '') = '' and p_type not in (
             'aws_cloudformation_stack_set_instance', 'aws_config_aggregate_authorization',
             'aws_servicequotas_template'
         ) then
@@ -96,7 +99,8 @@ begin
         if kl_internal.is_global_in_azure(p_type) then
             return 'global';
         end if;
-        v_region := lower(replace(p_attributes ->> 'location', ' ', ''));  -- "West Europe"
+        -- Convert a display name such as "West Europe" to "westeurope".
+        v_region := lower(replace(p_attributes ->> 'location', ' ', ''));
     elsif p_type ^@ 'google_' then
         v_region := kl_internal.google_region(p_type, p_attributes);
     end if;
@@ -123,16 +127,18 @@ returns text
 language sql immutable parallel safe
 as $$
     select case
-        when p_type in (  -- arn is an argument, which can point to another account
+        -- Ignore the arn of these types: it is an argument, and can point to another account.
+        when p_type in (
             'aws_cloudwatch_event_target', 'aws_lakeformation_resource',
             'aws_notifications_channel_association'
         ) then null
-        -- The arn of an API or its stage has no account.
+        -- Use execution_arn for an API or its stage, because their arn has no account.
         when p_type ^@ any ('{aws_api_gateway_,aws_apigatewayv2_}')
             and p_attributes ->> 'execution_arn' ^@ 'arn:' then p_attributes ->> 'execution_arn'
         when p_type = 'aws_cloudformation_stack' then p_attributes ->> 'id'
         when p_attributes ->> 'arn' ^@ 'arn:' then p_attributes ->> 'arn'
-        when p_type = 'aws_ecs_service' then p_attributes ->> 'id'  -- no arn before provider 6
+        -- An ECS service's id is its ARN. It has no attribute arn before version 6 of the provider.
+        when p_type = 'aws_ecs_service' then p_attributes ->> 'id'
     end;
 $$;
 
@@ -172,8 +178,8 @@ as $$
     }') and not p_type ^@ 'azurerm_private_dns_resolver' and p_type not like '%template_deployment';
 $$;
 
--- The ID in "ID" or "projects/ID/...". Null for a project's number, which would count as a second
--- project, and for the wildcards "-" and "_". Inlined.
+-- Return the project ID from "ID" or "projects/ID/...". Return null for the wildcards "-" and "_",
+-- and for a project number: a project that is named both ways would seem to be two. Inlined.
 create or replace function kl_internal.google_project(p_text text)
 returns text
 language sql immutable parallel safe
@@ -184,6 +190,7 @@ as $$
     );
 $$;
 
+-- The region or location of a Google object, "global", or null. A zone becomes its region.
 create or replace function kl_internal.google_region(p_type text, p_attributes jsonb)
 returns text
 language plpgsql immutable parallel safe
@@ -214,8 +221,9 @@ begin
     if v_place is null then
         return case when kl_internal.is_global_in_google(p_type) then 'global' end;
     end if;
-    v_place := lower(split_part(v_place, '/', -1));  -- it can be a link, or in capitals
-    if v_place in ('us-central', 'europe-west') then  -- as App Engine spells them
+    -- Keep the last segment in lower case, because the value can be a URL, or in capitals.
+    v_place := lower(split_part(v_place, '/', -1));
+    if v_place in ('us-central', 'europe-west') then  -- App Engine omits the final 1
         return v_place || '1';
     end if;
     return coalesce(substring(v_place from '^[a-z]+-[a-z]+[0-9]+'), v_place);

@@ -1,5 +1,5 @@
--- The effective tags or labels of an object. The attributes must be masked.
--- docs/query/inventory.md has the rules for users.
+-- Read an object's effective tags or labels, which include the provider's default tags. Callers
+-- must pass masked attributes. docs/query/inventory.md has the rules for users.
 
 -- The tags as a JSON object. Null unless kl_internal.tags_status is "known".
 create or replace function kl_internal.object_tags(p_type text, p_attributes jsonb)
@@ -41,8 +41,9 @@ language plpgsql immutable parallel safe
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    -- The result if no tag attribute exists. A manifest omits unset labels, so it is only untagged.
-    -- Other types store every attribute of their schema, so they are untaggable.
+    -- Start with the result for an object that has no tag attribute. A kubernetes_manifest omits
+    -- unset labels, so it gets {}. Other types store every attribute of their schema, so a missing
+    -- attribute means that the type is untaggable.
     v_result jsonb := case p_type
         when 'kubernetes_manifest' then '{}'::jsonb else '"untaggable"'
     end;
@@ -57,7 +58,8 @@ begin
         v_value := p_attributes;
         foreach v_step in array string_to_array(v_path, '.') loop
             v_value := v_value #> array[v_step];
-            exit when jsonb_typeof(v_value) = 'string';  -- a mask can replace an enclosing block
+            -- Stop at a string: masking may have replaced the whole block that contains the tags.
+            exit when jsonb_typeof(v_value) = 'string';
         end loop;
         continue when v_value is null;
         if jsonb_typeof(v_value) = 'array' and (
@@ -117,7 +119,7 @@ as $$
         when p_type in ('google_cloud_run_service', 'google_cloud_run_domain_mapping')
             then '{metadata.0.effective_labels, metadata.0.terraform_labels, metadata.0.labels}'
         when p_type ^@ 'google_monitoring_' then '{user_labels}'
-        -- Google's "tags" are firewall targets or bindings of the Resource Manager.
+        -- Read only labels: Google's "tags" are firewall targets or Resource Manager bindings.
         when p_type ^@ 'google_'
             then '{effective_labels, terraform_labels, resource_labels, labels}'
         when p_type = 'kubernetes_manifest' then '{manifest.value.metadata.labels}'

@@ -1,13 +1,14 @@
 -- A "content" is a row of kl_internal.objects: one object's values during a range of versions. A
--- write only closes some contents and opens others, and does not say what happened to the real
--- objects. So each write links every content that it opens to a predecessor, in these steps:
+-- write only closes (ends) some contents and opens (inserts) others, and does not say what happened
+-- to the real objects. So this function links each content that p_version opened to an earlier one,
+-- its predecessor, in the table kl_internal.predecessors. It takes the first of these that exists:
 --
 -- 1. The same object at the same address (object_identity.sql). The relation is "updated" after an
 --    edit (record_bookkeeping.sql) or a change of taint, "bookkeeping" after any other difference,
 --    or else "identical".
 -- 2. The same object at another address: "moved". Becoming deposed is "bookkeeping".
--- 3. The last object that had the address: "restored" if it is the same object, which was only
---    forgotten, or else "successor". A successor within the same run is a replacement.
+-- 3. The last object that had the address: "restored" if it is the same object, which had only left
+--    the state, or else "successor". A successor within the same run is a replacement.
 --
 -- Except for a successor, the content inherits the time at which its object was first seen, and
 -- whether that is its real age (unknown_ages.sql).
@@ -112,8 +113,9 @@ begin
 end;
 $$;
 
--- Whether the object p_closed once had the content that a rollback has restored. It then stays the
--- same object, although an edit or a refresh has changed its ID since.
+-- Whether the object that a rollback overwrites (content p_closed) once had the values that the
+-- rollback restores (content p_restored). If so, the caller treats both as the same object, even if
+-- an edit or a refresh has changed its ID in between.
 create or replace function kl_internal.had_content(
     p_state_id uuid,
     p_closed   bigint,
@@ -147,8 +149,9 @@ begin
 end;
 $$;
 
--- Step 2: find the objects that were closed at one address and opened at another. If several
--- objects have the same ID, they are paired in the order of their attributes. Inlined.
+-- Step 2: return a row for kl_internal.predecessors for each object that was closed at one address
+-- and opened at another. If several objects have the same ID, they are paired in the order of their
+-- attributes. Inlined.
 create or replace function kl_internal.find_moves(
     p_old_state_id uuid,
     p_closed       bigint[],
@@ -186,10 +189,10 @@ as $$
             and (closed.creation_mark <> opened.creation_mark) is not true
             and (closed.arn <> opened.arn and closed.unique_id is null) is not true
     ),
-    -- Find the blocks whose instances only seem to move. If count runs over a list that loses its
-    -- first name, the other names shift down by one index, but Terraform has replaced those
-    -- instances. The sign is a move to an address whose previous object has not moved away, which
-    -- Terraform never does.
+    -- Find the blocks whose instances only seem to move, and report no moves for them. If count
+    -- runs over a list that loses its first name, the other names shift down by one index, but
+    -- Terraform has replaced those instances. The sign is a move to an address whose previous
+    -- object has not moved away, which Terraform never does.
     shifted as (
         select kl_internal.config_path(candidate.new_address) as config_path
         from candidates as candidate
@@ -266,7 +269,8 @@ begin
                     or ending.source in ('remove', 'move') or ending.operation = 'state-rm'
                     or p_version.source = 'rollback' or p_version.operation = 'state-push'
                 )
-            offset 0  -- reads no identity unless the address was vacant
+            -- "offset 0" skips both identity lookups unless an earlier version vacated the address.
+            offset 0
         ) as restored on true
         where not exists (
             select
@@ -287,8 +291,8 @@ begin
     select range_agg(int8range(pair.closed_no, pair.closed_no, '[]')) into v_earlier
     from pairs as pair
     where pair.closed_no < p_version.version_no;
-    -- Index the versions that removed the previous objects again, because such a removal may now be
-    -- the first half of a replacement.
+    -- Have the index of changes rebuilt for the earlier versions that removed the previous objects,
+    -- because what it lists as a removal may now be the first half of a replacement.
     perform kl_internal.invalidate_versions(p_version.state_id, v_earlier);
 end;
 $$;

@@ -1,13 +1,15 @@
--- Build the SQL expression that reads an attribute path, such as ["ingress", 0, "to"]. Query
--- warnings and kl.type_attributes suggest it to users. Comparing it with a value must either give
--- the right result or raise an error:
+-- Build the SQL expression that reads the attribute path p_steps, such as ["ingress", 0, "to"],
+-- from objects of the resource types p_types. Query warnings and kl.type_attributes suggest the
+-- expression to users. Comparing it with a value must either give the right result or raise an
+-- error:
 --
---   - A number is numeric, because as text, 1827 is less than 365. A masked number is null.
+--   - A number is cast to numeric, because as text, 1827 is less than 365. A masked one is null.
 --   - A field of a block that may repeat is an SQL array of all its values, for VALUE = any (...).
 --     A JSON array would accept = VALUE, and never match.
 --
--- p_json_type: the type of the stored values, or null. p_column: the column that has the value
--- after the first p_column_depth steps.
+-- p_json_type: the JSON type of the stored values, or null if it is unknown. p_column: the column
+-- that the expression reads. p_column_depth: how many leading steps that column already covers: 0
+-- for "properties", or 1 for a column that holds only "ingress".
 create or replace function kl_internal.reading_expression(
     p_types        text[],
     p_steps        jsonb,
@@ -67,6 +69,7 @@ begin
 end;
 $$;
 
+-- Build the SQL that reads one path as text, such as properties ->> 'size', or as jsonb.
 create or replace function kl_internal.path_expression(
     p_column  text,
     p_path    text[],
@@ -84,6 +87,8 @@ as $$
     );
 $$;
 
+-- Build the SQL for an array of a path's values in all elements of its lists. The parameters are as
+-- in kl_internal.reading_expression.
 create or replace function kl_internal.all_values_expression(
     p_steps        jsonb,
     p_json_type    text,

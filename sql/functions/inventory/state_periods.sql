@@ -1,8 +1,10 @@
 -- The periods of time in which the history views include each state.
 
--- The periods in which the objects of each state are known: from its first version on, except while
--- it was deleted, pruned or encrypted, or another import of the same source is shown instead.
--- valid_to is null for the present.
+-- Return the periods in which the history may show each state's objects. That is all time, except:
+-- - while the state was deleted;
+-- - while its current version was one that is pruned or encrypted;
+-- - while another import of the same source is shown instead (kl_internal.repeated_imports).
+-- A null valid_from or valid_to means that the period has no start or no end.
 create or replace function kl_internal.known_periods()
 returns table (state_id uuid, valid_from timestamptz, valid_to timestamptz)
 language plpgsql stable rows 200
@@ -19,7 +21,7 @@ begin
         end)
         from kl_internal.states as state
         union all
-        -- Deletions that were undone.
+        -- If a state was deleted and later undeleted, exclude the time in between.
         select undone.state_id, tstzmultirange(tstzrange(undone.deleted_at, undone.occurred_at))
         from (
             select event.*, lag(event.occurred_at) over (
@@ -69,7 +71,8 @@ from (
     select version.state_id, version.created_at
     from kl_internal.state_versions as version
     where kl_internal.begins_midway(version)
-    offset 0  -- otherwise the search for repeated imports would run even without such a state
+    -- "offset 0" keeps the search for repeated imports below from running if no row matches here.
+    offset 0
 ) as oldest
 where oldest.state_id not in (
     select case
@@ -82,9 +85,10 @@ where oldest.state_id not in (
     select purged.id from kl_internal.purged_states as purged
 );
 
--- Each deleted state whose source was imported again, into a state that the caller may read. The
--- history shows only the new state from repeated_from, the date of its first version. The exception
--- is own_period, in which the deleted state was written in Kilolock instead of in that source.
+-- Return the "repeated imports": each deleted state whose source was imported again, into a new
+-- state that the caller may read. To avoid counting objects twice, the history shows only the new
+-- state from repeated_from, the date of its first version. The exception is own_period, in which
+-- the deleted state was written in Kilolock instead of in that source, and is the one shown.
 create or replace function kl_internal.repeated_imports()
 returns table (deleted_id uuid, new_id uuid, repeated_from timestamptz, own_period tstzmultirange)
 language plpgsql stable rows 5
@@ -115,8 +119,9 @@ begin
 end;
 $$;
 
--- The states that were imported from the same location, or that have the same imported version as
--- p_version_no, because the file was renamed or copied.
+-- Return the IDs of the other states that were imported from the location p_origin, or that
+-- imported the same document as version p_version_no of p_state_id. The second test finds a state
+-- file that was renamed or copied.
 create or replace function kl_internal.states_of_same_source(
     p_state_id   uuid,
     p_origin     text,
@@ -167,12 +172,13 @@ as $$
     ) as counted;
 $$;
 
--- The versions that both states of a repeated import have. The history views list each once:
--- - kl.state_versions omits the deleted state's version if has_its_date: the new state's version is
---   not dated later, as that of a copied file may be.
--- - kl.resource_changes omits the deleted state's changes, unless lacks_history: the new state
---   begins with this version, and the deleted state began earlier. The new state's first version
---   then only seems to add all objects, and is omitted instead.
+-- Return the pairs of versions that both states of a repeated import have. Two flags let the
+-- history views list each version only once:
+-- - has_its_date: the new state's version is not dated later than the deleted state's. (A copied
+--   file may have a later date.) If true, kl.state_versions omits the deleted state's version.
+-- - lacks_history: the new state begins with this version, and the deleted state began earlier. If
+--   true, kl.resource_changes omits the new state's version, which only seems to add all objects.
+--   If false, it omits the deleted state's version.
 create or replace function kl_internal.repeated_versions()
 returns table (
     deleted_id    uuid,

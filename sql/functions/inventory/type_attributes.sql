@@ -29,8 +29,9 @@ from (
             and (jsonb_typeof(top.value) = 'array' or top.key not in ('tags', 'tags_all', 'labels'))
     ) as field
     group by object.type, field.key, field.below
-    -- count(*) > 0 is always true. Without an aggregate, the planner would move this condition to
-    -- WHERE, and test the path for each object instead of each group.
+    -- Omit the nested paths that are keys of maps. count(*) > 0 is always true, but without an
+    -- aggregate, the planner would move this condition to WHERE, and test the path for each object
+    -- instead of each group.
     having case when count(*) > 0 and field.below <> '[]'
         then kl_internal.is_attribute(object.type, jsonb_build_array(field.key) || field.below)
         else true
@@ -45,7 +46,7 @@ left join kl_internal.typed_columns as shown
 comment on view kl.type_attributes is
 'One row for each type and attribute path in kl.inventory, with the expression that reads it.
 
-It has no values, and no keys of maps. It reads every object, so select a type in a large estate.';
+It has no values, and no keys of maps. It reads every object, so filter by type if there are many.';
 comment on column kl.type_attributes.type is 'The resource type, such as aws_instance.';
 comment on column kl.type_attributes.path is
 'The attribute, such as metadata_options[0].http_tokens. The index 0 stands for any element.';
@@ -106,7 +107,8 @@ end;
 $$;
 
 -- Whether a nested path names an attribute, and not a key of a map or of a dynamic value. If no
--- schema tells, only the elements of lists count as blocks, as in kl_internal.follow_path.
+-- schema decides this, only the keys of list elements count, as in kl_internal.follow_path:
+-- ["ingress", 0, "to"] is an attribute, and ["tags", "Name"] is not.
 create or replace function kl_internal.is_attribute(p_type text, p_steps jsonb)
 returns boolean
 language plpgsql stable parallel safe

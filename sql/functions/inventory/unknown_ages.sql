@@ -1,12 +1,13 @@
--- The rule: an object that first appears after a gap in its state's history was found, not added.
--- Its first_seen_at is then only the latest time at which it can have been created.
+-- An object that first appears after a gap in its state's history, such as an encrypted version, is
+-- reported as "found" instead of "added". Its age is unknown: it may have been created at any time
+-- up to its first_seen_at.
 --
 -- The version after such a gap has the flag follows_unknown. Later rows of its objects inherit the
 -- flag as predecessors.is_found, together with first_seen_at (predecessors.sql).
 
--- Whether this is the first version here of a state that had earlier ones elsewhere. Most buckets
--- keep few old versions, and terraform init -migrate-state brings only the last. An encrypted
--- version is excluded, because it is reported as a separate kind of gap. Inlined.
+-- Whether p_version is the first version in Kilolock of a state that had earlier ones elsewhere.
+-- This is common: most buckets keep few old versions, and terraform init -migrate-state copies only
+-- the last. False for an encrypted version, which is reported as a separate kind of gap. Inlined.
 create or replace function kl_internal.begins_midway(p_version kl_internal.state_versions)
 returns boolean
 language sql immutable
@@ -14,8 +15,8 @@ as $$
     select p_version.version_no = 1 and p_version.source <> 'apply' and not p_version.encrypted
         and (
             p_version.serial > 1
-            -- Terraform restarts the serial in an empty backend, so only the operation in its lock
-            -- shows that the state came from elsewhere.
+            -- Also check the operation that Terraform named in its lock. Terraform restarts the
+            -- serial in an empty backend, so a migrated state can have the serial 1.
             or coalesce(p_version.operation, '') ^@ any ('{"migration ", state-push}')
         );
 $$;
@@ -41,10 +42,10 @@ begin
 end;
 $$;
 
--- During an upgrade, set follows_unknown and is_found in the data of releases 0.8 to 0.10. Their
--- rows in predecessors cannot be rebuilt, because they preserve the dates of pruned objects. So
--- is_found comes from the version that was created at the row's first_seen_at: in the same state,
--- or else in the state that the object came from.
+-- During an upgrade, set follows_unknown and is_found in the data of releases 0.8 to 0.10. The rows
+-- of predecessors are updated in place, because rebuilding them would lose the dates of pruned
+-- objects. A row's is_found is copied from follows_unknown of the version that was created at the
+-- row's first_seen_at: in the same state, or else in the state that the object came from.
 create or replace function kl_internal.record_stored_unknown_ages()
 returns void
 language sql volatile
@@ -77,9 +78,9 @@ as $$
         and same.first_seen_at in (select gap.created_at from moments as gap where gap.is_found);
 $$;
 
--- Whether first_seen_at is when an object was really added. The object's row in predecessors
--- decides if it has a time (p_inherited_at). If not, the version that wrote the object decides.
--- Inlined.
+-- Whether an object's first_seen_at is when it was really added. p_inherited_at and p_is_found are
+-- first_seen_at and is_found of its row in predecessors. If it has inherited no time, the result
+-- depends on p_follows_unknown, the flag of the version that wrote the object. Inlined.
 create or replace function kl_internal.is_age_known(
     p_inherited_at    timestamptz,
     p_is_found        boolean,

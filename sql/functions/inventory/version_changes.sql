@@ -1,5 +1,6 @@
--- What a version did to the resource objects of its state: one row for each object that it wrote
--- or removed.
+-- Return what a version did to the resource objects of its state: one row for each object that it
+-- wrote or removed. old_id and new_id refer to kl_internal.objects. is_inventory: new_id is a
+-- managed object's row that this version wrote.
 --
 -- The column "change" compares addresses, like kl.diff_versions. The column "action" says what
 -- happened to a managed object, from its predecessor (predecessors.sql). An event can take several
@@ -55,7 +56,9 @@ begin
             when link.relation in ('bookkeeping', 'identical') then null
             when link.relation = 'successor'
                 and (changed.old_id is not null or kl_internal.is_replacement(link)) then 'replaced'
-            when v_version.follows_unknown then 'found'  -- unknown_ages.sql
+            -- After a gap in the history, the object may be older than this version, so it is
+            -- "found" instead of "added" (unknown_ages.sql).
+            when v_version.follows_unknown then 'found'
             else 'added'
         end,
         block.mode = 'managed' and opened.id is not null
@@ -79,7 +82,8 @@ begin
 end;
 $$;
 
--- The action for an object that has left its address. Null if another row has the action.
+-- Return "removed" or "moved" for the object p_id, which left its address in p_version. Return null
+-- if another row of version_changes reports the event, such as the row of its new address.
 create or replace function kl_internal.action_of_removal(
     p_version kl_internal.state_versions,
     p_id      bigint
@@ -107,13 +111,14 @@ begin
         where object.deposed is not null
             and kl_internal.is_one_run(object.state_id, object.opened_no, p_version.version_no)
     ) then
-        return null;  -- the last step of create_before_destroy
+        -- This is the last step of create_before_destroy. The new object's row has the action.
+        return null;
     end if;
     return 'removed';
 end;
 $$;
 
--- Whether one run ended an object and created its successor.
+-- Whether one run both removed the old object of p_link and created the new one at its address.
 create or replace function kl_internal.is_replacement(p_link kl_internal.predecessors)
 returns boolean
 language plpgsql stable
@@ -128,8 +133,9 @@ begin
 end;
 $$;
 
--- Whether one run wrote both versions. Other backends record no runs. Creating a database can take
--- most of an hour, so imported versions within that time count as one run.
+-- Whether one run wrote both versions. Other backends record no runs, so two imported versions
+-- count as one run if they are at most an hour apart. Creating a database can take almost that
+-- long.
 create or replace function kl_internal.is_one_run(
     p_state_id uuid,
     p_first_no bigint,

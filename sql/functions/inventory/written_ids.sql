@@ -45,7 +45,8 @@ begin
 end;
 $$;
 
--- The number of the version from which a version's changes count. The refreshes of a mirror are
+-- Return the number of the version with which p_version is compared to find its changes: the
+-- previous version, or 0 if there is none. Versions that a refresh of a mirrored state wrote are
 -- skipped: each import undoes them, which would look like changes back and forth.
 create or replace function kl_internal.compared_version(p_version kl_internal.state_versions)
 returns bigint
