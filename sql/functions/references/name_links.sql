@@ -1,5 +1,6 @@
--- The rule: an argument refers to another object of the same state and provider configuration if it
--- equals that object's id or name, and the argument's name has the last word of that object's type:
+-- Return the references by name, for kl.resource_references. An argument refers to another object
+-- of the same state and provider configuration if its value equals that object's id or name, and
+-- the argument's name contains the last word of that object's type:
 --
 --     argument              value    object with that name
 --     bucket                shop     aws_s3_bucket.files        a reference
@@ -9,9 +10,12 @@
 --     name                  api      aws_lambda_function.api    none: the name only repeats
 --
 -- If objects of several types match, the types that share the most words with the argument's name
--- win. A tie is decided by the words shared with the referring object's type. An object's own name,
--- such as a cluster's cluster_name, is not a reference. Nor is a name that different objects of one
--- type share. An ID that is an identifier (resource_identifiers.sql) is left to object_links.
+-- win. A tie is decided by the words shared with the referring object's type. No row is returned
+-- for:
+-- - an object's own name, such as a cluster's cluster_name;
+-- - a name that different objects of one type share;
+-- - a globally unique ID (resource_identifiers.sql), which kl_internal.object_links matches
+--   instead.
 --
 -- Names repeat across accounts, so kl.object_users, whose result can stop an apply, does not use
 -- these links.
@@ -23,7 +27,7 @@ returns table (
 language plpgsql stable rows 1000 security definer
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = off  -- the planner expects few names, and would compare all pairs
-set enable_mergejoin = off  -- it would sort every string with its object
+set enable_mergejoin = off  -- a merge join would sort every string with its object
 set jit = off
 as $$
 begin
@@ -73,7 +77,9 @@ begin
                 case jsonb_typeof(object.attributes)
                     when 'object' then object.attributes - 'id'
                 end,
-                'strict $.** ? (@ > "")'  -- only strings compare, and this is the fastest test
+                -- Select the non-empty strings. Only a string compares with "", and this is the
+                -- fastest test.
+                'strict $.** ? (@ > "")'
             ) #>> '{}' as value
             from kl.resources as object
             where object.deposed_key is null
@@ -102,8 +108,8 @@ begin
             named.address as used_address, named.type as used_type, named.value,
             min(named.resource_id) over namesakes <> max(named.resource_id) over namesakes
                 as is_ambiguous,
-            -- The match is the referring object itself, or the same cloud object at another
-            -- address.
+            -- is_itself: the match is the referring object, or the same cloud object at another
+            -- address. The final query drops these matches.
             (argument.mode, argument.type, argument.resource_id)
                 is not distinct from ('managed', named.type, named.resource_id) as is_itself,
             rank() over (
@@ -143,10 +149,10 @@ as $$
         );
 $$;
 
--- The arguments of an object, at any depth, whose value is one of the strings p_names. Tags,
--- labels, annotations and selectors are skipped: they use the same words, but only describe the
--- object. path: as in kl_internal.find_identifiers. name: the last key in snake case, such as
--- queue_name for QueueName.
+-- Return the arguments of an object, at any depth, whose value is one of the strings p_names. Tags,
+-- labels, annotations and selectors are skipped: their keys can look like references, but only
+-- describe the object. path: the argument's position, such as users[0]. name: the last key in snake
+-- case, such as queue_name for QueueName.
 create or replace function kl_internal.find_arguments(
     p_type       text,
     p_attributes jsonb,
@@ -193,7 +199,8 @@ begin
 end;
 $$;
 
--- The words of an argument's name, each also as a singular: policies, aliases, users.
+-- Split an argument's name into words, and add the possible singulars of each: policy for policies,
+-- alias for aliases, and user for users.
 create or replace function kl_internal.words_of(p_name text)
 returns text[]
 language sql immutable parallel safe

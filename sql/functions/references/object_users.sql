@@ -6,7 +6,8 @@ create or replace function kl.object_users(
 returns table (used_address text, relation text, state_name text, address text, attribute text)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_custom_plan  -- a cached plan would ignore the setting kl.local
+-- Plan each call anew: a cached plan would ignore kl.local, which limits views to this database.
+set plan_cache_mode = force_custom_plan
 set jit = off
 as $$
 declare
@@ -63,7 +64,8 @@ begin
         select
         from kl_internal.environments as e
         where e.is_guest or e.database is not null and to_regclass(
-            -- connect_databases creates this foreign table for each environment that it connects.
+            -- If this foreign table is missing, the environment's database is not connected:
+            -- connect_databases creates one for each environment that it connects.
             format('kl_internal.%I', e.public_id || '_resource_identifiers')
         ) is null
     ) then
@@ -81,7 +83,8 @@ begin
     ) then
         return query select null, 'not visible to this caller';
     end if;
-    -- Planned for each call, because a cached plan would ignore kl.local.
+    -- EXECUTE plans the query for each call. A cached plan would ignore the setting kl.local, which
+    -- limits the views to this database.
     return query execute $query$
         select distinct
             gap.short_name, case when masking.cause is null then gap.cause else 'masked' end
@@ -97,9 +100,10 @@ $$;
 comment on function kl.unsearched_states(text) is
 'List the states in which kl.object_users cannot find the users of a state''s objects.
 
-reason: "masked" if some strings are hidden, or the other cause in kl.incomplete_states; or,
-in one row with a null state_name, "not visible to this caller" or "in a database that cannot be
-reached". The list can include p_state itself: then its own identifiers are unknown.
+reason: "masked" if some strings are hidden, or else the cause in kl.incomplete_states. A row
+with a null state_name stands for all states that are "not visible to this caller", or "in a
+database that cannot be reached".
+The list can include p_state itself: then its own identifiers are unknown.
 Raises: KL101, KL102.';
 
 -- If the database of another environment is down, return true and turn on kl.local for the

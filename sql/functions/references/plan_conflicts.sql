@@ -1,13 +1,15 @@
 -- A plan conflicts with another state if it destroys an object that the other state still needs
--- after its own plan. For example, network destroys a subnet, and app has a server in it:
+-- after its own plan. For example, the state "network" destroys a subnet, and the state "app" has a
+-- server in it. The returned relation depends on app's plan:
 --
 --     app has no plan, or only forgets the server    uses
 --     app deletes the server, or changes its subnet  no conflict
 --     app imports the subnet                         imports
 --
--- The caller passes the stored users, because kl reports on a run after its applies, when
--- kl.object_users no longer finds the destroyed objects. This function therefore reads no objects,
--- and works for a slice's token, and for other states in any database or on any server.
+-- The caller passes in the rows that kl.object_users returned earlier, because kl reports on a run
+-- after its applies, when kl.object_users no longer finds the destroyed objects. This function
+-- therefore reads no objects. It works with a token that is limited to a slice, and for other
+-- states in any database or on any server.
 --
 -- The result identifies objects by their positions in the input arrays, so that the client need not
 -- send the addresses of an encrypted state.
@@ -49,11 +51,13 @@ begin
             where change.state_name = stored.state_name and change.address = stored.address
                 and case change.action
                     when 'delete' then true
-                    -- A forgotten object is no longer managed, but still uses what it did.
+                    -- "forget" removes an object from its state without destroying it. That ends a
+                    -- "manages" conflict, but not a "uses" conflict.
                     when 'forget' then stored.relation = 'manages'
                     when 'read' then stored.relation = 'uses'
-                    -- If the attribute does not change, "mentions" lacks it. The test is then null,
-                    -- and the object remains a user.
+                    -- An update ends the conflict if the attribute's new value no longer names the
+                    -- destroyed object. If the attribute does not change, "mentions" lacks it. The
+                    -- test is then null, and the conflict remains.
                     when 'update' then stored.relation = 'uses'
                         and not (change.mentions -> stored.top_attribute) ? stored.used_address
                 end

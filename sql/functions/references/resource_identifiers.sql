@@ -5,8 +5,9 @@
 -- A string can also refer to a larger object: the ARN of an S3 object to its bucket, a version to
 -- its secret, key or function, and an Azure ID to the parents with which it begins.
 --
--- An attachment repeats the identifier of its parent. For example, an aws_sns_topic_policy has its
--- topic's ARN. It counts as a user of the topic, and not as a duplicate.
+-- An attachment (a resource that only configures another object) repeats that object's identifier.
+-- For example, an aws_sns_topic_policy has its topic's ARN. It counts as a user of the topic, and
+-- not as a duplicate.
 
 create or replace view kl.resource_identifiers
 with (security_barrier)
@@ -51,9 +52,9 @@ comment on column kl.resource_identifiers.role is
 'own: it identifies this object. policy: this object is the one policy of the identified object.
 mention: any other occurrence, including the parents with which an Azure object''s ID begins.';
 
--- A fast prefilter: false if the attributes contain none of p_forms, which come from
--- kl_internal.searched_forms. p_attributes must be masked, so that the duration of a search cannot
--- confirm a guessed secret.
+-- A fast prefilter: return false if the attributes contain none of the strings p_forms, which are
+-- identifiers as kl_internal.searched_forms returns them. Return true if p_forms is null.
+-- p_attributes must be masked, so that the duration of a search cannot confirm a guessed secret.
 create or replace function kl_internal.may_mention(p_attributes jsonb, p_forms text[])
 returns boolean
 language plpgsql immutable parallel safe
@@ -114,7 +115,8 @@ begin
         where jsonb_typeof(p_attributes) = 'object'
         union all
         select
-            b.path || case  -- as in kl_internal.changes_below
+            -- Build a path such as subnet_ids[0], in the notation of kl_internal.changes_below.
+            b.path || case
                 when m.key is null then '[' || m.no - 1 || ']'
                 when m.key collate "C" !~ '^[A-Za-z_][A-Za-z0-9_-]*$'
                     then '[' || to_json(m.key) || ']'
@@ -131,7 +133,9 @@ begin
             from jsonb_array_elements(case jsonb_typeof(b.value) when 'array' then b.value end)
                 with ordinality as e (value, no)
         ) as m (key, no, value)
-        where jsonb_typeof(b.value) <> 'string'  -- for speed, as is the next line
+        -- Both conditions only save time: a string has no nested values, and a value that does not
+        -- match the pattern contains no identifier.
+        where jsonb_typeof(b.value) <> 'string'
             and m.value::text collate "C" ~ '/|arn:|-[0-9a-f]{4}|[A-Z0-9]{13}'
     )
     select distinct w.identifier, b.path, case
@@ -149,14 +153,16 @@ begin
         return query
         select parent.id, 'id', 'mention'
         from kl_internal.azure_parents(p_attributes ->> 'id') as parent (id)
-        except  -- an ID of the form OBJECT|SCOPE has already mentioned its scope
+        -- Omit what the query above has returned, such as SCOPE in an ID of the form OBJECT|SCOPE.
+        except
         select w.identifier, 'id', 'mention'
         from kl_internal.identifiers_in(p_attributes ->> 'id') as w;
     end if;
 end;
 $$;
 
--- The attributes that identify an object in another form than its ID does. Inlined.
+-- Return the names of the attributes that hold another spelling of an object's own ID, such as a
+-- secret's ID without its version. Null if there are none. Inlined.
 create or replace function kl_internal.other_spellings(p_type text, p_attributes jsonb)
 returns text[]
 language sql immutable parallel safe
@@ -173,7 +179,7 @@ as $$
             'azurerm_storage_container', 'azurerm_storage_queue', 'azurerm_storage_share',
             'azurerm_storage_table'
         ) then array['resource_manager_id']
-        -- The name is the ID, with the project's number in place of the project's ID.
+        -- Count "name" if it equals the ID, but has the project's number in place of its ID.
         when starts_with(p_type, 'google_')
             and substring(p_attributes ->> 'name' from '^projects/\d+/(.+)')
                 = substring(p_attributes ->> 'id' from '^projects/[a-z][^/]*/(.+)')
@@ -186,8 +192,9 @@ create or replace function kl_internal.azure_parents(p_id text)
 returns setof text
 language sql immutable parallel safe
 as $$
-    -- An ID consists of pairs /TYPE/NAME. The first pair is the subscription, and the pair
-    -- /providers/NAMESPACE is no object.
+    -- An ID consists of pairs /TYPE/NAME. Return each shorter prefix of whole pairs, except the
+    -- first pair alone (the subscription) and a prefix that ends in /providers/NAMESPACE, which is
+    -- not an object.
     select '/' || array_to_string(id.segments[:parent.length], '/')
     from string_to_array(
         lower(btrim(split_part(p_id, '|', 1), '/') collate "C"), '/'
@@ -205,7 +212,9 @@ language sql immutable parallel safe
 as $$
     select n.identifier, n.is_all and m.word[1] = p_text and right(p_text, 1) <> '/'
     from regexp_matches(
-        p_text collate "C",  -- a name can have spaces, if the ARN or Azure ID starts a string
+        -- Split the text into candidates. An ARN or Azure ID at the start of the text or after a
+        -- double quote may contain spaces, because names can. Other candidates end at a space.
+        p_text collate "C",
         '(?:^|")(?:arn:|/subscriptions/)[^"\\,|\n]+|[^][\s"''\\,|;=<>(){}]{10,}', 'g'
     ) as m (word)
     cross join lateral regexp_replace(
@@ -219,13 +228,16 @@ as $$
             (substring(t.word from '(?x) (?: ^ | /functions/ )  # without a version or a JSON key
                 (arn:[\w-]+:(?: lambda | secretsmanager ):[\w-]+:\d+:(?: function | secret ):[^:]+)
                 (?: : | /invocations$ )'), false),
-            -- Destroying a Key Vault object deletes all its versions.
+            -- Drop the version from a Key Vault URL: destroying the object deletes all its
+            -- versions.
             (substring(lower(t.word) from '(?x) ^( https://[\w-]+\.(?: vault | managedhsm )\.[\w.]+
                 /(?: keys | secrets | certificates )/[\w-]+ ) (?: /\w+ )? $'), true),
-            -- Each subscription that uses a role definition puts its own ID in front.
+            -- Drop the subscription from a role definition's ID, because each subscription that
+            -- uses the definition puts its own ID in front.
             (substring(lower(t.word)
                 from '/providers/microsoft\.authorization/roledefinitions/[0-9a-f-]{36}$'), true),
-            -- The Google secret or key of a version, and the identity pool of a principal.
+            -- Reduce the path of a Google secret version or key version to its secret or key, and a
+            -- principal to its identity pool.
             (nullif(substring(t.word from '(?x) (?: ^ | //iam\.googleapis\.com/ )
                 ( projects/.+/(?: secrets | cryptoKeys | workloadIdentityPools )/[^/]+ )
                 (?: /(?: versions | cryptoKeyVersions | subject | group | attribute\.\w+ )/ | $ )'
@@ -248,7 +260,9 @@ as $$
     )$';
 $$;
 
--- The role of the identifier in the attribute id, arn, self_link or object_id of a managed object.
+-- Classify an identifier from a managed object's attribute p_name (id, arn, self_link or
+-- object_id). Return 'own' if it identifies this object, 'policy' if this object is the one policy
+-- of the identified object, or else 'mention'.
 create or replace function kl_internal.identifier_role(
     p_type       text,
     p_attributes jsonb,
@@ -267,7 +281,8 @@ declare
         'id', 'arn', 'self_link', 'url', 'allocation_id', 'object_id', 'resource_manager_id',
         'versionless_id', 'result', nullif(substring(p_type from '[^_]*$'), 'resource') || '_id'
     ];
-    -- These types carry the ID of their parent, or of an object that outlives them.
+    -- These types get 'mention': they carry the ID of their parent, or of an object that outlives
+    -- them.
     v_owns_nothing constant text := '(?x) ^(?:
         aws_(?: default_.* | lambda_invocation | service_discovery_instance
             | servicequotas_service_quota )
@@ -283,8 +298,9 @@ begin
     elsif p_name = 'object_id' then  -- since azuread 3, an ID has the form /groups/OBJECT_ID
         return case when v_value = substring(p_attributes ->> 'id' from '^/\w+/(.*)')
             then 'own' else 'mention' end;
-    -- Each format of identifier belongs to certain resource types. An object of any other type only
-    -- repeats another object's identifier, or uses the string as a name.
+    -- Return 'mention' if the identifier's format does not fit the resource type, such as an ARN in
+    -- a type that is not AWS's. The object then only repeats another object's identifier, or uses
+    -- the string as a name.
     elsif p_type !~ (case
         when p_identifier ~ '^arn:[^:]+:s3:::' then '^aws(?:cc)?_s3_'
         when p_identifier ~ '^arn:' then '^aws'
@@ -299,16 +315,18 @@ begin
     elsif p_name = 'arn' and (p_type = 'aws_cloudwatch_event_target' or not exists (
         select
         from unnest('{id,name,identifier,key}'::text[]) as n (name)
-        where strpos(  -- EKS writes the ID cluster:name as cluster/name
+        -- Treat ":" and "/" alike, because the EKS ID cluster:name is cluster/name in the ARN.
+        where strpos(
             replace(v_value, ':', '/'), replace(nullif(p_attributes ->> n.name, ''), ':', '/')
         ) > 0
     )) then
-        return 'mention';  -- the ARN of another object
+        return 'mention';  -- an ARN without this object's ID or name is another object's
     end if;
     if starts_with(p_identifier, 'projects/') or p_type = 'google_folder' then
         v_aliases := v_aliases || '{name}';
     end if;
-    -- An ID that equals an argument was chosen by a person, or belongs to the object's parent.
+    -- Return 'mention' if an attribute outside v_aliases has the same value. The ID was then chosen
+    -- by a person, or belongs to the object's parent.
     return case
         when exists (
             select from jsonb_each_text(p_attributes - v_aliases) as a where a.value = v_value

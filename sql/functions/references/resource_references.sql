@@ -9,8 +9,9 @@ from (
     union all
     select 'uses', named.* from kl_internal.name_links() as named
 ) as link
--- The links already include other databases. Reading kl.states keeps this view out of
--- kl_internal.state_views, the list of views that get the rows of other databases added.
+-- This condition only makes the view depend on kl.states. That keeps it out of
+-- kl_internal.state_views, the list of views that get the rows of other databases added. The links
+-- already include those rows.
 where exists (select from kl.states as state);
 
 comment on view kl.resource_references is
@@ -46,8 +47,9 @@ select
     link.used_state_id as other_state_id, link.used_state_name as other_state_name,
     link.used_address as other_address
 from kl_internal.object_links(null) as link
--- Reading kl.states keeps this view out of kl_internal.state_views, because the links already
--- include other databases.
+-- The EXISTS only makes the view depend on kl.states. That keeps it out of kl_internal.state_views,
+-- the list of views that get the rows of other databases added. The links already include those
+-- rows.
 where link.relation = 'manages' and exists (select from kl.states as state);
 
 comment on view kl.duplicate_resources is
@@ -66,7 +68,8 @@ returns table (
 )
 language plpgsql stable rows 10000 security definer
 set search_path = pg_catalog, pg_temp
-set enable_nestloop = off  -- the planner expects one owner, and would compare all pairs
+-- The planner expects one row in "owners", and with a nested loop would compare all pairs.
+set enable_nestloop = off
 set jit = off
 as $$
 begin
@@ -99,9 +102,10 @@ begin
         group by f.identifier, f.state_id, f.state_name, f.address, f.mode, f.type
         having bool_and(f.attribute = 'id' and f.role = 'mention')
     ),
-    -- If objects of several kinds (object_kind) claim an identifier, the kind with the shortest
-    -- name owns it, and the others are attachments. But different Google services use the same
-    -- paths, so there each kind is an owner, and a mention could mean any of them (is_ambiguous).
+    -- Choose the kind (the type, with synonyms merged by object_kind) that owns each identifier. If
+    -- several kinds have it as their own, the shortest name wins, and the others count as settings
+    -- attached to that object. Google paths are the exception (is_ambiguous): different services
+    -- use the same paths, so each kind is an owner, and a mention could mean any of them.
     owner_kinds as (
         select f.identifier, (array_agg(f.kind order by length(f.kind), f.kind))[1] as kind,
             starts_with(f.identifier, 'projects/') and min(f.kind) <> max(f.kind)
@@ -144,8 +148,9 @@ begin
 end;
 $$;
 
--- The rows of kl.resource_identifiers for some identifiers; null: for all. That view includes the
--- environments in other databases. A Google path gets its project's ID in place of the number.
+-- Return the rows of kl.resource_identifiers for p_identifiers, or all rows if that is null. That
+-- view includes the environments in other databases. In a Google path, a known project number is
+-- replaced by the project's ID, so that both spellings match.
 create or replace function kl_internal.identifier_occurrences(p_identifiers text[])
 returns table (
     state_id uuid, state_name text, address text, mode text, type text, attribute text, role text,
@@ -187,7 +192,8 @@ begin
 end;
 $$;
 
--- One name for the types that manage the same objects. Null matches any kind. Inlined.
+-- Return a type's "kind": one name for all types that manage the same cloud objects, such as aws_lb
+-- for aws_alb. Null for azapi_resource, which can manage Azure objects of any kind. Inlined.
 create or replace function kl_internal.object_kind(p_type text)
 returns text
 language sql immutable parallel safe
@@ -201,12 +207,14 @@ as $$
     end;
 $$;
 
--- The ID of each Google project that a visible state manages or looks up, by the project's number.
+-- Return {project number: project ID} for the Google projects that visible states manage or look
+-- up.
 create or replace function kl_internal.google_project_ids()
 returns jsonb
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_custom_plan  -- a cached plan would ignore the setting kl.local
+-- Plan each call anew: a cached plan would ignore kl.local, which limits views to this database.
+set plan_cache_mode = force_custom_plan
 as $$
 begin
     return (
@@ -218,7 +226,8 @@ begin
 end;
 $$;
 
--- Google paths with the project's number in place of its ID, and the reverse.
+-- Return the other spelling of each Google path: with the project's number in place of its ID, or
+-- the reverse. p_project_ids: {project number: project ID}.
 create or replace function kl_internal.other_google_paths(p_paths text[], p_project_ids jsonb)
 returns text[]
 language sql immutable parallel safe

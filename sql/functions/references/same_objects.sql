@@ -21,10 +21,12 @@ begin
     join kl_internal.identity_keys(p_others) as other on other.key = own.key
     where coalesce(
         kl_internal.object_kind(own.type) = kl_internal.object_kind(other.type),
-        -- The kind of azapi_resource is null, because it can manage any Azure object.
+        -- azapi_resource can manage any Azure object, so its kind is null. Let it match every Azure
+        -- type.
         starts_with(own.type, 'az') and starts_with(other.type, 'az')
     )
-    -- A name or a short ID repeats in other accounts, so no other attribute may contradict it.
+    -- A name or a short ID can repeat in other accounts. If the match rests on one, also require
+    -- equal values in all identifying attributes that both objects have.
     and (own.is_unique or own.attributes || other.attributes = other.attributes || own.attributes)
     order by 1, 2;
 end;
@@ -39,7 +41,9 @@ if their types can manage the same object. A type with a constant ID, such as ra
 no pair. Nothing is stored.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
--- The keys of each object in a list. is_unique: no other object of its kind can have this key.
+-- Return the keys by which kl.same_objects matches each element of p_objects: its own identifiers,
+-- such as an ARN, and strings such as "name=shop". no: the element's position. is_unique: no other
+-- cloud object of that type can have this key.
 create or replace function kl_internal.identity_keys(p_objects jsonb)
 returns table (no bigint, type text, attributes jsonb, key text, is_unique boolean)
 language sql immutable
