@@ -34,8 +34,9 @@ $$;
 comment on function kl.needs_listing(text, text, uuid) is
 'Tell whether a provider configuration of a state may have anything left to list in this run.
 
-False if its objects name one account, the run has claimed every type there, and at most half of
-those lists have failed. The provider then need not start. p_run_id: as for kl.begin_listing.
+False means that the provider need not start: the run has already claimed every type in the
+configuration''s account, and at most half of those lists have failed. That account is known only if
+the configuration''s objects name exactly one. p_run_id: as for kl.begin_listing.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 create or replace function kl.begin_listing(
@@ -132,6 +133,7 @@ begin
 end;
 $$;
 
+-- Whether more than half of the lists that a run has claimed in an account have failed.
 create or replace function kl_internal.has_mostly_failed(
     p_environment_id uuid,
     p_account        text,
@@ -147,6 +149,8 @@ as $$
         and listing.run_id = p_run_id;
 $$;
 
+-- Serialize changes to an environment's lists, by locking its row of unmatched_comparisons until
+-- the transaction ends. The row is created if it is missing.
 create or replace function kl_internal.lock_listings(p_environment_id uuid)
 returns void
 language sql volatile
@@ -171,7 +175,7 @@ declare
     );
 begin
     if v_regions = '{}' then
-        -- Everything in that account would look unmanaged.
+        -- Refuse to list this account, because every object in it would look unmanaged.
         raise exception using
             errcode = 'KL001', detail = json_build_object('account', p_account),
             message = format(
@@ -182,10 +186,11 @@ begin
 end;
 $$;
 
--- Delete the lists that no run will renew, such as those of a retired account or a mistyped region.
--- A list in an account and region without managed objects is deleted once it is outdated, or by the
--- account's next run if it has only ever failed. That run also deletes the lists of the types that
--- ignore rules skip.
+-- Delete the lists that no run will repeat, such as those of a retired account or a mistyped
+-- region. First delete p_account's lists of the types that ignore rules skip. Then, in accounts and
+-- regions without managed objects, delete each list of another run if:
+-- - its last attempt is too old (kl_internal.is_outdated); or
+-- - it belongs to p_account, has failed, and has never succeeded.
 create or replace function kl_internal.forget_listings(
     p_environment_id uuid,
     p_account        text,

@@ -92,7 +92,7 @@ $$;
 comment on function kl.remove_unmanaged_rule(text, text, text, text) is
 'Remove a rule that kl.ignore_unmanaged added.
 
-Returns how many objects are listed again, or null if the caller may not view them.
+Returns how many objects are no longer ignored, or null if the caller may not view them.
 Raises: KL101, KL102, KL203, KL206.';
 
 create or replace view kl.unmanaged_rules
@@ -169,8 +169,8 @@ as $$
         ));
 $$;
 
--- The listed types of which a rule ignores every object. Their lists are not run, and are not
--- reported as missing.
+-- Return the resource types of which a rule ignores every object. Providers are not asked to list
+-- these types, and kl.listing_gaps does not report them as never listed.
 create or replace function kl_internal.skipped_types(p_environment_id uuid)
 returns text[]
 language sql stable

@@ -1,11 +1,13 @@
--- All that SQL knows about listing AWS: the types, how states name their objects, and what AWS and
--- controllers create. pyengine/refresh/_aws.py has the provider's side.
+-- To find unmanaged objects, the AWS provider runs "lists": each enumerates one resource type in
+-- one account and region. This file defines the listed types, how states name their objects, and
+-- which objects are ignored because AWS or a controller creates them. pyengine/refresh/_aws.py has
+-- the provider's side.
 
 -- The resource types that are searched for unmanaged objects: those that exist independently, and
 -- cost money, hold data or grant access. Rules, attachments and settings belong to a parent object,
 -- so drift detection covers them.
 --
--- Add a type only after a test with the real provider has shown its requests. The list of
+-- Add a type only after checking which API requests the real provider sends to list it. Listing
 -- aws_ssm_parameter, for example, decrypts every parameter.
 create or replace view kl_internal.listed_types as
 select
@@ -17,19 +19,23 @@ select
     coalesce(listed.arn_prefix, '') as arn_prefix,
     -- Objects of a global type have no region, and their tags are not read.
     listed.arn_prefix is null as is_global,
-    -- A generated ID or a bucket's name is unique, even where the object is shared or has moved.
+    -- Whether the ID alone identifies an object, without comparing the account and region. That
+    -- holds for a generated ID or a bucket's name, even if the object is shared or has moved.
     listed.field in ('id', 'zone_id', 'bucket') as has_unique_id,
-    -- The provider reads each object, and silently skips it if the role may not do that.
+    -- Whether the provider reads each object while listing this type, and silently omits the
+    -- objects that the AWS role may not read.
     listed.type in (
         'aws_kms_key', 'aws_lambda_function', 'aws_s3_bucket', 'aws_secretsmanager_secret',
         'aws_sqs_queue'
     ) as skips_unreadable,
-    -- The arguments of the list. An attached volume is part of its instance.
+    -- The arguments that the provider gets for the list. Only unattached volumes are listed,
+    -- because an attached volume is part of its instance.
     case listed.type
         when 'aws_ebs_volume' then '{"filter": [{"name": "status", "values": ["available"]}]}'
         else '{}'
     end::jsonb as config,
-    -- Other resource types that manage such an object, with the attribute that names it.
+    -- Other resource types that can manage an object of this type, as {type: attribute with its
+    -- ID}.
     case listed.type
         when 'aws_instance' then '{"aws_spot_instance_request": "spot_instance_id"}'
         when 'aws_dynamodb_table' then '{"aws_dynamodb_table_replica": "arn"}'
@@ -91,9 +97,9 @@ select other.key, listed.type, other.value, listed.arn_prefix, false
 from kl_internal.listed_types as listed
 cross join lateral jsonb_each_text(listed.other_owners) as other;
 
--- The ARN of an object without its partition, region and account, such as sqs:jobs. States and
--- lists are compared in this form. The ID of a queue is a URL, whose host has several spellings.
--- Inlined.
+-- Return an object's ARN without its partition, region and account, such as sqs:jobs. States and
+-- lists are compared in this form. p_prefix is listed_types.arn_prefix. The ID of a queue is a URL
+-- whose host has several spellings, so only its last segment is used. Inlined.
 create or replace function kl_internal.short_arn(p_prefix text, p_id text)
 returns text
 language sql immutable parallel safe
@@ -133,7 +139,7 @@ from (values
         'created by Organizations')
 ) as rule (type, name, tag, reason);
 
--- Whether the objects of a resource type are in an account that can be listed. Inlined.
+-- Whether a resource type belongs to a cloud that is searched for unmanaged objects. Inlined.
 create or replace function kl_internal.is_listable_cloud(p_type text)
 returns boolean
 language sql immutable parallel safe

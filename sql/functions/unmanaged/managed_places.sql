@@ -1,9 +1,11 @@
--- Where the managed objects of an environment are, counted by provider configuration and type.
+-- Count the managed objects of an environment by state, provider configuration, type, account and
+-- region.
 --
--- As in kl.inventory, an object that names no account or region gets the one on which the others of
--- its configuration agree. If they name none or several, it gets the provider's own, once a listing
--- has recorded that. provider_account and provider_region are these fallback values. Each account
--- and region column may be null.
+-- An object whose attributes name no account gets provider_account, which is the first of:
+-- 1. the only account that the other objects of its provider configuration name, as in
+--    kl.inventory;
+-- 2. the account for which the provider is configured, if kl.begin_listing has recorded it.
+-- Regions and provider_region follow the same rule. Each account and region column may be null.
 create or replace function kl_internal.managed_places(p_environment_id uuid)
 returns table (
     state_id          uuid,
@@ -29,7 +31,8 @@ declare
     );
 begin
     return query
-    with counted as materialized (  -- kl.inventory would read all objects twice
+    -- Read current_resources directly, because kl.inventory would read all objects twice.
+    with counted as materialized (
         select
             object.state_id, object.state_name, object.provider, object.mode, object.type,
             object.account, object.region, count(*) as objects

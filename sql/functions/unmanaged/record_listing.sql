@@ -22,8 +22,8 @@ comment on function kl.record_listing(text, uuid, text, jsonb) is
 
 p_state, p_run_id, p_account: as for kl.begin_listing. p_lists: some or all of the claimed lists, as
 [{"region", "type", "objects": [{"id", "name", "tags"}]}]. A list without the field "objects" has
-failed, unless it has "problem": "cut". Only a list that has succeeded removes objects. A list that
-a later run has claimed is left to that run.
+failed, unless it has "problem": "cut" (too many objects). Only a list that has succeeded removes
+stored objects. A list that a later run has claimed is ignored.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 create or replace function kl.record_failed_listing(p_state text, p_provider text, p_run_id uuid)
@@ -40,7 +40,8 @@ declare
     );
     v_regions text[];
 begin
-    if v_account is null then  -- kl.listing_gaps already reports a state without an account
+    -- Record nothing if the account is unknown: kl.listing_gaps already reports that state.
+    if v_account is null then
         return;
     end if;
     v_regions := kl_internal.regions_to_list(v_state.environment_id, v_account) || 'global'::text;
@@ -60,8 +61,8 @@ The lists of its account count as failed, unless another provider of the run cla
 arguments are those of kl.begin_listing.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
--- Delete the stored unmanaged objects that a state has gained since the last comparison, and record
--- the current versions. kl.unmanaged then only has to check later versions.
+-- Delete the stored unmanaged objects that have entered a state since the last call, as by an
+-- import. Record each state's current version, so that kl.unmanaged only has to check later ones.
 create or replace function kl_internal.drop_gained_objects(p_environment_id uuid)
 returns void
 language plpgsql volatile
@@ -92,6 +93,10 @@ begin
 end;
 $$;
 
+-- Store the results of the lists that this run has claimed. A "list" is a provider's enumeration of
+-- one type in one account and region. Save the listed objects that no state has, delete the stored
+-- ones that a successful list no longer shows as unmanaged, and record each list's outcome.
+-- p_lists: as for kl.record_listing.
 create or replace function kl_internal.store_lists(
     p_environment_id uuid,
     p_run_id         uuid,
@@ -150,8 +155,9 @@ begin
             place.state_id, place.provider, place.provider_account, place.provider_region
         from kl_internal.managed_places(p_environment_id) as place
     ),
-    -- A refresh keeps a gone object in the state if it cannot confirm the deletion. No list is
-    -- expected to contain such an object.
+    -- The objects that a refresh reported as deleted. They stay in the state if it could not
+    -- confirm the deletion, so "witnesses" below omits them from the objects that a list should
+    -- contain.
     deleted as (
         select finding.state_id, finding.before_id
         from kl_internal.drift as finding
@@ -171,8 +177,9 @@ begin
                 where (deleted.state_id, deleted.before_id) = (held.state_id, held.id)
             )
     ),
-    -- Some lists silently skip each object that the AWS role may not read. The managed objects of
-    -- the same type, account and region are "witnesses": a list with none of them is incomplete.
+    -- Find the lists to record as incomplete: those that contain none of their "witnesses", the
+    -- managed objects of the same type, account and region. This applies to the types whose lists
+    -- silently skip each object that the AWS role may not read.
     unwitnessed as (
         select witness.region, witness.type
         from witnesses as witness

@@ -1,5 +1,5 @@
--- The rule: an object of a listed type is unmanaged if the provider lists it, and no state of the
--- environment has it.
+-- An object is unmanaged if the provider lists it, and no state of the environment has it. A "list"
+-- is a provider's enumeration of one resource type (listed_types.sql) in one account and region.
 --
 -- 1. A client asks which lists to run (begin_listing.sql), and sends what the provider returns.
 -- 2. Only the objects that no state has are stored (record_listing.sql). So destroying a managed
@@ -118,8 +118,8 @@ without any, nothing is known. problems: those whose last attempt has not succee
 oldest_listed_at: the time of the oldest results.
 Raises: KL101, KL102, KL206.';
 
--- The rows of unmatched_objects, except for objects that a state has gained since the last
--- comparison with the states.
+-- Return the stored unmanaged objects (unmatched_objects), except those that have entered a state
+-- since kl.record_listing last compared them with the states.
 create or replace function kl_internal.still_unmatched(p_environment_id uuid)
 returns setof kl_internal.unmatched_objects
 language plpgsql stable
@@ -157,8 +157,9 @@ $$;
 -- ones. p_versions is {STATE_ID: VERSION_NO}: objects written up to that version are omitted.
 --
 -- The values are unmasked, and must never be shown. account and region are null if the object does
--- not name them. is_witness: the type's list skips unreadable objects, and a list that began at
--- p_since or later should contain this object.
+-- not name them. is_witness: the object can be used to check that a list is complete. It is true if
+-- a list that began at p_since or later should contain the object, and only for the types whose
+-- lists silently skip what the AWS role may not read.
 create or replace function kl_internal.held_objects(
     p_environment_id uuid,
     p_since          timestamptz,
@@ -232,7 +233,9 @@ begin
 end;
 $$;
 
--- Whether a managed object can be the one that was listed in an account and region. Inlined.
+-- Whether a managed object in p_held_account and p_held_region can be the object with the same ID
+-- that was listed in p_account and p_region. An unknown (null) account or region matches any. With
+-- p_has_unique_id, the ID alone identifies the object, so the result is always true. Inlined.
 create or replace function kl_internal.may_be_in(
     p_held_account  text,
     p_held_region   text,

@@ -16,8 +16,8 @@ cross join lateral (
 comment on view kl.listings is
 'One row for each account, region and type that kl refresh -unmanaged has tried to list.
 
-kl.listing_gaps also names the places that have no row. Reading needs state:view for the whole
-environment.';
+kl.listing_gaps also names the accounts and regions that were never tried. Reading needs state:view
+for the whole environment.';
 comment on column kl.listings.environment is 'The Kilolock environment, as WORKSPACE/ENVIRONMENT.';
 comment on column kl.listings.account is 'The AWS account.';
 comment on column kl.listings.region is 'The region, or global.';
@@ -41,8 +41,9 @@ comment on view kl.listing_gaps is
 'One row for each thing that the search for unmanaged objects has not looked at.
 
 cause: a problem of kl.listings; "outdated" after 8 days; "never listed" for an account or a region
-with managed objects; "encrypted" for states whose objects cannot be subtracted; or "types", for all
-beyond the listed types and regions. Reading needs state:view for the whole environment.';
+with managed objects; "encrypted" for states whose objects are unreadable, and so may be reported as
+unmanaged; or "types" for the resource types and regions that are not searched.
+Reading needs state:view for the whole environment.';
 
 create or replace function kl.unmanaged_gaps(p_environment text default null)
 returns setof kl.listing_gaps
@@ -79,6 +80,8 @@ comment on function kl.unmanaged_gaps(text) is
 p_environment: as for kl.list_unmanaged.
 Raises: KL101, KL102, KL206.';
 
+-- Return the rows of kl.listing_gaps for one environment. A "list" is a provider's enumeration of
+-- one resource type in one account and region.
 create or replace function kl_internal.gaps_of(p_environment_id uuid)
 returns table (cause text, message text)
 language plpgsql stable rows 3
@@ -95,9 +98,9 @@ begin
             place.type in (select owner.type from kl_internal.owning_types as owner) as has_list
         from kl_internal.managed_places(p_environment_id) as place
     ),
-    -- The accounts and regions that should be listed. An account counts only if it is a provider's
-    -- own or has an object of a listed type, because the ARN of an attachment or a share can name a
-    -- partner's account.
+    -- The accounts and regions that should be listed. An account counts only if a provider
+    -- configuration works in it, or it has a managed object of a listed type. Any other account may
+    -- be a partner's, which only appears in the ARN of an attachment or a share.
     wanted as (
         select distinct managed.account, managed.region
         from managed
@@ -242,8 +245,9 @@ as $$
     end;
 $$;
 
--- The lines of kl.query_notices for the views of unmanaged objects. A caller who may view no whole
--- environment gets no rows from them, and is told why.
+-- Return the warnings that kl.query_notices adds to a query of unmanaged objects, one for each gap.
+-- A caller who may view no whole environment sees no unmanaged objects, so return the permission
+-- error as a warning that explains the empty result.
 create or replace function kl_internal.describe_unlisted(p_environment text)
 returns setof text
 language plpgsql stable

@@ -1,6 +1,7 @@
--- The objects in a type's first list existed before the search began, so a webhook only reports
--- their number. A later object is announced once it has lasted for an hour. That excludes
--- short-lived build runners, and objects that a running apply has not saved yet.
+-- Choose the unmanaged objects to announce to a webhook. The objects that the first listing of a
+-- type finds are not new, so the message only reports their number. An object that appears later is
+-- announced once it has lasted for an hour. That excludes short-lived build runners, and objects
+-- that a running apply has not saved yet.
 
 create or replace function kl.unmanaged_news(p_state text)
 returns table (
@@ -27,7 +28,8 @@ begin
         on (listing.environment_id, listing.account, listing.region, listing.type)
             = (object.environment_id, object.account, object.region, object.type)
     where object.environment_id = v_environment_id and object.ignored_reason is null
-        and not object.is_announced and listing.listed_at is not null  -- the first list is done
+        -- Wait until this type has been listed successfully once in this account and region.
+        and not object.is_announced and listing.listed_at is not null
         and (object.is_inherited or object.last_seen_at >= object.first_seen_at + interval '1 hour')
     order by
         object.first_seen_at, object.account, object.region, object.type, object.name collate "C";
