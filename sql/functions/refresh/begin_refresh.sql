@@ -14,7 +14,9 @@ declare
     v_state   kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:write');
     v_version kl_internal.state_versions%rowtype := kl_internal.native_version(v_state.id);
 begin
-    perform kl_internal.require_release();  -- fail early: the commit would be rejected
+    -- Reject a client whose release differs from the database's now, before it reads any object,
+    -- because its commit would be rejected.
+    perform kl_internal.require_release();
     perform kl_internal.find_slice(v_state.id, p_slice);
     insert into kl_internal.refresh_runs (
         state_id, from_no, actor, principal, folder, slice, dry_run
@@ -24,7 +26,10 @@ begin
         p_folder, p_slice, p_dry_run
     )
     returning id into run_id;
-    perform kl_internal.index_claims(v_state.id);  -- before the commit, which locks the state
+    -- Update the index of resources that manage part of another object, such as security group
+    -- rules (drift/claims.sql). Doing it now saves time in kl.commit_refresh, which locks the
+    -- state.
+    perform kl_internal.index_claims(v_state.id);
     version_no := v_version.version_no;
     serial := v_version.serial;
 end;

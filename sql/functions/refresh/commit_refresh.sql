@@ -7,7 +7,7 @@
 -- writes d.
 --
 --     object  the provider returns   result
---     a       [] instead of null     unchanged, because only the form differs
+--     a       [] instead of null     unchanged, because both values are empty
 --     b       another size           stored, with drift of the kind "changed"
 --     c       nothing: it is gone    removed, with the kind "deleted" (unconfirmed_deletions.sql)
 --     d       another size           superseded: the apply's object stays
@@ -58,12 +58,12 @@ begin
         v_run, v_paths, p_gone, p_doubtful, v_unread, p_accept_deletions
     );
     if not p_dry_run then
-        -- Check even if the refresh has failed: it still records drift, and a running apply may
-        -- have caused the differences.
+        -- Refuse if another client has reserved a changed object. Do so even if the refresh has
+        -- failed: it still records drift, and a running apply may have caused the differences.
         perform kl_internal.refuse_reserved(v_state.id, v_found.closed);
     end if;
 
-    -- Step 2: store them, and judge their drift.
+    -- Step 2: write the new version, and update the drift findings.
     begin
         if p_failed = 0 and not p_dry_run then
             select written.version_no, written.serial into version_no, serial
@@ -81,7 +81,8 @@ begin
             raise exception using errcode = 'KL999';
         end if;
     exception
-        when sqlstate 'KL999' then  -- rolls the findings back, but keeps the variables
+        -- A dry run raises KL999 to roll this block back. The variable "changes" keeps its value.
+        when sqlstate 'KL999' then
             perform kl_internal.clear_stage();
     end;
 
@@ -122,8 +123,8 @@ With the wrong region or account, a provider reports everything as gone. So an o
 state only if the same refresh found another one of its type under the same provider address and in
 the same slice, or with p_accept_deletions. The providers time and tls have no account, so their
 objects need no such confirmation. All other gone objects stay, and are listed as deleted.
-p_doubtful: gone objects that no other object can confirm; open drift of kind "changed" stays as it
-is. p_skipped: objects for which the refresh got no result.
+p_doubtful: gone objects that stay even if another object of their type was found; their open drift
+of kind "changed" stays as it is. p_skipped: objects for which the refresh got no result.
 
 changes: address, deposed and kind of each changed object; kind "settled" is drift that ended;
 is_kept: the object is gone, but stays in the state. superseded: how many objects another client has
@@ -131,8 +132,14 @@ written since; they are left unchanged.
 Locks: state row. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL204, KL205, KL206, KL301,
 KL303, KL306.';
 
--- Decide which objects a refresh restores, replaces or removes. p_paths: the paths of the run's
--- slice. p_unread includes the skipped objects. The other parameters are as in kl.commit_refresh.
+-- Decide which objects a refresh restores, replaces or removes. The result has these fields:
+-- - restored: objects that an earlier refresh removed from a mirrored state, and that exist again.
+-- - unconfirmed: gone objects that stay in the state (unconfirmed_deletions.sql).
+-- - closed: the stored objects to replace or remove.
+-- - superseded: how many results are dropped because another client has written the object.
+-- - read: the objects for which the refresh has a result.
+-- p_paths: the paths of the run's slice. p_unread includes the skipped objects. The other
+-- parameters are as in kl.commit_refresh.
 create or replace function kl_internal.choose_refreshed(
     p_run              kl_internal.refresh_runs,
     p_paths            kl_internal.paths,
@@ -147,7 +154,9 @@ set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- a cached plan may date from when the table was small
 as $$
 declare
-    v_removed constant bigint[] := array(  -- a mirror's refresh reads these (restored_objects.sql)
+    -- The imported objects that earlier refreshes removed from a mirrored state. A refresh reads
+    -- them too, in case they exist again (restored_objects.sql).
+    v_removed constant bigint[] := array(
         select removed.id
         from kl_internal.removed_imports(p_run.state_id, p_run.from_no, p_paths) as removed
     );
@@ -195,6 +204,7 @@ begin
 end;
 $$;
 
+-- Write the results of a refresh as a new version, and return it. p_base: the current version.
 create or replace function kl_internal.write_refreshed(
     p_run   kl_internal.refresh_runs,
     p_base  kl_internal.state_versions,
@@ -207,7 +217,7 @@ as $$
 declare
     v_head kl_internal.document_head;
 begin
-    -- A new serial makes saved plans stale, so it rises only if an object changes.
+    -- Keep the serial if no object changes, because a new serial makes saved plans stale.
     if p_found.closed = '{}' and p_found.restored = '{}' then
         v_head.serial := p_base.serial;
     end if;
@@ -250,8 +260,8 @@ as $$
     where run.state_id = p_run.state_id and run.id = p_run.id;
 $$;
 
--- The objects that the client reports neither as changed nor as gone. They all count as unread if
--- the client does not say which objects failed.
+-- Return the IDs of the objects that the client reports neither as changed nor as gone. If reads
+-- have failed and the client does not say which, kl.commit_refresh treats all of these as unread.
 create or replace function kl_internal.unreported_objects(
     p_state_id uuid,
     p_from_no  bigint,
@@ -302,9 +312,11 @@ begin
 end;
 $$;
 
--- Match the staged objects with those that a refresh read. Only changed objects stay staged.
--- closed: the objects that they replace, and those that are gone. superseded: how many results are
--- dropped because another client has written the object after version p_from_no.
+-- Compare the providers' results in kl_internal.staged_objects with the stored objects, and delete
+-- the results that need not or must not be written.
+-- closed: the IDs of the stored objects that the remaining results replace, or that are gone.
+-- superseded: how many results are dropped because another client has written the object after
+-- version p_from_no.
 -- p_restored: removed objects that return to the state, and so replace nothing.
 create or replace function kl_internal.refreshed_objects(
     p_state_id     uuid,
@@ -336,7 +348,8 @@ begin
     )
     select count(*) into superseded from written_by_others;
 
-    -- A provider response that differs only in representation changes nothing.
+    -- Drop the results that differ from the stored object only in representation, such as [] for
+    -- null.
     delete from kl_internal.staged_objects as staged
     using kl_internal.objects as stored
     cross join lateral (select kl_internal.projected(stored.body) offset 0) as parsed (body)
@@ -348,7 +361,8 @@ begin
             parsed.body -> 'attributes', kl_internal.projected(staged.body) -> 'attributes'
         ) is null;
 
-    -- A gone object that another client has already closed is superseded too.
+    -- Collect the objects to replace or remove. If another client has already rewritten or removed
+    -- a gone object, count it as superseded instead.
     select
         coalesce(array_agg(replaced.id) filter (where replaced.closed_no is null), '{}'),
         superseded + count(replaced.closed_no)

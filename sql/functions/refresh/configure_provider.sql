@@ -56,7 +56,8 @@ provider. is_used: whether the state has a resource of this provider. {"env": "N
 value that each refresh takes from its own environment.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
--- The same string for both names that the public registries give to a provider. Inlined.
+-- Return a provider's address with OpenTofu's registry replaced by Terraform's, so that both names
+-- of one provider compare as equal. Inlined.
 create or replace function kl_internal.common_name(p_provider text)
 returns text
 language sql immutable parallel safe
@@ -64,7 +65,8 @@ as $$
     select pg_catalog.replace(p_provider, 'registry.opentofu.org/', 'registry.terraform.io/');
 $$;
 
--- The configuration under the exact name, else under the other registry's name.
+-- Return the configuration that is stored for the address p_provider, or else the one for the same
+-- provider in the other registry (Terraform's or OpenTofu's). No row if there is neither.
 create or replace function kl_internal.find_config(p_state_id uuid, p_provider text)
 returns setof kl_internal.provider_configs
 language sql stable rows 1
@@ -131,7 +133,8 @@ p_provider: only the configuration that applies to this address. Configurations 
 this needs the permission to write the state.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
--- Providers do not mark all of their credentials as sensitive, so the schema cannot decide here.
+-- This view masks every value that is not known to be harmless. It does not use the provider's
+-- schema, because providers do not mark all of their credentials as sensitive.
 create or replace view kl.provider_configs
 with (security_barrier)
 as

@@ -28,7 +28,8 @@ as $$
             when state.encrypted then 'encrypted'
             when result.drift_failed_version_no is not null then 'outdated'
             when state.object_count = 0 then 'covered'  -- nothing can drift
-            -- A document that was pushed with the source "refresh" has no run.
+            -- Results that are newer than the last run count as covered. They come from a state
+            -- document that was pushed with the source "refresh", which records no run.
             when result.refreshed_at > coalesce(last_run.finished_at, '-infinity') then 'covered'
             when last_run.status is null then 'never refreshed'
             when last_run.status = 'succeeded' then 'covered'

@@ -47,8 +47,8 @@ p_source: HOST/NAMESPACE/TYPE. p_hash: the hash of the plugin, as in lock files.
 to the schemas cached for this state, if they cover all of p_types. No row: it is not cached.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
--- Schemas decide what is masked and what is drift, so a limited token must not set them for all
--- states.
+-- Caching a schema for all states (p_state is null) needs state:write for the whole installation,
+-- because schemas decide what is masked and what counts as drift.
 create or replace function kl.cache_provider_schema(
     p_source    text,
     p_hash      text,
@@ -89,7 +89,9 @@ begin
         return;
     end if;
     perform kl_internal.require_permission('state:write', p_everywhere => true);
-    perform kl_internal.require_read_committed();  -- an older snapshot would miss cached rows
+    -- Require READ COMMITTED: with an older snapshot, follow_schemas below would miss rows that
+    -- other transactions have cached since.
+    perform kl_internal.require_read_committed();
     insert into kl_internal.provider_schemas as p (source, hash, provider, version)
     values (p_source, p_hash, p_provider, p_version)
     on conflict (source, hash) do update
@@ -144,7 +146,8 @@ comment on view kl.provider_schemas is
 
 state_name is null if all states share the schema. version is null if the client did not send it.';
 
--- The block of the most recently cached schema of a resource type, or null.
+-- Return the field "block" (the attributes and nested blocks) of the most recently cached schema of
+-- a resource type, or null. Both the shared schemas and this state's own are searched.
 create or replace function kl_internal.type_block(p_state_id uuid, p_type text, p_provider text)
 returns jsonb
 language sql stable

@@ -1,7 +1,9 @@
--- The rule: the configuration that a refresh sees (its checkout) may not be applied yet, so it is
--- recorded only for queries. The views prefer what an apply or an empty plan has recorded. Nothing
--- else reads checkouts and checkout_reads, so a checkout never ends a recorded remote state read,
--- unmasks a value, or removes a state from a blast radius.
+-- The configuration that a refresh sees (its "checkout") may not be applied yet, so it is recorded
+-- only for queries, in the tables checkouts and checkout_reads. The views prefer what an apply or
+-- an empty plan has recorded. Nothing else reads the two tables, so a checkout never:
+-- - removes the record that a state reads another with terraform_remote_state;
+-- - unmasks a value;
+-- - removes a state from a blast radius (what a change may affect).
 create or replace function kl.record_checkout(
     p_state     text,
     p_modules   jsonb,

@@ -1,7 +1,7 @@
--- Terraform still writes a mirrored state to its source. If it has done so since the import that a
--- refresh has read, or is about to, the refresh would report a colleague's apply as drift. Only the
--- client can reach the source, so it compares the source with the result of kl.refresh_source
--- before it commits.
+-- Before a client commits the refresh of a mirrored state, it checks that the state's source (its
+-- old backend) is not locked and still has the revision that this function returns. Terraform still
+-- writes to the source, so a colleague's apply that is running or not yet imported would be
+-- reported as drift. The client does the check, because only it can reach the source.
 
 create or replace function kl.refresh_source(p_state text, p_run_id uuid)
 returns table (origin text, revision text, lock_tables text[], has_endpoint boolean)
@@ -29,7 +29,8 @@ comment on function kl.refresh_source(text, uuid) is
 'Show the source of a mirrored state, and the revision of it that a refresh has read.
 
 There is no row for a state that is not mirrored. revision: null if a newer one was imported during
-the refresh. lock_tables: the import''s -dynamodb-table. has_endpoint: the import had -endpoint. If
-the source has another revision, or a lock that is less than a day old, end the refresh with
+the refresh. lock_tables: the values of the import''s option -dynamodb-table. has_endpoint: whether
+the import used the option -endpoint.
+If the source has another revision, or a lock that is less than a day old, end the refresh with
 kl.finish_refresh as "superseded".
 Raises: KL001, KL101, KL102, KL201, KL206.';

@@ -6,8 +6,9 @@
 -- Example: one of two queues is gone, and so is the only bucket. The queue leaves the state. The
 -- bucket stays. Both are listed as drift of the kind "deleted".
 
--- The gone objects that have no witness in the refresh of version p_from_no. p_doubtful: gone
--- objects that no witness can confirm. p_skipped: objects without a result, which are no witnesses.
+-- Return the IDs of the objects in p_gone that have no witness in the refresh of version p_from_no,
+-- and so stay in the state. p_paths: the refreshed addresses. p_doubtful: gone objects that must
+-- stay even if they have a witness. p_skipped: objects without a result, which cannot be witnesses.
 create or replace function kl_internal.unconfirmed_deletions(
     p_state_id uuid,
     p_from_no  bigint,
@@ -20,7 +21,8 @@ returns bigint[]
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
-    -- Each permanent slice has its own provider blocks.
+    -- Look for witnesses in each permanent slice separately. Each has its own provider blocks, so
+    -- the same provider address may mean another account or region.
     with slices as materialized (
         select slice.name, (kl_internal.find_slice(p_state_id, slice.name)).writes as paths
         from kl_internal.slices as slice
@@ -47,8 +49,9 @@ as $$
         and (checked.all_gone or checked.id in (select unnest(p_doubtful)));
 $$;
 
--- The providers time and tls have no account, region or directory that could be wrong. They report
--- an object as gone when it has expired, and only its removal makes Terraform create the next one.
+-- Whether a provider's gone objects need a witness. False only for time and tls, which have no
+-- account, region or directory that could be wrong. They report an object as gone when it has
+-- expired, and only its removal makes Terraform create the next one.
 create or replace function kl_internal.needs_witness(p_provider text)
 returns boolean
 language sql immutable parallel safe
