@@ -1,5 +1,6 @@
--- Follow an attribute path, {"steps": [...], "is_lax": ...}, through an object's attributes or
--- through a shape (a reduced schema, see kl.import_provider_schemas). An index stands for all
+-- Follow an attribute path through p_value, and return how far it leads. p_value is an object's
+-- attributes or, with p_is_shape, a shape (a reduced schema, see kl.import_provider_schemas).
+-- p_path is like {"steps": ["ingress", 0, "from_port"], "is_lax": false}. An index stands for all
 -- elements of its list. With is_lax, a list needs no index, as in a lax jsonpath.
 -- depth is the number of steps that succeeded, and block is the last block in which a key was
 -- looked up. outcome is one of:
@@ -14,8 +15,8 @@
 --   single        a step remains, but the value is a string, a number or a boolean
 --
 -- Without a schema, the object itself and the elements of its lists count as blocks, which have
--- fixed keys. Any other JSON object may be a map. This function runs for every group of objects, so
--- for speed it starts no query, and inherits its caller's search_path.
+-- fixed keys. Any other JSON object may be a map. This function runs many times for each user
+-- query. To be fast, it starts no query, and inherits its caller's search_path.
 create or replace function kl_internal.follow_path(
     p_value    jsonb,
     p_path     jsonb,
@@ -51,7 +52,8 @@ begin
         elsif jsonb_typeof(v_value) = 'array' then
             outcome := case
                 when jsonb_typeof(v_steps -> v_no) = 'number' then null
-                -- A key is not a mistake here if the operator ? tests for it in a list of strings.
+                -- Do not report a missing index if the statement only tests whether the key exists,
+                -- and the list has no objects. The operator ? also searches lists of strings.
                 when p_path @> '{"is_optional": true}' and not v_values @? '$[*][*].*' then 'unset'
                 else 'list'
             end;
@@ -82,7 +84,8 @@ begin
 end;
 $$;
 
--- The first p_length steps of a path as text, such as ingress[0].from_port. Null means all.
+-- The first p_length steps of a path as text, such as ingress[0].from_port. A null p_length means
+-- all steps.
 create or replace function kl_internal.dotted_path(p_steps jsonb, p_length integer default null)
 returns text
 language sql immutable parallel safe

@@ -1,9 +1,13 @@
--- The rows of kl.incomplete_states ("gaps") that may affect a query's result, and possibly more.
--- The first four arguments are as for kl_internal.describe_gaps. p_has_past: the result depends on
--- past versions. p_has_strings: it may depend on hidden strings (masking/contents.sql).
+-- Return the rows of kl.incomplete_states ("gaps") that may affect a query's result. Some may be
+-- irrelevant, so the caller filters them again.
+-- p_environment, p_states, p_types, p_attributes: what the query is limited to; null means no
+-- limit.
+-- p_has_past: the result depends on past versions. p_has_strings: it may depend on hidden strings,
+-- which are masked because it is unknown whether they are sensitive (masking/contents.sql).
 --
--- Planning the whole view takes longer than most queries, and no plan is cached, because each query
--- runs in a new session. So this reads only the parts of the view that matter and may have rows.
+-- The function reads only those underlying views of kl.incomplete_states that matter and may have
+-- rows. Planning the whole view takes longer than most queries, and no plan is cached, because each
+-- query runs in a new session.
 create or replace function kl_internal.gaps_in_focus(
     p_environment text,
     p_states      text[],
@@ -18,7 +22,9 @@ returns table (
 )
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_custom_plan  -- a cached plan would ignore kl.local
+-- Plan each call anew. A cached plan would keep an old value of kl.local, the setting that makes
+-- views skip other databases.
+set plan_cache_mode = force_custom_plan
 as $$
 declare
     v_environment text;

@@ -1,10 +1,14 @@
--- Summarize the current objects of this database that have hidden strings (masking/contents.sql) in
--- p_attributes, or in any attribute if that is null. Returns one row for each state and cause. The
--- first row of each cause has the number of objects and their types, for all states together.
+-- A hidden string is masked because it is unknown whether it is sensitive (masking/contents.sql). A
+-- group is a set of objects with the same type, attribute names and positions of masked values
+-- (cache/object_groups.sql).
+
+-- Summarize the current objects of this database that have hidden strings in p_attributes, or in
+-- any attribute if that is null. Returns one row for each state and cause. The first row of each
+-- cause has the number of objects and their types, for all states together.
 --
--- Counting many objects would take longer than the user's query, if that uses an index. So if the
--- types have too many objects (has_few_objects), the number may be null. The states are then only
--- examples.
+-- If the types have too many objects (see has_few_objects), the count may be skipped, because it
+-- would take longer than a user's query that uses an index. The column objects is then null, and
+-- the returned states are only examples.
 create or replace function kl_internal.hidden_groups(
     p_environment text,
     p_states      text[],
@@ -63,7 +67,8 @@ begin
 end;
 $$;
 
--- The groups of kl_internal.object_groups that may have hidden strings in p_attributes.
+-- The groups of kl_internal.object_groups that may have hidden strings in p_attributes. If p_counts
+-- is false, a group's count and states may cover only one example object.
 create or replace function kl_internal.groups_that_hide(
     p_types      text[],
     p_state_ids  uuid[],
@@ -82,7 +87,7 @@ as $$
     );
 $$;
 
--- Whether the cache has at most 10,000 objects of some types, or of all if that is null.
+-- Whether resource_cache has at most 10,000 objects of p_types. Null means all types.
 create or replace function kl_internal.has_few_objects(p_types text[])
 returns boolean
 language plpgsql stable

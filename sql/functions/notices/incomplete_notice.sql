@@ -41,6 +41,8 @@ comment on function kl.incomplete_notice(boolean, text) is
 
 Raises: KL101, KL102, KL206.';
 
+-- Choose p_subject for describe_gaps, below. p_history: the caller has read past objects.
+-- kl.periods_checked is on if this transaction has called kl.inventory_at.
 create or replace function kl_internal.subject_of_time(p_history boolean)
 returns text
 language sql stable
@@ -53,6 +55,7 @@ as $$
     end;
 $$;
 
+-- All phrases of describe_gaps in a single warning, or null if there are none.
 create or replace function kl_internal.joined_notice(p_subject text, p_environment text)
 returns text
 language sql stable
@@ -83,7 +86,8 @@ $$;
 --
 -- p_attributes: the only attributes that the result depends on, or null for any.
 -- p_has_ages: the result also depends on when objects or versions were created or changed.
--- p_states, p_types: see kl_internal.query_focus. p_types filters only the warnings about hidden
+-- p_states, p_types: the only states and types that the result depends on, or null for all
+-- (kl_internal.query_focus). p_types filters only the warnings about masked
 -- strings, because an encrypted or unknown version may contain any type.
 create or replace function kl_internal.describe_gaps(
     p_subject     text,
@@ -107,7 +111,8 @@ begin
     with causes as (
         select
             gap.cause, sum(gap.objects) as objects,
-            -- Report the latest start of a known history. After it, all these states are complete.
+            -- Here, detail says when a state's known history starts. Report the latest start,
+            -- because from then on the history of all these states is known.
             max(gap.detail) filter (where gap.cause = 'unknown history') as period,
             string_agg(gap.detail, ', ') filter (where cause.kind = 'masking') as types,
             array_agg(distinct gap.short_name collate "C") as names,

@@ -1,4 +1,6 @@
--- The warnings of kl.name_notices for statements that read a list in the wrong way.
+-- The warnings of kl.name_notices for statements that read a list in the wrong way. p_path is an
+-- attribute path that the statement reads, and p_objects has one example of each group of similar
+-- objects. name_notices.sql describes both.
 
 -- The warning for a path that lacks a list index after its first p_depth steps, such as
 -- ingress.from_port instead of ingress[0].from_port.
@@ -37,9 +39,9 @@ begin
 end;
 $$;
 
--- The warning for "is null" or "is not null" on a list. An unset list is null in some objects of a
--- group and [] in others. So the group's example may not show that it is a list, and the schemas
--- are checked too.
+-- Return a warning if p_path, which the statement tests with "is null" or "is not null", is a list.
+-- The test misleads, because an unset list is null in some objects and [] in others. The schemas
+-- are checked as well as the example objects, because the value may be null in every example.
 create or replace function kl_internal.describe_null_test(
     p_path      jsonb,
     p_objects   kl_internal.object_group[],

@@ -3,7 +3,16 @@
 -- means a mistake in the statement, or a different provider release. A name that is in a known
 -- schema is not reported as a mistake.
 --
--- pyengine/_statement_names.py finds the names, and the types and states that each one concerns.
+-- pyengine/_statement_names.py finds the names, and the types and states that each one concerns. It
+-- passes each attribute path (p_path below) as a JSON object, with these fields among others:
+-- - steps: the keys and indexes, such as ["ingress", 0, "from_port"].
+-- - is_clear: it is certain from which FROM item the value comes.
+-- - is_compared: the value decides something, as in a condition, and is not merely selected.
+-- - is_optional: the statement expects that some objects lack the attribute.
+--
+-- Paths are checked against groups (p_objects below), not against every object. A group has one
+-- example for all objects with the same type, attribute names and positions of masked values
+-- (cache/object_groups.sql).
 create or replace function kl.name_notices(
     p_reads       jsonb,
     p_environment text default null,
@@ -36,7 +45,8 @@ declare
     v_objects kl_internal.object_group[];
 begin
     p_reads := kl_internal.as_inventory_reads(p_reads);
-    -- The column "type" is a resource type in the sources of v_typed, but not in kl.outputs, say.
+    -- Check the type names only if the statement reads a source in v_typed, where the column "type"
+    -- is a resource type. Skip the check if it reads kl.outputs, whose "type" means something else.
     if p_reads -> 'types' <> '[]' and p_reads -> 'sources' ?| v_typed
         and not p_reads -> 'sources' ? 'outputs'
     then
@@ -65,8 +75,9 @@ begin
         v_states := kl_internal.states_in_focus(p_environment, v_scope.states, p_visible);
         v_objects := array(
             select alike
-            -- Count the objects only if the statement names types. Those are a small part of the
-            -- index, so counting costs no more than finding one example of each group.
+            -- Count the objects only if the statement names types. Their objects are a small part
+            -- of the cache's index, so counting costs no more than finding one example of each
+            -- group.
             from kl_internal.object_groups(v_scope.types, v_states, v_scope.types is not null)
                 as alike
             where (alike.mode = 'managed' or v_scope.has_data_sources)
@@ -105,6 +116,7 @@ end;
 $$;
 
 -- The warnings for one attribute path. p_path is a NamedPath of pyengine/_statement_names.py.
+-- p_has_data_sources, p_has_past: the statement also reads data sources, or past objects.
 create or replace function kl_internal.describe_path(
     p_path             jsonb,
     p_objects          kl_internal.object_group[],
@@ -149,8 +161,8 @@ begin
 end;
 $$;
 
--- Fetch the groups again with their object counts, which p_examples lacks. Only the types that need
--- a warning are counted: the path is masked, or exists in only some of their objects.
+-- Return the groups of p_examples again, now with exact object counts. Only the types that need a
+-- warning are returned: those in which the path is masked, or exists in only some objects.
 create or replace function kl_internal.count_uneven(
     p_path      jsonb,
     p_examples  kl_internal.object_group[],
@@ -285,7 +297,9 @@ create or replace function kl_internal.describe_objects(
 returns text
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_custom_plan  -- a cached plan would ignore kl.local
+-- Plan each call anew. A cached plan would keep an old value of kl.local, the setting that makes
+-- views skip other databases.
+set plan_cache_mode = force_custom_plan
 as $$
 declare
     v_state_ids constant uuid[] := array(

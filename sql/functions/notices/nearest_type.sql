@@ -21,7 +21,8 @@ The types are those of the caller''s objects, and of the shipped and imported sc
 Raises: KL101, KL102.';
 
 -- The type of the same provider that is most similar to p_name, or null. Unless the name matches
--- exactly, a type that is in use (p_used) is preferred to one that is only in a schema.
+-- exactly, a type that is in use (p_used) is preferred to one that is only in a schema. p_modes:
+-- which schemas to search (managed, data).
 create or replace function kl_internal.suggest_type(p_name text, p_used text[], p_modes text[])
 returns text
 language plpgsql stable

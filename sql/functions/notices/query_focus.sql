@@ -1,8 +1,10 @@
--- The *focus* of a statement: the states and types that its result can depend on, or null for all.
+-- Return the *focus* of a statement: the states and types that its result can depend on, or null
+-- for all. p_reads has the names and conditions in the statement (see kl.query_notices).
 -- A condition such as type = 'aws_instance' narrows the focus only on the views listed below, where
 -- each row depends only on the state and type that it names. Any other view or function of schema
 -- kl may read anything.
--- p_has_ages: the statement reads creation or change times. Only then does kl.states count.
+-- p_has_ages: the statement reads creation or change times. If false, reads of kl.states are
+-- ignored.
 create or replace function kl_internal.query_focus(
     p_reads    jsonb,
     p_has_ages boolean,
@@ -50,8 +52,8 @@ begin
     into states, types
     from scans;
 
-    -- An account or region may be inferred from objects of other types, and raw_state has all
-    -- types.
+    -- Widen the focus to all types if the statement reads one of these columns. An account or
+    -- region may be inferred from objects of other types, and raw_state contains every object.
     if p_reads -> 'columns' ?| '{account, region, account_inferred, region_inferred, raw_state}'
     then
         types := null;

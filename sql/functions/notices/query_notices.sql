@@ -1,5 +1,6 @@
--- A warning must mean that this particular result may be wrong. So a cause is reported only if the
--- query has read data that the cause affects, or if it is unknown what the query has read.
+-- A warning must mean that this particular result may be wrong. So a cause of incomplete results,
+-- such as an encrypted state, is reported only if the query has read data that the cause affects,
+-- or if it is unknown what the query has read.
 --
 -- There are two sources for what a query has read:
 -- - pg_locks. A transaction keeps a lock on every view that it has read, even through functions or
@@ -19,7 +20,8 @@ declare
     v_reads     constant jsonb := kl_internal.as_inventory_reads(p_reads);
     v_sources   constant text[] := array(select jsonb_array_elements_text(v_reads -> 'sources'));
     v_columns   constant text[] := array(select jsonb_array_elements_text(p_reads -> 'columns'));
-    -- The text does not show what a user's own view or function reads.
+    -- True if the statement's text is unavailable, or does not show everything that it reads,
+    -- because it uses a user's own view or function.
     v_is_opaque constant boolean := p_reads is null or kl_internal.has_own_code(v_read, v_sources);
     v_has_rows  constant boolean := v_is_opaque or p_reads @> '{"whole_rows": true}';
     v_subject   text := kl_internal.subject_of_query(v_read);
@@ -28,7 +30,8 @@ declare
         else v_sources && '{state_versions, state_history, resource_timeline}'
             or v_columns && '{first_seen_at, changed_at}'
             or 'created_at' = any (v_columns) and v_sources && '{states, resources, outputs}'
-            -- v_sources would count a typed view as inventory, but a typed view has no timestamps.
+            -- Test p_reads, not v_sources. v_sources lists a typed view as inventory, but unlike
+            -- kl.inventory, a typed view has no timestamps.
             or v_has_rows and p_reads -> 'sources' ?| '{states, resources, inventory, inventory_at}'
     end;
     v_has_runs  constant boolean := v_read && '{kl.apply_runs, kl.failed_applies, kl.resource_runs}'
@@ -56,7 +59,8 @@ begin
         end if;
     end if;
 
-    -- A query of kl.incomplete_states already shows these causes, so it needs no warning.
+    -- Warn of the causes in kl.incomplete_states, unless the query has read that view itself (it is
+    -- built on state_gaps).
     if (v_subject is not null or v_has_ages) and 'kl_internal.state_gaps' <> all (v_read) then
         return query
         select kl_internal.gap_notice(gap.words)
@@ -124,6 +128,7 @@ comment on function kl.query_notice(text) is
 Null if it has read no objects, or has read kl.incomplete_states. kl.query_notices has all causes.
 Raises: KL101, KL102, KL206.';
 
+-- The names of the relations that this transaction has used so far, according to its locks.
 create or replace function kl_internal.relations_read()
 returns text[]
 language plpgsql stable  -- a SQL function would be planned again after every query
@@ -138,7 +143,9 @@ begin
 end;
 $$;
 
--- Derive p_subject of kl_internal.describe_gaps from the relations that a query has read. Inlined.
+-- Classify what a query has read, given the relations p_read. Returns a p_subject for
+-- kl_internal.describe_gaps, which explains the values, or null if none applies. kl.periods_checked
+-- is on if this transaction has called kl.inventory_at. Inlined.
 create or replace function kl_internal.subject_of_query(p_read text[])
 returns text
 language sql stable

@@ -1,12 +1,16 @@
--- Warn if a statement reads a standard column of a typed view that hides an attribute of the same
--- name. For example, address is always Terraform's address, and the attribute is in address_. The
--- warning appears only if the attribute has a value that the column does not show. So the region
--- and tags of AWS resources cause none, because the standard columns include their values.
+-- Return a warning for each standard column of a typed view that a statement may have mistaken for
+-- the resource's attribute of the same name. For example, the column address is always the
+-- Terraform address, and an attribute named address is in the column address_.
+-- The warning appears only if the attribute has a value that the standard column does not show. So
+-- the region and tags of AWS resources cause none.
+-- p_reads: the names in the statement (see kl.query_notices).
 create or replace function kl_internal.describe_shadowed(p_reads jsonb, p_environment text)
 returns setof text
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_custom_plan  -- to use the index on type, and the current kl.local
+-- Plan each call anew. A cached plan would keep an old value of kl.local, the setting that makes
+-- views skip other databases. Knowing the types also lets the planner use the index on type.
+set plan_cache_mode = force_custom_plan
 set enable_nestloop = on  -- the user's query may have run with nested loops off
 set jit = off
 as $$
@@ -22,7 +26,7 @@ begin
         join kl_internal.typed_views as view on 'types.' || view.name = path #>> '{sources,0}'
         join kl_internal.shadowed_attributes as hidden
             on hidden.type = view.type and hidden.column_name = (path ->> 'column') || '_'
-        -- The author of a statement that names both columns knows the difference.
+        -- Do not warn if the statement names both columns: its author knows the difference.
         where not p_reads -> 'typed_paths' @> jsonb_build_array(
             jsonb_build_object('column', hidden.column_name, 'sources', path -> 'sources')
         )

@@ -1,6 +1,8 @@
--- Rewrite what a statement reads from typed views as reads of kl.inventory, so that it gets the
--- same warnings. pyengine/_statement_names.py calls such a source types.NAME. It does not know the
--- view's columns, so it lists a path for each column that may belong to the view.
+-- Return p_reads (the names in a statement, see kl.query_notices) with each read of a typed view
+-- rewritten as a read of kl.inventory, so that both get the same warnings.
+-- The parser, pyengine/_statement_names.py, lists a typed view as the source types.NAME. It does
+-- not know the view's columns, so typed_paths has every column that may belong to the view. Only
+-- those that do show an attribute become paths.
 create or replace function kl_internal.as_inventory_reads(p_reads jsonb)
 returns jsonb
 language plpgsql stable
@@ -22,7 +24,8 @@ begin
         -- A column other than text or jsonb shows a masked value as null. That misleads even if the
         -- value is only selected, so warn as for a comparison.
         'is_compared', path @> '{"is_compared": true}' or shown.sql_type not in ('text', 'jsonb'),
-        -- A null test of the column itself is correct, because it shows an empty list as null.
+        -- Check "is null" only on a value inside a column. On the column itself the test is
+        -- correct, because a typed view shows an empty list as null.
         'is_null_test', path @> '{"is_null_test": true}' and path #> '{steps,1}' is not null
     )), '[]')
     into v_paths
@@ -38,7 +41,7 @@ begin
         'paths', (p_reads -> 'paths') || v_paths,
         'attributes', (p_reads -> 'attributes') || jsonb_path_query_array(v_paths, '$[*].steps[0]'),
         'sources', array(
-            -- Any other view of that schema is the user's own.
+            -- A view in schema types that is not in typed_views is a user's own, so keep its name.
             select case
                 when view.type is null then regexp_replace(source.name, '^types\.', '')
                 else 'inventory'

@@ -1,6 +1,7 @@
 -- The warnings of kl.query_notices about facts that are not in a state file, such as drift, runs
 -- and provider versions. These are known only if a kl command has recorded them.
--- p_states, p_types: see kl_internal.query_focus.
+-- p_states, p_types: the state names and resource types that the query's result can depend on, or
+-- null for all (kl_internal.query_focus).
 
 -- One line for each reason why the drift of states is unknown.
 create or replace function kl_internal.describe_uncovered(
@@ -73,8 +74,9 @@ declare
     v_missing uuid[];
     v_stopped uuid[];
 begin
-    -- Return early if possible: this runs after every query of objects, and kl.state_sources is
-    -- slow to plan.
+    -- Return early if no state is missing from its source, no mirror is overdue, and no other
+    -- database is connected. This function runs after every query of objects, and kl.state_sources
+    -- is slow to plan.
     if not exists (
         select
         from kl_internal.source_comparisons as comparison
@@ -109,7 +111,8 @@ end;
 $$;
 
 -- One warning for each view in p_read that is incomplete because kl has not recorded the root
--- module of some states.
+-- module of some states. p_read: the relations that the query has read. p_uses_outputs: it may have
+-- read the column outputs of kl.remote_state_sources.
 create or replace function kl_internal.describe_unrecorded(
     p_read         text[],
     p_environment  text,
@@ -239,6 +242,7 @@ begin
 end;
 $$;
 
+-- The states among p_state_ids that have a current object of one of p_types.
 create or replace function kl_internal.states_with_types(p_state_ids uuid[], p_types text[])
 returns uuid[]
 language sql stable

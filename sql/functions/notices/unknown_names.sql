@@ -1,8 +1,11 @@
--- The warnings of kl.name_notices for names that occur in no object and in no known schema.
+-- The warnings of kl.name_notices for names that occur in no object and in no known schema. p_path
+-- is an attribute path that the statement reads, and p_objects has one example of each group of
+-- similar objects. name_notices.sql describes both.
 
 -- One warning for each unknown type in p_types. p_has_past: past objects count, too. p_modes: the
 -- modes (managed, data) that the statement's views show. They matter because many plural names,
--- such as aws_iam_roles, exist only as data sources.
+-- such as aws_iam_roles, exist only as data sources. p_visible: only the states with one of these
+-- name prefixes count; null for all.
 create or replace function kl_internal.describe_types(
     p_types       text[],
     p_environment text,
@@ -13,7 +16,9 @@ create or replace function kl_internal.describe_types(
 returns setof text
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_custom_plan  -- a cached plan would ignore kl.local
+-- Plan each call anew. A cached plan would keep an old value of kl.local, the setting that makes
+-- views skip other databases.
+set plan_cache_mode = force_custom_plan
 as $$
 declare
     v_unknown text[] := array(
@@ -110,8 +115,8 @@ begin
         select reached.*
         from unnest(p_objects) as alike
         cross join lateral kl_internal.follow_path(alike.attributes, p_path) as reached
-        -- Prefer the schema if there is one: only it distinguishes a single nested block from a
-        -- map.
+        -- Ignore an object's outcome "open" (the key may belong to a map) if its type has a schema.
+        -- Only a schema distinguishes a map from a single nested block.
         where reached.outcome <> 'open' or alike.type not in (select schemas.type from schemas)
         union all
         select reached.*
@@ -193,12 +198,15 @@ begin
 end;
 $$;
 
--- Whether a past object had the step of a path that the current ones lack.
+-- Whether a past object had the first p_depth + 1 steps of a path. The caller has found that
+-- current objects have only the first p_depth.
 create or replace function kl_internal.had_path(p_types text[], p_steps jsonb, p_depth integer)
 returns boolean
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_custom_plan  -- a cached plan would ignore kl.local
+-- Plan each call anew. A cached plan would keep an old value of kl.local, the setting that makes
+-- views skip other databases.
+set plan_cache_mode = force_custom_plan
 as $$
 declare
     v_start constant text[] := (kl_internal.strings_of(p_steps))[:p_depth + 1];
@@ -233,8 +241,9 @@ begin
 end;
 $$;
 
--- The shapes of some types in all known schemas (kl.import_provider_schemas has their grammar).
--- They have only the nested blocks along p_steps, because a whole shape can have half a megabyte.
+-- Return the shapes of p_types from all known schemas. A shape is a schema reduced to attribute
+-- names, nesting and sensitivity (see kl.import_provider_schemas). Only the nested blocks along the
+-- path p_steps are included, because a whole shape can take half a megabyte.
 create or replace function kl_internal.known_shapes(
     p_types     text[],
     p_state_ids uuid[],
@@ -261,6 +270,7 @@ begin
 end;
 $$;
 
+-- Return p_shape with everything off the path p_steps replaced by false, the shape of a scalar.
 create or replace function kl_internal.shape_along(p_shape jsonb, p_steps jsonb)
 returns jsonb
 language plpgsql immutable parallel safe
@@ -303,7 +313,7 @@ as $$
     where own.state_id = any (p_state_ids) and (p_types is null or own.type = any (p_types));
 $$;
 
--- Whether any known schema has an attribute, in any type.
+-- Whether any type in any known schema has a top-level attribute or block named p_name.
 create or replace function kl_internal.is_known_attribute(
     p_name             text,
     p_state_ids        uuid[],
