@@ -1,5 +1,5 @@
--- An SQL client gets none of the warnings of kl query, but shows the comment of a column. So each
--- column whose obvious use gives a wrong result has one.
+-- Put a comment on each column of a typed view whose obvious use gives a wrong result. An ordinary
+-- SQL client shows column comments, but gets none of the warnings of kl query.
 
 -- Add the comments that a typed view lacks. COMMENT ON does not wait for queries of the view. An
 -- existing comment is replaced only if it is a text that kld views writes, so a user's own stays.
@@ -92,8 +92,8 @@ begin
 end;
 $$;
 
--- The attributes with the name of a standard column, such as region. Their own column has a
--- trailing underscore (kl_internal.column_name).
+-- The attributes that have the same name as a column that every typed view has, such as region. The
+-- attribute's own column gets a trailing underscore: region_ (kl_internal.column_name).
 create or replace view kl_internal.shadowed_attributes as
 select shown.type, shown.keys[1] as attribute, shown.name as column_name
 from kl_internal.typed_columns as shown

@@ -1,9 +1,10 @@
--- The types of a resource type's attributes, in one row for each known release of its provider.
--- kl.import_provider_schemas documents the format. If p_attribute is given, the result may omit all
--- other attributes.
+-- Return the data types of the attributes of the resource types p_types, such as {"id": "string"},
+-- in one row for each type and known provider release. kl.import_provider_schemas documents the
+-- format. If p_attribute is given, the result may omit all other attributes.
 --
--- Every role can see the columns of a view. So they never come from stored objects, whose keys may
--- be private, or from kl_internal.state_schemas, which the writer of any state can fill.
+-- The result decides the columns of typed views, whose names every role can see. So this function
+-- reads neither stored objects, whose keys may be private, nor kl_internal.state_schemas, which the
+-- writer of any state can fill.
 create or replace function kl_internal.known_types(p_types text[], p_attribute text default null)
 returns setof jsonb
 language plpgsql stable parallel safe rows 3

@@ -1,6 +1,7 @@
--- The views among p_types whose objects have attributes without a column, each with the first few
--- of those. Such objects come from a provider release whose schema is unknown. Only the
--- administrator sees the result, so unlike the name of a column, it may come from stored objects.
+-- Return each type in p_types whose stored objects have attributes that its typed view lacks, with
+-- the first few attribute names. Such objects come from a provider release whose schema is unknown.
+-- The keys of stored objects may be private. They can be returned here because only the
+-- administrator sees the result.
 create or replace function kl_internal.missing_columns(p_types text[])
 returns table (type text, attributes text)
 language plpgsql stable

@@ -29,7 +29,7 @@ begin
         raise invalid_name using message = 'the name is unusable for a view; query inventory';
     end if;
 
-    lock table kl_internal.typed_views in share row exclusive mode;  -- two commands take turns
+    lock table kl_internal.typed_views in share row exclusive mode;  -- serializes concurrent calls
     perform kl_internal.prepare_types_schema();
     v_before := kl_internal.typed_view_query(p_type);
     v_exists := to_regclass(format('types.%I', v_view.name)) is not null;
@@ -49,7 +49,8 @@ begin
         );
     end if;
 
-    -- Replacing a view can cancel the queries on a replica, even if nothing changes.
+    -- Replace the view only if its query has changed. Even an identical replacement can cancel the
+    -- queries on a replica.
     if v_exists and v_before = kl_internal.typed_view_query(p_type) then
         outcome := 'unchanged';
     else
@@ -125,7 +126,9 @@ begin
 end;
 $$;
 
--- The query of a recorded view, or null. typed_values.sql has everything that it uses.
+-- Build the SELECT statement of p_type's view from the tables typed_views and typed_columns.
+-- Returns null if the type is not in typed_views. The statement uses only objects of
+-- typed_values.sql.
 create or replace function kl_internal.typed_view_query(p_type text)
 returns text
 language plpgsql stable

@@ -1,5 +1,6 @@
--- Record the columns that a view lacks, and return a warning for each attribute that it cannot show
--- as the schemas say. Analysts' own views depend on the recorded columns, so those never change.
+-- Insert the columns that a typed view lacks into the table typed_columns. Returns warnings about
+-- attributes that get no column, or whose data type differs between provider releases. Existing
+-- columns are never changed, because analysts' own views depend on them.
 create or replace function kl_internal.add_typed_columns(p_view kl_internal.typed_views)
 returns setof text
 language plpgsql volatile
@@ -58,8 +59,11 @@ $$;
 
 -- The columns that a view needs for all known provider releases: one for each attribute, and one
 -- for each field of a block that cannot repeat. Nesting stops at three levels, because some types
--- would exceed PostgreSQL's column limit. is_array_of_one: some release stores the value as an
--- array of one block. is_collection: in some release, the value may be a list or a map.
+-- would exceed PostgreSQL's column limit.
+-- - is_mixed: the releases disagree on the data type, so the column is jsonb.
+-- - keys, steps: the attribute's path without and with list indexes, as in {a,b} and ["a", 0, "b"].
+-- - is_array_of_one: some release stores the value as an array of one block.
+-- - is_collection: in some release, the value may be a list or a map.
 create or replace function kl_internal.wanted_columns(p_types text[])
 returns table (
     name text, sql_type text, is_mixed boolean, keys text[], steps jsonb, is_array_of_one boolean,
@@ -105,9 +109,10 @@ begin
 end;
 $$;
 
--- The column name for an attribute path: {a,b} becomes a__b. The name of a standard column gets a
--- trailing underscore. The other standard columns, such as _type, cannot collide, because no usable
--- name starts with an underscore. Inlined.
+-- Return the column name for an attribute path, or null if it is unusable: {a,b} becomes a__b.
+-- Every typed view already has the five columns listed below, so an attribute with one of their
+-- names gets a trailing underscore: {region} becomes region_. Every view also has columns such as
+-- _type. They need no such rule, because usable_name rejects a leading underscore. Inlined.
 create or replace function kl_internal.column_name(p_keys text[])
 returns text
 language sql stable
@@ -139,7 +144,8 @@ begin
 end;
 $$;
 
--- The attributes that are known only from an import without types, as by kl before 0.13.1.
+-- Return the attributes of p_types that can get no column, because their data type is unknown.
+-- Before 0.13.1, kl provider import stored the names of attributes without their data types.
 create or replace function kl_internal.untyped_attributes(p_types text[])
 returns text[]
 language plpgsql stable

@@ -1,10 +1,11 @@
--- What the typed views read. They depend only on the objects in this file, so an upgrade can change
--- kl.inventory, or how a value is converted, without replacing them. In return, no release may
--- remove one of these objects, or change its signature. grants.sql lists the functions.
+-- The view and the functions on which the typed views are built. Typed views depend only on the
+-- objects in this file, so an upgrade can change kl.inventory, or how a value is converted, without
+-- replacing them. In return, no release may remove one of these objects, or change its signature.
+-- grants.sql lists the functions.
 
--- A typed view can have a hundred columns, and each would decompress the properties again. "#>
--- '{}'" decompresses them once, and the security barrier keeps the planner from copying that
--- expression into each column.
+-- The rows of kl.inventory, with properties already decompressed. A typed view can have a hundred
+-- columns, each of which would otherwise decompress it again. The expression properties #> '{}'
+-- does so once, and the security barrier keeps the planner from copying it into each column.
 create or replace view kl_internal.typed_objects
 with (security_barrier)
 as
@@ -16,9 +17,9 @@ select
 from kl.inventory as object;
 
 -- Read the field at p_keys inside nested blocks that should not repeat. Depending on the provider's
--- release, such a block is an object, or an array of one object. A masked block masks its fields.
--- If a block repeats, or is some other value, the result is JSON null. That signals an unreadable
--- value, because no field of the properties is ever JSON null.
+-- release, such a block is an object, or an array of one object. If a block is masked, the result
+-- is "(sensitive value)". If a block repeats, or is some other value, the result is JSON null. That
+-- signals an unreadable value, because no field of the properties is ever JSON null.
 create or replace function kl_internal.block_field(p_properties jsonb, p_keys text[])
 returns jsonb
 language plpgsql immutable parallel safe cost 5
@@ -43,8 +44,9 @@ begin
 end;
 $$;
 
--- Each conversion returns null for a value of another type, and never fails. The common ones are
--- inlined, and name their argument once, so that it is computed once.
+-- Each as_TYPE function converts a JSON value for a column of that type. It returns null for a
+-- value of another type, and never fails. The common ones are inlined. They mention p_value only
+-- once, so that the inlined argument is computed only once.
 create or replace function kl_internal.as_boolean(p_value jsonb)
 returns boolean
 language sql immutable parallel safe
@@ -103,8 +105,8 @@ begin
 end;
 $$;
 
--- The columns of a view that do not show an object's whole value: it has a mask, is abbreviated, or
--- does not fit the column.
+-- The columns of a view that do not show an object's whole value: the value is wholly or partly
+-- masked, was abbreviated because of its size, or has another data type than the column.
 create or replace function kl_internal.unreadable_columns(
     p_type            text,
     p_properties      jsonb,

@@ -1,5 +1,6 @@
--- The types whose views kld views renews. Without a pattern, these are the types that the states
--- have, and those that already have a view. In a pattern, * stands for any characters.
+-- Return the resource types for which the command `kld views` creates or updates a typed view.
+-- Without p_pattern, these are the types that the states have, and those that already have a view.
+-- A pattern selects among these and all types with a known schema; * stands for any characters.
 create or replace function kl_internal.viewed_types(p_pattern text)
 returns setof text
 language plpgsql stable
@@ -29,8 +30,9 @@ begin
 end;
 $$;
 
--- Types that manage the same objects, with the same attributes. kl_internal.object_kind is too wide
--- for this: it also joins the Linux and Windows types of Azure.
+-- Pairs of resource types that manage the same objects, with the same attributes.
+-- kl_internal.object_kind cannot replace this list, because it also treats Azure's Linux and
+-- Windows types as one.
 create or replace view kl_internal.type_synonyms (type, synonym) as
 values
     ('aws_lb', 'aws_alb'),
