@@ -9,7 +9,8 @@ declare
     v_query    text;
     v_result   json;
 begin
-    perform set_config('kl.exact_versions', 'on', true);  -- see queried_version.sql
+    -- Make a request for a pruned version an error instead of a warning (queried_version.sql).
+    perform set_config('kl.exact_versions', 'on', true);
     select f.* into v_function from kl.functions as f where f.name = p_function;
     if not found then
         raise exception using

@@ -1,4 +1,5 @@
--- The caller's identity. Its permissions depend on the state: see kl_internal.may.
+-- Return the caller's principal ("token:ID" or a role name) and, for a token, its name and identity
+-- claims. Permissions are not included, because they depend on the state: see kl_internal.may.
 create or replace function kl_internal.caller()
 returns kl_internal.caller
 language plpgsql stable security definer
@@ -12,7 +13,8 @@ end;
 $$;
 
 -- Return the caller's grants, of which there is at least one. For 12 hours after it expires, a
--- token keeps its grants for writing, but with only the permission "finish" (expired_tokens.sql).
+-- token keeps its grants for writing, but with only the permission "finish", which lets a running
+-- apply save its result (expired_tokens.sql).
 create or replace function kl_internal.caller_grants()
 returns kl_internal.access_grant[]
 language plpgsql stable security definer
@@ -29,10 +31,12 @@ begin
             return v_sent::kl_internal.access_grant[];
         end if;
         begin
-            -- A foreign server sends a single grant instead of an array.
+            -- A postgres_fdw connection from the main database sends a single grant instead of an
+            -- array.
             return array[v_sent::kl_internal.access_grant];
         exception when invalid_text_representation then
-            -- Foreign servers that release 0.1 created send no slice and no identity.
+            -- Append null for slice and identity, which the foreign servers created by release 0.1
+            -- do not send.
             return array[(left(v_sent, -1) || ',,)')::kl_internal.access_grant];
         end;
     end if;
@@ -63,7 +67,8 @@ begin
     end if;
 
     v_caller.principal := session_user;
-    -- kl.auth: how the server that opened this session checks its callers.
+    -- Without a token, the permissions depend on the session's role and on kl.auth, the --auth mode
+    -- of the server that opened the session.
     if current_setting('kl.auth', true) = 'database' then
         v_caller.permissions := '{}';  -- the server requires a token from every caller
     elsif pg_has_role(session_user, 'kl_owner', 'member') then
@@ -75,7 +80,8 @@ begin
             else '{state:read,state:write}'
         end::text[];
     else
-        -- Analysts see masks instead of secrets: they cannot execute functions that show secrets.
+        -- state:read reveals no secrets to an analyst, because kl_analyst lacks EXECUTE on the
+        -- functions that return them.
         v_caller.permissions := case
             when pg_has_role(session_user, 'kl_analyst', 'member')
                 or pg_has_role(session_user, 'kl_secrets', 'member') then '{state:read}'
@@ -102,7 +108,8 @@ as $$
     );
 $$;
 
--- The name for the audit trail: a verified name, else the client's claim, else the credential.
+-- The caller's name for the audit trail. It is the first that exists of: the name that an identity
+-- provider verified, the name that the client supplied, and "token:ID" or the role name.
 create or replace function kl_internal.actor()
 returns text
 language sql stable

@@ -2,7 +2,7 @@ create or replace function kl.check_health()
 returns void
 language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
-set work_mem = '64kB'  -- makes the rows below spill to a temporary file
+set work_mem = '64kB'  -- tests for free disk space: the rows below spill to a temporary file
 as $$
 begin
     perform kl_internal.require_release();

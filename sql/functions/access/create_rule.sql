@@ -114,7 +114,8 @@ $$;
 comment on function kl.list_rules() is
 'List the OpenID Connect rules, without their client secrets.
 
-scopes: null in a rule for jobs. Permissions, limits and grants: as in kl.list_tokens.
+scopes: the OpenID Connect scopes for browser sign-in; null in a rule for CI jobs.
+Permissions, limits and grants: as in kl.list_tokens.
 Raises: KL101, KL102.';
 
 create or replace function kl.delete_rule(p_name text, p_keep_tokens boolean default false)

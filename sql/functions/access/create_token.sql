@@ -106,7 +106,7 @@ declare
     v_found    uuid[];
 begin
     perform kl.require_admin();
-    -- This includes expired tokens, which could still finish an apply.
+    -- Revoke expired tokens too, because they could still finish an apply.
     v_sign_ins := array(
         select token.id
         from kl_internal.tokens as token
@@ -148,8 +148,8 @@ $$;
 comment on function kl.revoke_tokens(text) is
 'Revoke a token, or all sign-ins of a person, and return the IDs of the revoked tokens.
 
-p_name: a token''s ID, name, hint or secret value, or a person''s proven name. The tokens of CI jobs
-that the person has started stay valid.
+p_name: a token''s ID, name, hint (its first characters) or secret value, or a person''s name as the
+identity provider verified it. The tokens of CI jobs that the person has started stay valid.
 Raises: KL001, KL101, KL102.';
 
 create or replace function kl.revoke_token(p_token text)

@@ -38,7 +38,7 @@ begin
         v_identity := v_identity || '{"is_job": true}';
     end if;
 
-    -- Delete the tokens from rules that expired over a day ago. An expired token has only 12 hours
+    -- Delete the rule-issued tokens that expired over a day ago. An expired token has only 12 hours
     -- to finish its apply, so none of them is still in use.
     delete from kl_internal.tokens as t
     where t.id in (
@@ -69,10 +69,10 @@ end;
 $$;
 
 comment on function kl.exchange_token(text, jsonb) is
-'Issue a token if the claims of a verified identity token match a rule. For servers.
+'Issue a token if the claims of a verified identity token match a rule (called by the server).
 
-The function trusts p_claims, so no client can call it. It also deletes rule-issued tokens that
-expired over a day ago.
+Clients may not call this function, because it trusts p_claims. It also deletes rule-issued tokens
+that expired over a day ago.
 Raises: KL002, KL101, KL102.';
 
 create or replace function kl.identity_providers()
@@ -151,8 +151,9 @@ begin
 end;
 $$;
 
--- Check that the server calls on its own behalf. With --auth database, every transaction for a
--- client carries that client's token, so only the server itself has no permissions.
+-- Raise an error unless the server calls on its own behalf, which is recognized by an empty list of
+-- permissions. With --auth database, every transaction for a client carries that client's token,
+-- and every token has a permission.
 create or replace function kl_internal.require_server_itself()
 returns void
 language plpgsql stable

@@ -1,7 +1,8 @@
--- By the time an apply saves, the infrastructure has changed. So a token that expires during an
--- apply keeps the internal permission "finish" for a while; state:write includes it. A function
--- that requires this permission must also call kl_internal.require_own_lock or require_own_run, or
--- compare the principal of the run that it is given.
+-- A token that expires during an apply may still save the state, because the infrastructure has
+-- already changed. For 12 hours, it keeps only the internal permission "finish", which state:write
+-- includes. A function that accepts "finish" must also check that the apply is the caller's own: it
+-- calls kl_internal.require_own_lock or require_own_run, or compares the run's principal (the token
+-- or role that started it) with the caller's.
 
 -- Raises: KL101 if the token has expired and does not hold this lock or run.
 create or replace function kl_internal.require_own_lock(p_state_id uuid, p_holder text)
@@ -46,9 +47,11 @@ as $$
     );
 $$;
 
--- Check that an expired token holds a lock in the state, or has an unfinished kl apply there. To
--- read, it must hold a lock, and the state must have no version yet. That read is allowed because
--- Terraform checks again, before its first save, that there is no state. Raises: KL101.
+-- Check that an expired token may still use a state:
+-- - If p_permission is "finish", it must hold a lock or have an unfinished kl apply in the state.
+-- - To read, it must hold a lock, and the state must have no version yet. That read is allowed
+--   because Terraform checks again, before its first save, that there is no state.
+-- Raises: KL101.
 create or replace function kl_internal.require_locked_state(
     p_environment_id uuid,
     p_name           text,
@@ -74,6 +77,7 @@ begin
 end;
 $$;
 
+-- The lock or run IDs under which the caller has active reservations in a state.
 create or replace function kl_internal.held_by(p_state_id uuid)
 returns setof text
 language sql stable
@@ -85,7 +89,7 @@ as $$
         and not r.waits and (r.expires_at is null or r.expires_at > clock_timestamp());
 $$;
 
--- Inlined.
+-- Whether the caller's token has expired, and may only finish an apply. Inlined.
 create or replace function kl_internal.is_expired()
 returns boolean
 language sql stable

@@ -41,7 +41,7 @@ end;
 $$;
 
 comment on function kl.has_hidden_readers(text) is
-'Return whether a state that the caller may not view reads the outputs of a state.
+'Return whether the outputs of p_state are read by a state that the caller may not view.
 
 kl.output_consumers lists only the reading states that the caller may view. A reading state that has
 neither a managed object nor an output does not count, unless it is encrypted.

@@ -30,9 +30,9 @@ rename. EXPLAIN ANALYZE still reveals the names, addresses, IDs and ARNs of othe
 Raises: KL001, KL101, KL102, KL206.';
 
 -- The environments to which a role is limited, or null for all. The search follows each chain of
--- memberships only to its first limit, so a wider group never widens a narrower one inside it.
--- kl_query inherits no limit, because it runs the policies, which could wrongly pass if they saw
--- fewer states.
+-- role memberships only to the first role with a limit. For example, if a role limited to dev is a
+-- member of one limited to dev and prod, its own members see only dev. kl_query inherits no limit,
+-- because it runs the policies, which could wrongly pass if they saw fewer states.
 create or replace function kl_internal.environments_of_analyst(p_login name)
 returns uuid[]
 language plpgsql stable

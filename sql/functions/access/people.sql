@@ -13,9 +13,10 @@ as $$
     end;
 $$;
 
--- Whether an identity is a job rather than a person. A rule without scopes is not for browser
--- sign-in, but a person can still exchange an ID token through it. So the claims must also name who
--- started a job (actor, user_login), or lack a person's name.
+-- Whether an identity is a CI job rather than a person. Both of these must hold:
+-- - The OpenID Connect rule has no scopes, so it is not for browser sign-in. That alone is not
+--   enough, because a person can still exchange an ID token through such a rule.
+-- - The claims name who started a job (actor, user_login), or lack a person's name.
 create or replace function kl_internal.is_job(p_rule kl_internal.rules, p_claims jsonb)
 returns boolean
 language sql immutable
@@ -26,8 +27,8 @@ as $$
     );
 $$;
 
--- Whether the client reports that its actor is the default outside CI, the operating system's user,
--- and not a chosen name. False for an older client, which does not report this. Inlined.
+-- Whether the client reports that it uses the default actor: outside CI, the name of the operating
+-- system's user. False if the user chose a name, or if the client is too old to report it. Inlined.
 create or replace function kl_internal.has_default_actor()
 returns boolean
 language sql stable

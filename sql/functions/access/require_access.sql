@@ -11,9 +11,9 @@ $$;
 comment on function kl.require_access(text, text) is
 'Check that the caller has a permission for a state, which may not exist yet.
 
-The server calls this before reading a body. p_permission: a token permission, or "finish", which is
-state:write but also admits a recently expired token that holds a lock, or has an unfinished
-kl apply, in the state. A token for a slice passes if the state has that slice.
+The server calls this before reading a request body. p_permission: a token permission, or "finish".
+"finish" is state:write, but also admits a recently expired token that holds a lock, or has an
+unfinished kl apply, in the state. A token for a slice passes if the state has that slice.
 Raises: KL001, KL101, KL102, KL206.';
 
 create or replace function kl.require_admin()
@@ -59,7 +59,8 @@ $$;
 comment on function kl.require_query() is
 'Check that the caller may run SQL queries through the server.
 
-A query could clear the setting that holds its token, so a limited token may not run any.
+A token that is limited to an environment, a prefix or a slice is refused, because its query could
+escape the limit by clearing the setting that holds the token.
 Raises: KL101, KL102.';
 
 create or replace function kl.touch_token(p_finishing boolean default false)
@@ -97,7 +98,7 @@ as $$
 $$;
 
 comment on function kl.checked_caller() is
-'Check the caller''s token, and return the caller''s grants. For servers.
+'Check the caller''s token, and return the caller''s grants (called by the server).
 
 A server passes the result to a replica in the setting kl.caller, because the replica may not know
 yet that a token was revoked.

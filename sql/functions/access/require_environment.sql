@@ -1,5 +1,6 @@
--- Some rows belong to an environment, and to none of its states. Access to them needs a grant
--- without a prefix or a slice, because they could reveal the contents of states outside that limit.
+-- Some rows, such as unmanaged objects, belong to an environment, and to none of its states. Access
+-- to them needs a grant without a prefix or a slice, because they could reveal the contents of
+-- states outside that limit.
 
 create or replace function kl.state_prefix(p_environment text default '')
 returns text
@@ -33,7 +34,8 @@ begin
 end;
 $$;
 
--- The environment that the caller names, or with null, each one that it may view as a whole.
+-- Return the environments in which the caller may view every state: only p_environment, or all of
+-- them if it is null.
 -- Raises: KL101, KL102 if there is none, KL206.
 create or replace function kl_internal.viewed_environments(p_environment text)
 returns setof kl_internal.named_environments
@@ -72,7 +74,7 @@ language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
 begin
-    -- Only a grant without a prefix covers the empty name.
+    -- Test the empty state name, because only a grant without a prefix covers it.
     if not kl_internal.may(p_permission, p_environment_id, '') then
         perform kl_internal.refuse_part(p_permission);
     end if;

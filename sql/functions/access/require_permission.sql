@@ -3,8 +3,9 @@
 
 -- Return the caller's grants that include a permission, whatever states they cover. This does not
 -- check access to a particular state: use kl_internal.find_place for that.
--- p_slice: also accept grants for this slice, which the calling function must not leave
--- (slice_tokens.sql).
+-- p_everywhere: accept only grants without an environment or prefix limit.
+-- p_slice: also accept grants for this slice. The calling function must then read and change
+-- nothing outside the slice (slice_tokens.sql).
 -- p_any_slice: accept grants for any slice, because the slice is checked later.
 -- Raises: KL101, KL102 if there is no such grant.
 create or replace function kl_internal.require_permission(

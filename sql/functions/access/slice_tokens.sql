@@ -56,6 +56,7 @@ Such a token cannot call kl.state_status. The caller needs state:read for exactl
 the whole state if p_slice is "".
 Raises: KL001, KL101, KL102, KL206.';
 
+-- Raise KL102, saying that the caller is limited to p_slice. Does nothing if p_slice is null.
 create or replace function kl_internal.refuse_slice_token(p_principal text, p_slice text)
 returns void
 language plpgsql stable
@@ -91,9 +92,10 @@ as $$
     );
 $$;
 
--- When a write through a slice creates an instance, the whole resource joins the slice. A token for
--- that slice could thus take over another team's resource by adding one instance. Raise KL308 if it
--- tries to. p_made has the addresses of the resources that would join.
+-- Raise KL308 if a token that is limited to a slice adds an instance to a resource that has
+-- instances outside the slice, or that another slice owns. When a write through a slice creates an
+-- instance, the whole resource joins the slice, so the token could take over another team's
+-- resource. p_made has the addresses of the resources that would join.
 create or replace function kl_internal.refuse_takeover(
     p_state_id uuid,
     p_slice    kl_internal.slice_paths,

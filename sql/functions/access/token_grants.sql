@@ -97,7 +97,7 @@ as $$
     );
 $$;
 
--- Inlined.
+-- One row for each grant in a stored JSON array. The column "no" is its position. Inlined.
 create or replace function kl_internal.stored_grants(p_grants jsonb)
 returns table (permissions text[], environment_id uuid, state_prefix text, slice text, no bigint)
 language sql stable
