@@ -1,18 +1,19 @@
--- The one rule that leads from a backend configuration to an imported state. It has two halves:
+-- Find the imported states that a backend configuration refers to, by comparing locations:
 --
 -- 1. backend_location turns a configuration into a location: s3://BUCKET/KEY, gs://BUCKET/KEY,
 --    azurerm://ACCOUNT/CONTAINER/KEY, tfe://HOST/ORGANIZATION/WORKSPACE,
 --    gitlab://HOST/PROJECT/NAME, or an absolute path.
 -- 2. origin_locations turns an origin, the URL or path of an import, into the locations that it
---    stands for. A file may be a copy of any bucket whose name is in its path, so it has several.
+--    stands for. A local file has several, because any directory in its path may be a copy of a
+--    bucket: /tmp/acme/app.tfstate also stands for s3://acme/app.tfstate, among others.
 --    A state in GitLab has two: with the path of its project, and with the ID.
 --
--- A configuration matches a state if its location is one of the state's locations. Masking uses
--- every matching state. A lookup prefers a state that was imported from the bucket to one that was
--- imported from a local copy.
+-- A configuration matches a state if its location is one of the state's locations. The outputs that
+-- a terraform_remote_state has read are masked by the secrets of every matching state. A lookup
+-- prefers a state that was imported from the bucket to one that was imported from a local copy.
 --
 -- Terraform 1.5 stores the S3 key a//b or a/./b as a/b, and other clients may take it literally. So
--- both halves clean the key.
+-- both functions normalize the key with clean_path.
 
 create or replace function kl.backend_states(p_backend text, p_config jsonb)
 returns table (name text, origin text, workspace text)
@@ -21,7 +22,8 @@ set search_path = pg_catalog, pg_temp
 set jit = off
 as $$
 declare
-    -- The origin of every workspace contains the last part of the key. This only saves work.
+    -- To save work, consider only the origins that contain the last segment of the key or prefix.
+    -- The origin of every Terraform workspace contains that segment.
     v_hint constant text := substring(
         kl_internal.clean_path(coalesce(p_config ->> 'key', p_config ->> 'prefix', '')), '[^/]*$'
     );
@@ -30,7 +32,8 @@ begin
     select imported.name, imported.origin, candidate.workspace
     from kl_internal.imports_containing(v_hint) as imported
     cross join lateral (
-        -- A workspace's name is a directory for s3, the file for gcs, and a suffix for azurerm.
+        -- Try each piece of the origin that could be the workspace's name. It is a directory for
+        -- s3, the file for gcs, and a suffix for azurerm.
         select 'default'
         union select string_to_table(imported.origin, '/')
         union select substring(imported.origin, '([^/]+)\.tfstate$')
@@ -101,8 +104,8 @@ begin
 end;
 $$;
 
--- Where a backend keeps a workspace, or null if that is unknown. p_directory: the root module, with
--- a final slash, in which a relative path begins.
+-- The location at which a backend stores the state of a Terraform workspace, or null if unknown.
+-- p_directory: the root module's directory, with a final slash, for resolving a relative path.
 create or replace function kl_internal.backend_location(
     p_backend   text,
     p_config    jsonb,
@@ -150,7 +153,8 @@ end;
 $$;
 
 -- The location of the HCP Terraform workspace that a configuration names. It is in lower case, so
--- that a terraform_remote_state with other capitalization still matches, and is masked.
+-- that a terraform_remote_state with other capitalization still matches, and the secrets that it
+-- reads are masked.
 create or replace function kl_internal.workspace_location(p_config jsonb, p_workspace text)
 returns text
 language plpgsql immutable parallel safe
@@ -190,7 +194,7 @@ as $$
     ) as address (part);
 $$;
 
--- The locations that an origin stands for. The first is its own.
+-- The locations that an origin stands for. The first is the origin itself, written as a location.
 create or replace function kl_internal.origin_locations(p_origin text)
 returns text[]
 language plpgsql immutable strict parallel safe
@@ -229,7 +233,8 @@ end;
 $$;
 
 -- The location that a terraform_remote_state data source reads. p_origin is the origin of the state
--- that contains it. To resolve a relative path, that file is assumed to be in the root module.
+-- that contains it. To resolve a relative path, the file p_origin is assumed to be in the root
+-- module's directory.
 create or replace function kl_internal.read_location(p_document jsonb, p_origin text)
 returns text
 language sql immutable parallel safe security definer  -- analysts call it through views

@@ -32,8 +32,9 @@ begin
         when not overlap.is_majority
             and not kl_internal.equals_a_version(copy.state_id, original.state_id) then false
         when copy.lineage = original.lineage and copy.lineage <> '' then true
-        -- Terraform may give the moved state a new lineage. But two deployment environments can
-        -- also have equal IDs, such as role names, so one shared ID must be globally unique.
+        -- Without a common lineage, require a shared ID that is globally unique. Terraform may give
+        -- a moved state a new lineage, but equal IDs alone prove nothing: two deployment
+        -- environments can have the same role names, for example.
         else exists (
             select
             from kl.resource_identifiers as i
@@ -48,10 +49,11 @@ $$;
 comment on function kl.copied_imports() is
 'List the imported states that copy another one, as terraform init -migrate-state leaves behind.
 
-Most managed objects of a copy have the same address and ID in the other state, or the copy equals
-one of its versions. Both also share the lineage, or a globally unique identifier. Equal states are
-listed in both directions; is_older tells which was written first. A state that has advanced in
-Kilolock is never a copy. The refreshes of a mirrored state do not count.
+A state is a copy if both of these hold. First, most of its managed objects have the same address
+and ID in the other state, or it equals a version of the other state. Second, the two share their
+lineage or a globally unique identifier. Equal states are listed in both directions; is_older means
+that state was last written before copy_of. A state that has changed in Kilolock since its import is
+never a copy, but the refreshes of a mirrored state do not count as changes.
 Raises: KL101, KL102.';
 
 -- A JSON map from the ID of each imported state to the time of its last write, in epoch seconds.
@@ -73,6 +75,8 @@ $$;
 
 -- The pairs of states that have managed objects with the same address and ID. Each object is paired
 -- only with the most recently written other state, so that N equal states do not give N * N rows.
+-- p_dates: the result of dates_of_imports. is_majority: the pair shares more than half of the
+-- objects of state_id, not counting the types whose ID is a constant.
 create or replace function kl_internal.overlapping_states(p_state_ids uuid[], p_dates jsonb)
 returns table (state_id uuid, other_id uuid, addresses text[], is_majority boolean)
 language plpgsql stable
@@ -113,7 +117,8 @@ begin
 end;
 $$;
 
--- Whether a state was imported with the objects that another state of this database has, or had.
+-- Whether the last imported version of p_state_id has the same objects as any version of
+-- p_other_id. Both states must be in this database.
 create or replace function kl_internal.equals_a_version(p_state_id uuid, p_other_id uuid)
 returns boolean
 language sql stable

@@ -34,9 +34,10 @@ Returns null, or the reason why the state stays. Without p_apply, nothing change
 kept, as with kl.delete_state. A refresh counts as neither a write nor a use.
 Locks: state row. Raises: KL001, KL101, KL102, KL201, KL206, KL303.';
 
--- Whether a root module uses this state in Kilolock. It may not write for months, yet if the state
--- were deleted, its next apply would create everything again. So each of these counts as use: kl
--- migrate switch, a plan, a slice, and a terraform_remote_state with the state's Kilolock URL.
+-- Whether a root module uses this state in Kilolock. A root module may go months without a write,
+-- yet if the state were deleted, its next apply would create everything again. So each of these
+-- counts as use: kl migrate switch, a plan, a slice, and a terraform_remote_state with the state's
+-- Kilolock URL.
 create or replace function kl_internal.is_used_as_backend(p_state kl_internal.states)
 returns boolean
 language sql stable
@@ -49,6 +50,6 @@ as $$
     ) or exists (
         select
         from kl_internal.readers as r
-        where r.upstream_id = p_state.id and r.upstream !~ '(^|/)/'  -- a name, not a location
+        where r.upstream_id = p_state.id and r.upstream !~ '(^|/)/'  -- a Kilolock state name
     );
 $$;

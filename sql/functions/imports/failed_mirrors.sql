@@ -1,6 +1,6 @@
--- A webhook is told only of the first in a series of a mirror's failures, as for refreshes
--- (failed_refreshes.sql). The announcement is recorded with the mirror's states, so a mirror that
--- has no states announces every failure.
+-- If a mirror fails several times in a row, only the first failure is announced to the webhook.
+-- Refreshes follow the same rule (failed_refreshes.sql). The announcement is recorded with the
+-- mirror's states, so a mirror that has no states announces every failure.
 
 create or replace function kl.is_mirror_failure_announced(p_mirror text)
 returns boolean

@@ -1,4 +1,5 @@
--- Give the current version, which an import has just written, the date of its source.
+-- Give the current version, which an import has just written, the time at which the file was
+-- written in the old backend (p_written_at).
 --
 -- Pruning and lookups by time need dates that never decrease. But a mirror's refresh may have run
 -- after the source was written, and before this import. The refresh's version was outdated from the

@@ -38,7 +38,7 @@ comment on view kl.source_findings is
 
 state_name: the name that the file has or would get. origin: the location of the file. source: the
 location and -prefix of the import. revision: the file''s revision, if it is not a valid state. The
-findings that make queries partial are also in kl.incomplete_states.';
+findings that make query results incomplete are also in kl.incomplete_states.';
 
 create or replace function kl.record_finding(
     p_state    text,
@@ -81,7 +81,8 @@ comment on function kl.record_finding(text, text, text, text, text, text) is
 Locks: state row. Raises: KL001, KL101, KL102, KL206.';
 
 -- The causes of import findings. remedy is null if the cause does not make query results
--- incomplete. ends_with_move: the finding no longer matters once the state is in use in Kilolock.
+-- incomplete. affects_present, affects_history: queries of current objects, or of past ones, get a
+-- warning. ends_with_move: the finding no longer matters once the state is in use in Kilolock.
 create or replace view kl_internal.finding_causes as
 select known.*
 from (

@@ -1,4 +1,5 @@
--- An imported state is mirrored while Terraform still uses its source. Two things end that:
+-- An imported state is mirrored while Terraform still uses its source, the old backend. Two things
+-- end the mirroring:
 --
 -- 1. kl migrate switch. It only edits local files, which may never be merged, so the state counts
 --    as mirrored again if kl mirror compares it afterwards.
@@ -73,7 +74,8 @@ begin
 end;
 $$;
 
--- Whether the mirror of a state is expected to compare it again.
+-- Whether kl mirror is expected to compare a state with its source again: the state is still
+-- mirrored, and was not left out with -exclude.
 create or replace function kl_internal.awaits_mirror(p_state_id uuid)
 returns boolean
 language plpgsql stable security definer  -- analysts call it through views

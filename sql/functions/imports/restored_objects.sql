@@ -1,10 +1,11 @@
 -- The rule: if a refresh has removed a deleted object from a mirrored state, a later refresh can
 -- restore the object without a new import.
 --
--- An apply that creates it again may leave the source's file as it was, because that file never
--- lost the object. So only a refresh can notice the repair:
+-- An apply that recreates the object may leave the state file in the old backend unchanged, because
+-- that file never lost the object. There is then nothing to import, so a refresh must notice the
+-- repair:
 --
--- 1. It also reads the imported objects that earlier refreshes have removed.
+-- 1. The refresh also reads the imported objects that earlier refreshes have removed.
 -- 2. If one exists again, it returns to the state, and is compared with the import.
 
 -- Step 1: the objects of the last import that a version lacks. There are none if the state is not
@@ -36,9 +37,9 @@ begin
 end;
 $$;
 
--- Step 2: stage the removed objects that exist again (p_found). Each gets its imported values,
--- unless the provider's values are already staged. Returns their IDs, except for objects that
--- another refresh has already restored.
+-- Step 2: add the removed objects that exist again (the IDs p_found) to staged_objects, from which
+-- the next version is written. Each gets its imported values, unless the provider's values are
+-- already staged. Returns their IDs, except for objects that another refresh has already restored.
 create or replace function kl_internal.stage_restored(p_state_id uuid, p_found bigint[])
 returns bigint[]
 language sql volatile

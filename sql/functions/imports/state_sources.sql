@@ -4,16 +4,21 @@ as
 select source.* from kl_internal.state_sources as source;
 
 comment on view kl.state_sources is
-'One row for each imported state, with its source and the last comparison.
+'One row for each imported state, with its source and when that source was last checked.
 
-origin is the URL or the path of the source. is_missing means that the source no longer had the
-state at compared_at. has_advanced means that the state has changed in Kilolock since its import.
-verified_revision is the revision of the source that the current version is known to equal, and
-imported_revision is the revision that the last import verified, regardless of later writes.
-is_mirrored: the state was not planned or written in Kilolock, except by refreshes, and not switched
-since kl mirror last ran. mirror: the location and -prefix of kl mirror, if that made the last
-comparison. has_stopped: the mirror''s last comparison was over 25 hours ago, and the state is still
-mirrored and not excluded. written_at: the date of the last imported revision in the source.';
+The source is the state file in the old backend, and a revision is one version of that file.
+origin: the URL or the path of the source.
+compared_at: when an import or kl mirror last checked the source.
+is_missing: the source no longer existed at compared_at.
+has_advanced: the state has changed in Kilolock since its last import.
+imported_revision: the revision that the source had at compared_at, if its import has finished.
+verified_revision: the same as imported_revision, but null if has_advanced is true.
+is_mirrored: Terraform is assumed to still use the source. A plan or a write in Kilolock, other than
+a refresh, makes it false. So does kl migrate switch, until kl mirror runs again.
+mirror: the location and -prefix given to kl mirror; null if another command checked last.
+has_stopped: kl mirror has not checked the source for over 25 hours, although the state is still
+mirrored, and neither missing nor excluded.
+written_at: when the last imported revision was written in the old backend.';
 
 -- The rows of kl.state_sources for this database only, so that its health checks do not depend on
 -- other databases.
@@ -40,7 +45,8 @@ join kl_internal.last_imports as i on i.state_id = s.id
 left join kl_internal.source_comparisons as c on c.state_id = s.id
 where s.origin is not null;
 
--- Whether a mirror should have compared again. A daily schedule may run a little late. Inlined.
+-- Whether a mirror's last comparison is too old. The limit is 25 hours rather than 24, because a
+-- daily schedule may run a little late. Inlined.
 create or replace function kl_internal.is_overdue(p_compared_at timestamptz)
 returns boolean
 language sql stable
@@ -118,7 +124,7 @@ begin
         raise exception using
             errcode = 'KL001', detail = '{}', message = 'give one revision for each state';
     end if;
-    -- In a fixed order, so that two imports cannot deadlock.
+    -- Write the rows in the order of the state names, so that two imports cannot deadlock.
     for v_given in
         select g.* from unnest(p_states, p_revisions) as g (state, revision) order by g.state
     loop
@@ -141,12 +147,17 @@ $$;
 comment on function kl.record_comparisons(text[], text[], text, text[], boolean) is
 'Record that an import has just compared imported states with their sources.
 
-The states are in one environment. p_revisions has the current revision of each source, or null if
-the state has left it. p_mirror: the location and -prefix of kl mirror, which is expected to repeat
-the comparison; null for kl migrate from. p_lock_tables, p_has_endpoint: see kl.refresh_source.
+All states must be in one environment.
+p_revisions: the current revision of each state''s file in the old backend, or null if the file is
+gone. p_mirror: the location and -prefix of kl mirror, which is expected to repeat the comparison;
+null for kl migrate from. p_lock_tables, p_has_endpoint: the import''s -dynamodb-table, and whether
+it had -endpoint (see kl.refresh_source).
 Raises: KL001, KL101, KL102, KL206.';
 
--- Each written state with its last import, if it has one.
+-- One row for each state that has a version, with its last import, if any.
+-- - is_latest: the imported revision was the source's newest, so the import has finished.
+-- - has_advanced: the current version differs from the imported one.
+-- - only_refreshed: the state was imported, and nothing but refreshes has written it since.
 create or replace view kl_internal.last_imports as
 select
     s.id as state_id, e.occurred_at as imported_at,
@@ -155,7 +166,7 @@ select
     e.detail ->> 'revision' as revision,
     (e.detail ->> 'written_at')::timestamptz as written_at,
     coalesce((e.detail ->> 'is_latest')::boolean, false) as is_latest,
-    -- A refresh that finds nothing adds a version, but changes none of these.
+    -- Compare contents, not version numbers: a refresh adds a version even if it finds nothing.
     (c.serial, c.lineage, c.digest, c.rest_no)
         is distinct from (m.serial, m.lineage, m.digest, m.rest_no) as has_advanced,
     e.id is not null and not exists (

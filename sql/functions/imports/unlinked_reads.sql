@@ -1,7 +1,8 @@
--- After the import of a state, a terraform_remote_state data source (a reader) may still
--- name the old location, which is the state's origin. Such a read is linked to the imported state
--- if its reads_location, the digest of the location that it names, is one of the state's locations
--- (backend_states.sql). This file has the helpers for that match, and reports the other reads.
+-- After the import of a state, a terraform_remote_state data source (a reader) may still name the
+-- old location, which is the state's origin. Such a read is linked to the imported state if its
+-- reads_location, the digest of the location that it names, is one of the state's locations
+-- (backend_states.sql). This file has the helpers for that match, and reports the reads that match
+-- no imported state.
 
 create or replace view kl.unlinked_reads
 with (security_barrier)
@@ -80,9 +81,9 @@ as $$
     select jsonb_array_elements_text(p_entry);
 $$;
 
--- Whether kl has recorded a Kilolock URL for a data source since a version stored it.
--- kl apply -changed stores no data sources, so the state still has the old backend's location after
--- kl migrate switch has rewritten the block.
+-- Whether the stored location of a terraform_remote_state is outdated: kl has recorded a Kilolock
+-- URL for it since version p_version_no stored it. This happens after kl migrate switch has
+-- rewritten the block, because kl apply -changed stores no data sources.
 create or replace function kl_internal.is_superseded_read(
     p_state_id   uuid,
     p_address    text,
@@ -96,7 +97,8 @@ begin
     return exists (
         select
         from kl_internal.root_reads as read
-        -- The slice "rest" is the part of a state that is in no other slice.
+        -- Treat a read that was recorded without a slice as a read of "rest", the slice with
+        -- everything that is in no other slice.
         left join kl_internal.slices as slice
             on slice.state_id = read.state_id
                 and slice.name = coalesce(nullif(read.slice, ''), 'rest')
