@@ -16,10 +16,11 @@ comment on function kl.discard_cached_results() is
 recovery. States, their history and their drift do not change.
 Raises: KL101, KL102.';
 
--- A restored database lacks the applies since its backup, so it cannot prove that the real objects
--- equal the stored ones. Deleting the cached results (receipts) is not enough. A plan without a
--- refresh records new ones, and an apply would trust them if an old record said that their objects
--- were refreshed. So also clear those records: plan_readings and refresh_runs.confirmed.
+-- Delete the cached results (receipts), and the records of which objects were refreshed
+-- (plan_readings and refresh_runs.confirmed). A restored database lacks the applies since its
+-- backup, so it cannot prove that the real objects equal the stored ones.
+-- Deleting only the receipts would not be enough. A plan without a refresh records new receipts,
+-- and an apply would trust them if an old record said that their objects were refreshed.
 create or replace function kl_internal.discard_cached_results()
 returns void
 language plpgsql volatile

@@ -81,7 +81,7 @@ as $$
             )
     ) as s (name, status, message, command)
     where current_setting(s.name) = 'off'
-        -- Before PostgreSQL 18, checksums were off by default.
+        -- Report disabled checksums only from PostgreSQL 18 on. Earlier, they were off by default.
         and (
             s.name <> 'data_checksums'
             or current_setting('server_version_num')::integer >= 180000
@@ -316,8 +316,9 @@ as $$
     group by leaks.target, leaks.remedy;
 $$;
 
--- The value with which a role starts a session in this database. Without an ALTER ROLE or ALTER
--- DATABASE, it is taken from this session, because only a superuser can read the server's files.
+-- The value of the setting p_name with which a role starts a session in this database. is_for_role:
+-- the value comes from ALTER ROLE. If neither ALTER ROLE nor ALTER DATABASE has set one, this
+-- session's value is returned, because only a superuser can read the configuration files.
 create or replace function kl_internal.setting_of_role(p_role oid, p_name text)
 returns table (value text, is_for_role boolean)
 language sql stable
