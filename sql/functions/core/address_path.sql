@@ -36,7 +36,8 @@ returns text
 language sql immutable parallel safe
 set search_path = pg_catalog, pg_temp
 as $$
-    -- Parts are truncated separately, so a module's path stays a prefix of its objects' paths.
+    -- Each name and key is truncated separately, so a module's path stays a prefix of its objects'
+    -- paths.
     select translate(string_agg(
         case
             when octet_length(m.found[1]) <= 250 then m.found[1]
@@ -71,7 +72,7 @@ as $$
     end);
 $$;
 
--- The address of a path, for display. Long parts stay truncated.
+-- The address of a path, for display. Names and keys that long_path has truncated stay truncated.
 create or replace function kl_internal.path_address(p_path text)
 returns text
 language sql immutable parallel safe
@@ -131,6 +132,7 @@ as $$
     select kl_internal.path_range(nullif(p_path, ''), nullif(p_path, '') || E'\x03');
 $$;
 
+-- The set of paths that these addresses cover: each address and everything below it.
 create or replace function kl_internal.paths_below(p_addresses text[])
 returns kl_internal.paths
 language sql immutable parallel safe
@@ -157,6 +159,8 @@ as $$
     from unnest(p_paths) as given (path);
 $$;
 
+-- The address of a block or an output, such as module.m.data.aws_ami.x. A root module's resource of
+-- the type "output" gets the prefix "resource.", which distinguishes it from an output.
 create or replace function kl_internal.block_address(
     p_module text,
     p_mode   text,

@@ -1,4 +1,5 @@
--- The objects that differ between two versions, ignoring intermediate versions.
+-- The objects that differ between two versions, ignoring intermediate versions. old_id and new_id
+-- are the object's rows in p_from_no and p_to_no, or null where that version lacks the object.
 create or replace function kl_internal.changed_objects(
     p_state_id uuid,
     p_from_no  bigint,

@@ -1,6 +1,6 @@
 -- Convert stored json to jsonb that is safe to query, even where a plain cast would fail. Pass an
--- object's whole body, and extract fields afterwards: the json operator -> fails if the text
--- contains \u0000 anywhere.
+-- object's whole body (its JSON in the state document), and extract fields afterwards: the json
+-- operator -> fails if the text contains \u0000 anywhere.
 --
 -- Values that are too large or too deeply nested are replaced by placeholder strings, and the body
 -- gets the field "(abbreviated)". A placeholder ends in a digest of the value, so different values
@@ -104,8 +104,8 @@ as $$
 $$;
 
 -- Double the backslash of \u0000 and of every \uDxxx, which includes the surrogates. PostgreSQL may
--- reject these escapes, and now reads them as literal text. This uses replace() because a regular
--- expression would fail on a value of 256 MiB.
+-- reject the original escapes, but reads the doubled ones as literal text. This uses replace()
+-- because a regular expression would fail on a value of 256 MiB.
 create or replace function kl_internal.without_bad_escapes(p_value json)
 returns json
 language plpgsql immutable parallel safe
@@ -153,7 +153,8 @@ begin
 exception
     when untranslatable_character or invalid_text_representation then
         return kl_internal.abbreviate_large(kl_internal.without_bad_escapes(p_value), p_is_body);
-    -- Millions of fields exceed the limits of jsonb, but the write of the state must not fail.
+    -- Give up on the individual fields if there are too many (millions) for jsonb, because the
+    -- write of the state must not fail.
     when program_limit_exceeded then
         return case when p_is_body then '{}' else kl_internal.placeholder(p_value::text) end;
 end;

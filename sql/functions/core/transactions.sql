@@ -1,8 +1,9 @@
 -- Writes require the isolation level read committed.
 
--- A writer locks the state's row, and then looks for conflicts. Under repeatable read, its snapshot
--- could predate the lock, and hide what the previous writer committed. Serializable is no safer: it
--- detects conflicts only with other serializable transactions.
+-- Raise KL002 in a read-write transaction with a stricter isolation level. A writer locks the
+-- state's row, and then looks for conflicts. Under repeatable read, its snapshot could predate the
+-- lock, and hide what the previous writer committed. Serializable is no safer: it detects conflicts
+-- only with other serializable transactions.
 create or replace function kl_internal.require_read_committed()
 returns void
 language plpgsql stable

@@ -1,8 +1,8 @@
 -- Look up one version of a state.
 
--- The current version of a state, or null if it has none. The column rest has the document's
--- remaining fields, such as check_results. It is stored only when it changes, so this function
--- fills it in from the version rest_no.
+-- The current version of a state, or null if it has none. The column rest has the state document's
+-- top-level fields that are not stored elsewhere, such as check_results. It is stored only when it
+-- changes, so this function fills it in from the version rest_no.
 create or replace function kl_internal.current_version(p_state_id uuid)
 returns kl_internal.state_versions
 language plpgsql stable
