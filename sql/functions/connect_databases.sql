@@ -46,7 +46,8 @@ begin
             for v_view in
                 select
                     v.*, v_server.name || '_' || v.name as parent,
-                    -- Keeps the order of kl_internal.listed_changes.
+                    -- Sort the combined changes newest first, as kl_internal.listed_changes does,
+                    -- so that a query for the latest changes can stop at its limit.
                     case v.name when 'resource_changes' then 'order by created_at desc' end
                         as ordering
                 from kl_internal.state_views as v
@@ -60,6 +61,8 @@ begin
                 );
                 execute format(
                     -- The union is in a subquery: at the top level it would compute unused columns.
+                    -- The conditions keep only the remote rows that the caller may read. Their
+                    -- "case ... end is not null" keeps the planner from expecting too few rows.
                     'create or replace view kl.%I with (security_barrier) as'
                         ' select u.* from ((%s) union all'
                         ' (select %s from kl_internal.%I as r'
@@ -92,15 +95,16 @@ begin
 end;
 $$;
 
--- Environments in other databases. Each has a foreign server. kld restore does not restore it, so a
--- restored copy never touches other databases until an administrator reconnects them.
+-- Environments in other databases. Each has a foreign server. kld restore does not restore foreign
+-- servers, so a restored copy never touches other databases until an administrator reconnects them.
 create or replace view kl_internal.placed_environments as
 select e.id, e.workspace_id, e.public_id, e.is_default, e.database
 from kl_internal.environments as e
 join pg_foreign_server as s on s.srvname = e.public_id
 where e.database is not null;
 
--- Create a foreign server and a user mapping for kl_owner. Raises: KL001.
+-- Create a foreign server and a user mapping for kl_owner. p_options and p_login are JSON objects
+-- with the options of the server and of the mapping. Raises: KL001.
 create or replace function kl_internal.add_server(p_name text, p_options json, p_login json)
 returns void
 language plpgsql volatile
@@ -146,10 +150,11 @@ as $$
     select string_agg(format('%I %L', o.key, o.value), ', ') from json_each_text(p_options) as o;
 $$;
 
--- The views of kl that have rows of states or of environments. Views built on other views of kl are
--- omitted, because they get the remote rows through those. state_name: the SQL expression for the
--- name that the caller's grant must cover. It is '' for a view without states, which only a grant
--- for all states covers.
+-- The views of kl to which connect_databases adds remote rows: those with rows of states or of
+-- environments. A view that is built on another view of kl is omitted, because it gets the remote
+-- rows from that view.
+-- state_name: the SQL expression for the name that the caller's grant must cover. For a view
+-- without states it is the empty name, which only a grant for all states covers.
 create or replace view kl_internal.state_views as
 select
     c.oid as id, c.relname as name,

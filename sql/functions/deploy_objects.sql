@@ -25,15 +25,17 @@ begin
         begin
             execute v_statement.text;
         exception when invalid_function_definition or invalid_table_definition then
-            -- The old function returns another type, or the old view has a column that is gone.
+            -- CREATE OR REPLACE cannot change a function's result type or drop a view's column.
+            -- Rename the old object, and try again.
             perform kl_internal.set_aside(
                 v_statement.kind, v_statement.name,
                 array_remove(v_statement.signatures, v_statement.signature)
             );
             execute v_statement.text;
         end;
-        -- If the parameters changed, the old function still exists as an overload.
-        -- This test uses an index, whereas set_aside reads all functions.
+        -- If the parameters changed, the old function still exists as an overload, so rename it.
+        -- Count the overloads first: the count uses an index, whereas set_aside reads all
+        -- functions.
         if v_statement.kind = 'function' and (
             select count(*) > 1
             from pg_proc as p
@@ -128,10 +130,10 @@ begin
 end;
 $$;
 
--- A view is bound to a function's OID and result columns, and the installer may not alter users'
--- views. So a replaced function that is in use stays, and calls its successor with the caller's
--- privileges. Returns false if there is no successor that takes its arguments and has all of its
--- results.
+-- Turn the replaced function p_id, which a user's view still calls, into a wrapper that calls its
+-- successor with the caller's privileges. It cannot be dropped: a view is bound to a function's OID
+-- and result columns, and the installer may not alter users' views. Returns false if there is no
+-- successor that takes the old arguments and has all the old result columns.
 create or replace function kl_internal.keep_function(p_id oid)
 returns boolean
 language plpgsql volatile
@@ -196,6 +198,7 @@ as $$
     ) as a;
 $$;
 
+-- Each function of kl that set_aside has renamed, with its successor.
 create or replace view kl_internal.replaced_functions as
 select o.oid as old_id, n.oid as new_id
 from pg_catalog.pg_proc as n

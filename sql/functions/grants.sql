@@ -38,8 +38,9 @@ begin
 
         union
 
-        -- PostgreSQL checks EXECUTE on a view's functions for the querying role, not for the view's
-        -- owner. Without USAGE on kl_internal, that role still cannot call them by name.
+        -- Grant the functions that our views call, because PostgreSQL checks EXECUTE for the
+        -- querying role, not for the view's owner. An analyst lacks USAGE on kl_internal, and so
+        -- still cannot call the internal ones by name.
         select format('grant execute on function %s to kl_server, kl_analyst', p.oid::regprocedure)
         from pg_depend as d
         join pg_rewrite as r on r.oid = d.objid
@@ -62,8 +63,9 @@ begin
 
         union
 
-        -- The wrappers of kl_internal.keep_function can be public: each only calls a function of
-        -- kl, for which the caller still needs the privilege.
+        -- An upgrade leaves a wrapper for each replaced function that a user's view calls
+        -- (kl_internal.keep_function). Wrappers can be public: each only calls a function of kl,
+        -- for which the caller still needs the privilege.
         select format('grant execute on function %s to public', o.signature)
         from kl_internal.deployed_objects as o
         where o.kind = 'function' and o.name like '% (kept %)'

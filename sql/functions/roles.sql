@@ -1,6 +1,6 @@
--- Lists the statements that are still missing before kl_owner can install. The installer runs them
--- as the user who connects, and prints them for an administrator if that user lacks privileges.
--- required: nothing can be installed without it.
+-- List the statements that must still run to set up the roles and the database for Kilolock. The
+-- installer runs them as the user who connects, and prints them for an administrator if that user
+-- lacks privileges. The column required is true if nothing can be installed without the statement.
 with session as (
     select
         current_database() as database,
@@ -41,7 +41,7 @@ where not exists (
 
 union all
 
--- The role that installs may also run the server.
+-- Grant kl_server to the role that installs, so that it can also run the server.
 select format('grant kl_server to %I', s.login), false
 from session as s
 where not s.is_superuser and pg_has_role(s.login, to_regrole('kl_owner'), 'MEMBER') is not true
@@ -65,8 +65,9 @@ where has_database_privilege(to_regrole('kl_owner'), s.database, 'CREATE') is no
 
 union all
 
--- These keep queries of analysts short. A session may change them: what protects the data is that
--- kl_query has no other privileges.
+-- Set defaults for kl_query, the role that runs users' queries, to keep those queries short. A
+-- session can override them. The data is protected because kl_query has only the privileges of
+-- kl_analyst.
 select format('alter role kl_query set %s = %L', o.name, o.value), false
 from (
     values
