@@ -17,7 +17,7 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
     v_slice  kl_internal.slices%rowtype;
-    v_paths  kl_internal.slice_paths := ('{(,)}', '{}', '{}', '{}');
+    v_paths  kl_internal.slice_paths := kl_internal.new_slice_paths(p_writes => '{(,)}');
     v_hidden kl_internal.paths;
 begin
     if p_slice = '' then
@@ -207,4 +207,17 @@ as $$
     select rtrim(substring(p_module from format(
         '^((?:module\.[^.\[]+(?:\[(?:\d+|"(?:[^"\\]|\\.)*")\])?\.?){%s})', p_count
     )), '.');
+$$;
+
+-- Build a result of kl_internal.find_slice. A set of paths that is not given is empty. Inlined.
+create or replace function kl_internal.new_slice_paths(
+    p_writes kl_internal.paths,
+    p_reads  kl_internal.paths default '{}',
+    p_seen   kl_internal.paths default '{}',
+    p_taken  kl_internal.paths default '{}'
+)
+returns kl_internal.slice_paths
+language sql immutable parallel safe
+as $$
+    select (p_writes, p_reads, p_seen, p_taken)::kl_internal.slice_paths;
 $$;

@@ -18,7 +18,7 @@ declare
     v_found   record;
     v_outside record;
     v_row     kl_internal.slices%rowtype;
-    v_changes kl_internal.document_changes := ('{}', false, '{}', '{}', '{}', '{}', '{}', '{}');
+    v_changes kl_internal.document_changes := kl_internal.new_document_changes(p_differ => false);
 begin
     if p_digests is null then
         return v_changes;
@@ -222,4 +222,33 @@ begin
             p_addresses[1], coalesce(v_owner, 'rest')
         );
 end;
+$$;
+
+-- Build a result of kl_internal.find_changes. Inlined.
+--
+--   p_differ           whether the uploaded document changes anything
+--   p_closed           the row IDs of the stored objects that it replaces or removes
+--   p_made             the blocks outside the slice in which Terraform has created an object
+--   p_refused          the addresses of the changes that the slice may not make
+--   p_skipped          the names of the outputs that are not written
+--   p_superseded       the outputs that keep a newer value from another client
+--   p_clashing         the outputs whose names belong to another permanent slice
+--   p_clashing_bodies  the uploaded JSON of each output in p_clashing, in the same order
+create or replace function kl_internal.new_document_changes(
+    p_differ          boolean,
+    p_closed          bigint[] default '{}',
+    p_made            text[] default '{}',
+    p_refused         text[] default '{}',
+    p_skipped         text[] default '{}',
+    p_superseded      text[] default '{}',
+    p_clashing        text[] default '{}',
+    p_clashing_bodies json[] default '{}'
+)
+returns kl_internal.document_changes
+language sql immutable parallel safe
+as $$
+    select (
+        p_closed, p_differ, p_made, p_refused, p_skipped, p_superseded, p_clashing,
+        p_clashing_bodies
+    )::kl_internal.document_changes;
 $$;
