@@ -7,8 +7,10 @@
 --    digest counts as the provider's result. The same transaction "judges" it as a refresh would:
 --    it compares the object with the one stored before, and opens, updates or ends findings.
 -- 3. The apply may already have changed an object. Then only the arguments that still match their
---    digests are judged. An object that the slice may not write is not stored, so the next refresh
---    finds its drift.
+--    digests are judged.
+--
+-- If the apply runs in a slice, the objects outside that slice are not saved. Their drift is not
+-- recorded here, but the next refresh still finds it.
 
 create or replace function kl.announce_drift(
     p_state          text,
@@ -58,7 +60,9 @@ begin
         from jsonb_each(p_blocks) as block
         where kl_internal.instance_paths(v_state_id, array[block.key]) && v_writes
     ), p_is_complete => false);
-    perform kl_internal.index_claims(v_state_id);  -- now, so that Terraform's save is faster
+    -- Update kl_internal.claims, the index of resources that manage parts of other objects. Judging
+    -- needs that index, and updating it now makes Terraform's save faster.
+    perform kl_internal.index_claims(v_state_id);
 end;
 $$;
 
@@ -72,7 +76,7 @@ JSON without white space. length: the number of characters in that JSON. Without
 stored change counts. arguments: such a digest for each attribute that has changed.
 p_ignore_changes, p_blocks: as for kl.commit_refresh, but the records of omitted blocks are kept.
 p_slice: the slice of the root module.
-Locks: state row. Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
+Locks: state row. Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';
 
 -- Replace the recorded ignore_changes of each block in p_ignored that has objects in p_paths, and
 -- reclassify the open findings. p_ignored: for example {"aws_instance.web": ["tags"]}.
@@ -140,6 +144,9 @@ begin
     join kl_internal.apply_runs as run
         on run.state_id = v_state_id and run.id = kl_internal.uuid_or_null(version.run_id);
 
+    -- For each announced object that this version has rewritten or removed, pair its previous row
+    -- with the saved one. If the apply has changed the object further, compare only the attributes
+    -- that match their digests. If the apply has also replaced it ("successor"), skip it.
     select array_agg(kl_internal.new_reading(
         p_stored_id => stored.id, p_live_id => saved.id, p_arguments => unchanged.arguments
     ))

@@ -73,6 +73,8 @@ begin
                     where block.state_id = v_state.id and block.type = any (v_types)
                 )) is true
         ));
+        -- Record up to which version the state is indexed. Leave an old record that another
+        -- transaction has locked: only the highest version counts.
         delete from kl_internal.claimed_versions as claimed
         where claimed.ctid = any (array(
             select older.ctid
@@ -136,6 +138,7 @@ begin
     ) as given (link)
     cross join lateral (
         select case owner.link
+            -- The link ".." means the parent of the owner's Azure ID: drop the last two segments.
             when '..' then regexp_replace(given.link #>> '{}', '(/[^/]*){2}$', '')
             else given.link #>> '{}'
         end
@@ -213,9 +216,9 @@ begin
 end;
 $$;
 
--- The claims, in all states, on one shared argument of the object with p_attributes. They match by
--- its ID, its ARN or the attribute named by known_as. p_shared: the argument's entry in the result
--- of kl_internal.shared_arguments_of. Inlined.
+-- The claims, in all states, on one shared argument of the object with p_attributes. An owner may
+-- refer to that object by its cloud ID, its ARN, or the attribute that the option known_as names.
+-- p_shared: the argument's options, from kl_internal.shared_arguments_of. Inlined.
 create or replace function kl_internal.claims_naming(p_attributes jsonb, p_shared jsonb)
 returns setof kl_internal.claims
 language sql stable

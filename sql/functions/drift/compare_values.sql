@@ -47,9 +47,12 @@ end;
 $$;
 
 -- Normalize a value for comparison: remove empty values, and sort sets. Null if nothing is left.
--- p_arguments_only: also remove what a configuration cannot set, and normalize JSON strings.
--- p_is_element: the value is a list element. It is then kept even if it is false or 0, and counts
--- as a map only if its schema says so. Unlike a block, a map keeps its values "", false and 0.
+-- p_arguments_only: also remove what a configuration cannot set, treat false and 0 as unset, and
+-- normalize strings that hold a JSON document.
+-- p_is_element: the value is a list element, and so is kept even if it is false or 0.
+--
+-- A map keeps its values "", false and 0, whereas a nested block does not. Without a schema, a JSON
+-- object counts as a nested block if it is a list element, or else as a map.
 create or replace function kl_internal.plain_form(
     p_value          jsonb,
     p_schema         jsonb,

@@ -25,6 +25,8 @@ select
     null::timestamptz as acknowledged_at
 from kl.drift as drift
 where drift.drift_kind in ('changed', 'deleted', 'tolerated') and (
+    -- is_older describes only the object's most serious findings. So also show an object that has a
+    -- tolerated finding which is not older.
     not drift.is_older or exists (
         select
         from kl_internal.drift as recent
@@ -83,11 +85,12 @@ comment on column kl.drift.previous_attributes is 'The attributes before the dri
 comment on column kl.drift.detected_at is
 'When the drift was recorded. The change itself happened earlier.';
 comment on column kl.drift.detected_at_serial is
-'The serial of the version that recorded it, or that a failed refresh read.';
+'The serial of the version that recorded the drift, or that a failed refresh read.';
 comment on column kl.drift.detected_at_version_id is
 'The ID of the version that recorded the drift, or that a failed refresh read.';
 comment on column kl.drift.refresh_run_id is
-'The run in kl.refresh_runs that found the drift. Null if kl apply or a pushed document did.';
+'The run in kl.refresh_runs that found the drift. Null if kl apply found it, or if it came from a
+state file that was uploaded as a refresh.';
 comment on column kl.drift.path is 'Sorts in document order; see kl.address_path.';
 
 -- The view reads objects through functions instead of a join, so that counting and paging need not
@@ -135,15 +138,16 @@ where drift.id = kl_internal.leading_finding(drift.state_id, drift.path, drift.s
 comment on view kl.drift_history is
 'One row for each change outside Terraform that was ever found, and how it was resolved.
 
-Secrets are masked. refresh_run_id: null if kl apply or a pushed document reported the change.';
+Secrets are masked. refresh_run_id: null if kl apply found the change, or if it came from a state
+file that was uploaded as a refresh.';
 comment on column kl.drift_history.changes is
 'The attributes that differ: [{"path", "old", "new"}]. Null for a deleted object.';
 comment on column kl.drift_history.previous_attributes is
 'The attributes before the drift.';
 comment on column kl.drift_history.settled_by is
 'What resolved the drift: "refresh" (a provider returned the previous values), "adopted",
-"accepted", the source of the version that wrote, created or removed the object, or "delete" if the
-state was deleted. Null: the drift is still open.';
+"accepted", the kind of operation (such as "apply") that wrote, created or removed the object, or
+"delete" if the state was deleted. Null: the drift is still open.';
 
 create or replace function kl.list_drift(p_state text default null, p_all boolean default false)
 returns setof kl.drift
@@ -152,7 +156,8 @@ as $$
     select drift.*
     from kl.drift as drift
     where (p_state is null or drift.state_id = (select kl.state_id(p_state)))
-        -- Raises the error for an unknown state even if the view has no rows.
+        -- Call kl.state_id in a condition of its own, so that an unknown state raises an error even
+        -- if the view has no rows.
         and (p_state is null or (select kl.state_id(p_state)) is not null)
         and (p_all or drift.drift_kind in ('changed', 'deleted', 'tolerated'))
     order by drift.state_name, drift.state_id, drift.is_older, drift.path;

@@ -21,9 +21,10 @@ begin
 end;
 $$;
 
--- Clear the failure after a complete refresh. No refresh reads an object that the write removed, so
--- that object's findings end here. A moved object's findings stay open at its old address, because
--- the drift may still exist.
+-- Clear states.drift_failed_no after a complete refresh. Also end the findings of objects that have
+-- left the state: the failed update should have ended them, and no refresh reads those objects.
+-- Findings of the kind "deleted" stay open. So do a moved object's findings, at its old address,
+-- because the drift may still exist.
 create or replace function kl_internal.clear_drift_failure(p_origin kl_internal.reading_origin)
 returns void
 language plpgsql volatile

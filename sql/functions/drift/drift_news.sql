@@ -82,12 +82,13 @@ comment on function kl.drift_news(text, text) is
 
 field: the changed field''s name, without indexes and map keys. change: that name, with values only
 if they are unmasked numbers or Booleans, or an element''s key, such as "tcp 22 0.0.0.0/0".
-is_inherited: the state''s first refresh found the drift already stored, so the message only counts
-it. urgency: 3 (lowest) for a tolerated finding. Any other finding has 1 if it is a deletion, an
+is_inherited: the drift was already in the state at its first refresh. The webhook''s message gives
+only the number of those findings.
+urgency: 3 (lowest) for a tolerated finding. Any other finding has 1 if it is a deletion, an
 element or a change that no plan shows, or else 2.
 line: a line number for the message, in the order of urgency. Findings with the same
 urgency, type, field and element share a line. After posting, call kl.mark_findings_announced.
-Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
+Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';
 
 create or replace function kl.mark_findings_announced(p_state text, p_findings bigint[])
 returns void

@@ -15,6 +15,7 @@ begin
     select finding.address, jsonb_object_agg(
         finding.argument,
         kl_internal.attributes_of(v_state_id, finding.before_id) -> finding.argument
+        -- The last value of a duplicate key wins, so each argument gets that of its oldest finding.
         order by finding.id desc
     )
     from kl_internal.drift as finding
@@ -32,4 +33,4 @@ comment on function kl.drift_origins(text, text[], text) is
 p_addresses: addresses of resource instances. Only the kinds changed and tolerated have rows.
 p_slice: only the objects that this slice may write.
 previous_attributes: masked as in kl.drift, but only the top-level attributes that have drifted.
-Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
+Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';

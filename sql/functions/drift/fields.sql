@@ -17,7 +17,8 @@
 -- field, element: the digests that identify the field or element in a finding.
 -- name: the field's path without indexes, cut off before the first map key.
 -- changes: the masked differences, as [{"path", "old", "new"}].
--- is_part: false for an element that opens no finding, because another row covers its change.
+-- is_part: whether the row can become a finding. It is false for an added or removed element whose
+-- change another row covers, such as "bob" and "eve" in the last example above.
 create or replace function kl_internal.changed_fields(
     p_path     text,
     p_real_old jsonb,
@@ -106,14 +107,16 @@ declare
     v_added       constant uuid[] := array(
         select unnest(v_new_ids) except all select unnest(v_old_ids)
     );
-    -- Whether each added or removed element is a separate finding. Elements must be only added or
-    -- only removed, so that none can be an edit of another, and none may be in both lists. The
-    -- limit of 50 exists because each finding scans the list.
+    -- Whether each added or removed element is a separate finding. All of these must hold:
+    -- - The list has only gained or only lost elements, so that none can be an edit of another.
+    -- - At most 50 were gained or lost, because each finding scans the list.
+    -- - None of them is a duplicate of an element that both lists have.
     v_are_apart   constant boolean := (v_removed = '{}' or v_added = '{}')
         and cardinality(v_removed || v_added) between 1 and 50
         and not (v_removed && v_new_ids or v_added && v_old_ids);
-    -- Whether the elements can be paired by index: they are blocks or statements, and none has
-    -- moved. A set may change its order at any time, so it qualifies only with one element.
+    -- Whether the elements can be paired by index: the lists have the same length, hold nested
+    -- blocks or policy statements, and no element has moved. A set may change its order at any
+    -- time, so it qualifies only with one element.
     v_are_aligned constant boolean := cardinality(v_old_ids) = cardinality(v_new_ids)
         and jsonb_typeof(v_new -> 0) is not distinct from 'object'
         and (cardinality(v_new_ids) = 1 or not kl_internal.is_set(p_schema))
@@ -173,7 +176,8 @@ as $$
             where old.document ? 'Statement' and new.document ? 'Statement'
         )
         else (
-            -- The limit is lower for blocks, whose digests cost much more than those of strings.
+            -- The limit is lower for JSON objects, whose digests cost much more than those of
+            -- strings.
             select bool_and(
                 jsonb_array_length(list)
                     <= case jsonb_typeof(list -> 0) when 'object' then 100 else 1000 end
@@ -184,8 +188,8 @@ as $$
     end, false);
 $$;
 
--- The elements of a list, or the statements of a JSON policy, as an array. Returns [] for null and
--- for a JSON string without statements, and null for any other value.
+-- The elements of a list, or the statements of a JSON policy, as an array. Returns [] for null, and
+-- for a string that holds a JSON document without statements. Returns null for any other value.
 create or replace function kl_internal.as_list(p_value jsonb)
 returns jsonb
 language sql immutable

@@ -51,7 +51,8 @@ comment on column kl.findings.drift_kind is
 comment on column kl.findings.argument is
 'The top-level attribute that has changed. Null if the row is about the whole object.';
 comment on column kl.findings.element is
-'The key of an element of a shared argument, such as "tcp 22 0.0.0.0/0", or null.';
+'The key of the changed element, such as "tcp 22 0.0.0.0/0", if the argument is a collection in
+kl.list_shared_arguments(), or else null.';
 comment on column kl.findings.summary is 'The changes in one line. Null for a deleted object.';
 comment on column kl.findings.changes is
 'What differs: [{"path", "old", "new", "element", "tolerated"}]. Null for a deleted object.';
@@ -61,10 +62,12 @@ comment on column kl.findings.is_hidden_from_plan is
 'Whether Terraform plans do not show this drift: a plan has left the value unchanged, or the
 argument is one that other resources can manage and the block does not set.';
 comment on column kl.findings.plan_problem is
-'Why no plan could check whether the drift is adopted or tolerated, or null.';
+'Why no plan could check whether the drift is tolerated, or is now set by the configuration. Null if
+there was no such problem.';
 comment on column kl.findings.detected_at is 'When the present value was first found.';
 comment on column kl.findings.refresh_run_id is
-'The run in kl.refresh_runs that found it. Null if kl apply or a pushed document did.';
+'The run in kl.refresh_runs that found the drift. Null if kl apply found it, or if it came from a
+state file that was uploaded as a refresh.';
 comment on column kl.findings.path is 'Sorts in document order; see kl.address_path.';
 comment on column kl.findings.finding_id is 'Unique within the state.';
 
@@ -75,7 +78,8 @@ as $$
     select finding.*
     from kl.findings as finding
     where (p_state is null or finding.state_id = (select kl.state_id(p_state)))
-        -- Raises the error for an unknown state even if the view has no rows.
+        -- Call kl.state_id in a condition of its own, so that an unknown state raises an error even
+        -- if the view has no rows.
         and (p_state is null or (select kl.state_id(p_state)) is not null)
         and (p_all or finding.drift_kind in ('changed', 'deleted', 'tolerated'))
     order by
@@ -89,8 +93,9 @@ comment on function kl.list_findings(text, boolean) is
 p_all: also list the kinds ignored, computed and normalized.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
--- Remove the changes from one empty value to another, such as null -> []. Adding or removing a map
--- key with the value "" is a real change, because an empty tag differs from no tag.
+-- Return p_changes, [{"path", "old", "new"}], without the changes from one empty value to another,
+-- such as null -> []. The addition or removal of a map key with the value "" is kept, because an
+-- empty tag differs from no tag.
 create or replace function kl_internal.real_changes(p_changes jsonb)
 returns jsonb
 language sql immutable

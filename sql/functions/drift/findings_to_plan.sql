@@ -21,8 +21,9 @@ begin
             from unnest(object.findings) as finding
             having count(distinct finding.plan_inputs) = 1 and bool_and(
                 finding.plan_inputs is not null
-                -- Return null, which requests a new plan, if an apply has followed an adopted
-                -- finding. The finding can now end, but only a new plan ends it.
+                -- Return null as "inputs", so that the client plans again, if an apply has run
+                -- since an adopted finding was detected. The finding can now end, but only a new
+                -- plan ends it.
                 and not (finding.plan_verdict = 'adopted' and finding.id = any (object.applied))
             )
         )
@@ -41,11 +42,13 @@ null. Nothing is masked, so this needs the permission to write.
 Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
 
 -- The open findings that a plan can classify, grouped by object.
--- reading: the newest object ID in the findings, with which kl.sort_findings detects a stale plan.
+-- reading: the highest row ID of kl_internal.objects that the findings refer to. kl.sort_findings
+-- skips a plan if this ID has changed in the meantime.
 -- shared: the type's arguments that other resources can manage (kl_internal.shared_arguments_of).
 -- applied: the IDs of the findings that an apply has left in place, or that predate the last apply.
 -- needs_first_plan: some finding is about neither a deletion nor a shared argument.
--- p_blocks: as for kl.commit_refresh. If given, it is used instead of kl_internal.block_arguments.
+-- p_blocks: the arguments that each resource block sets, such as {"aws_vpc.main": ["tags"]}. If it
+-- is null, they are read from kl_internal.block_arguments.
 create or replace function kl_internal.objects_to_plan(
     p_state_id uuid,
     p_slice    text,
@@ -97,9 +100,12 @@ as $$
             finding.left_no is not null
                 or finding.found_at < (select kl_internal.last_apply_at(p_state_id))
     ) as judged (is_sorted, is_applied)
-    -- For a deletion or a shared argument, a plan can only show adoption, so plan it only after an
-    -- apply. A deletion also needs an instance key, count or for_each, because only then can the
-    -- block have dropped the instance. A shared argument must be set by the block.
+    -- Always plan the finding of an ordinary argument (is_sorted). For a deletion or a shared
+    -- argument, a plan can only show adoption, so plan it only after an apply, and only if the
+    -- resource block's arguments are known. In addition:
+    -- - A deleted object needs an instance key, or a block with count or for_each, because only
+    --   then can the block have dropped the instance.
+    -- - A shared argument must be set by the block.
     where judged.is_sorted or judged.is_applied and object.names is not null and case
         when finding.kind = 'deleted'
             then strpos(finding.address, '[') > 0 or object.names && '{count,for_each}'
@@ -142,8 +148,9 @@ as $$
     ]) as name;
 $$;
 
--- When a state's last apply began. An apply without changes writes no version, so this reads the
--- lock events. It also reads the apply runs, because kl does not start Terraform for such an apply.
+-- When a state's last apply began. An apply without changes writes no version, so this looks for
+-- Terraform's lock in kl_internal.events. It also reads kl_internal.apply_runs, because kl apply
+-- does not start Terraform if there are no changes, and so leaves no lock event.
 create or replace function kl_internal.last_apply_at(p_state_id uuid)
 returns timestamptz
 language sql stable

@@ -28,6 +28,7 @@ begin
     ) then
         return;
     end if;
+    -- Find the objects whose address this version has changed, as pairs of old and new row IDs.
     select array_agg(earlier.id), array_agg(opened.id) into v_old_ids, v_new_ids
     from kl_internal.objects as opened
     cross join lateral kl_internal.link_to(v_state_id, opened.id) as link
@@ -63,6 +64,8 @@ begin
         ), p_source);
     end if;
 
+    -- End the findings of the objects that this version has removed from the state or replaced, as
+    -- opposed to updated in place. Keep findings of the kind "deleted", and those that just moved.
     perform kl_internal.end_findings(p_origin, array(
         select finding.id
         from kl_internal.objects as closed

@@ -82,9 +82,10 @@ as $$
     select count(distinct updated.path) from updated where updated.has_new_kind;
 $$;
 
--- Remove the fields and elements whose paths match p_pattern. Returns null if p_path, the path of
--- the value itself, matches. Each step of a path begins with chr(1), followed by chr(3) if the step
--- is the key of an element, such as "tcp 22 ::/0", in a collection of shared_arguments.sql.
+-- Return p_value without the fields and elements whose attribute paths match p_pattern, or null if
+-- p_path, the path of p_value itself, matches. In these paths, chr(1) precedes each step: tags.a is
+-- written as <1>tags<1>a. In a collection of shared_arguments.sql, chr(3) also precedes an
+-- element's key, as in <1>ingress<1><3>tcp 22 ::/0.
 create or replace function kl_internal.without_ignored(
     p_value   jsonb,
     p_pattern text,

@@ -13,8 +13,10 @@
 --     small           the accepted finding is over, too
 
 -- Open, update or end the finding of one part. Returns whether the part has or had a finding.
--- p_values: see kl_internal.watched_values.
--- p_ignored: see kl_internal.ignored_pattern.
+-- p_object: the live object.
+-- p_values: a map from row ID to normalized attributes, for the objects that the existing findings
+-- refer to (kl_internal.watched_values).
+-- p_ignored: a regular expression for the ignored attribute paths (kl_internal.ignored_pattern).
 create or replace function kl_internal.judge_part(
     p_origin  kl_internal.reading_origin,
     p_reading kl_internal.reading,
@@ -43,12 +45,16 @@ declare
     v_open_ids constant bigint[] := array_remove(
         array[case when v_last.settled_at is null then v_last.id end], null
     );
+    -- Take the intended value from the oldest finding, or else from the state. It is empty for a
+    -- part that should exist only if another resource manages it (is_unowned).
     v_intended jsonb := case
         when v_last.id is not null then kl_internal.intended_value(v_watched[1], p_values)
         when p_part.is_unowned then jsonb_build_object(p_part.argument, null)
         else p_part.stored
     end;
     v_kind     text := kl_internal.part_change(v_intended, p_part.live, p_schema, p_ignored);
+    -- All of the part's findings end if it is another resource's concern (is_delegated), if it has
+    -- its intended value, or if its drift has shrunk to a difference in computed values.
     v_is_over  constant boolean := p_part.is_delegated or v_kind is null
         or v_kind = 'computed' and v_last.kind <> 'computed';
 begin
@@ -65,6 +71,7 @@ begin
             p_schema, p_ignored
         ) is distinct from 'changed'
     ) then
+        -- The live value is one that was accepted, so end only the open finding.
         perform kl_internal.end_findings(p_origin, v_open_ids);
         return true;
     elsif v_open_ids <> '{}' then
@@ -141,9 +148,10 @@ end;
 $$;
 
 -- Choose the before_id (the object with the intended value) for a new finding. Returns the
--- before_id of the argument's oldest open finding, if that object and the stored one agree on this
--- part, or else null. The findings share a before_id because they may later be merged
--- (widen_findings.sql), and the merged one must not treat earlier drift as intended.
+-- before_id of the argument's oldest open finding that is not "computed", if that object and the
+-- stored one agree on this part, or else null. An argument's findings share a before_id because
+-- they may later be merged (widen_findings.sql), and the merged finding must not treat earlier
+-- drift as intended.
 create or replace function kl_internal.object_before(
     p_origin kl_internal.reading_origin,
     p_object kl_internal.objects,
@@ -205,6 +213,7 @@ declare
     v_sorted   constant text := kl_internal.sorted_kind(v_kind, p_finding.plan_verdict, v_expected);
     v_is_new   boolean :=
         kl_internal.part_change(v_earlier, v_live, p_schema, p_ignored) in ('changed', v_kind);
+    -- The individual differences from the intended value, as last recorded and as just read.
     v_before   text[];
     v_now      text[];
 begin

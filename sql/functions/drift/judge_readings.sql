@@ -11,7 +11,9 @@
 -- route in a route table's "shared" collection of routes (shared_arguments.sql).
 
 -- Open, update or end the findings of the objects in p_readings.
--- p_are_unset: a plan has shown that the blocks set none of the readings' arguments.
+-- p_origin: the refresh or write that the readings come from.
+-- p_are_unset: treat the compared arguments as not set by the objects' resource blocks. The caller
+-- passes true if a plan has shown that.
 create or replace function kl_internal.judge_readings(
     p_origin    kl_internal.reading_origin,
     p_readings  kl_internal.reading[],
@@ -42,6 +44,7 @@ declare
         limit 1
     );
 begin
+    -- Update kl_internal.claims, the index in which owners are looked up.
     perform kl_internal.index_claims(v_state_id);
     for v_item in
         with policies as materialized (
@@ -142,8 +145,10 @@ declare
         p_last_read_at => p_last_at
     );
     v_part       kl_internal.part;
+    -- Whether the object is unchanged, or a finding accounts for some of its change.
     v_is_covered boolean := v_is_same;
 begin
+    -- The object exists, so end any finding that says it was deleted.
     perform kl_internal.end_findings(p_origin, array(
         select finding.id
         from kl_internal.watched_findings(v_state_id, p_live.path) as finding
@@ -203,8 +208,10 @@ begin
 end;
 $$;
 
--- Open or update the "deleted" finding of an object that its provider did not find. The finding has
--- an after_id only while the deletion is unconfirmed, and the object therefore stays in the state.
+-- Open or update the "deleted" finding of an object that its provider did not find. If nothing
+-- confirms the deletion (p_reading.is_kept), the object stays in the state, and the finding's
+-- after_id refers to it. Once the deletion is confirmed, after_id is null, and the object's other
+-- findings end.
 create or replace function kl_internal.judge_deletion(
     p_origin  kl_internal.reading_origin,
     p_reading kl_internal.reading,
@@ -219,8 +226,9 @@ as $$
 declare
     v_kept_id constant bigint := case when p_reading.is_kept then p_stored.id end;
 begin
-    -- Record no deletion if the provider may have searched the wrong account or region, and an open
-    -- finding shows that an earlier refresh found the object changed.
+    -- Record no unconfirmed deletion if the client suspects the wrong account or region
+    -- (is_doubtful), and the object has an open changed or tolerated finding. That finding stays as
+    -- it is.
     if p_reading.is_kept and p_reading.is_doubtful and exists (
         select
         from kl_internal.watched_findings(p_origin.state_id, p_stored.path) as finding

@@ -2,12 +2,21 @@
 -- stored object with the live object that its provider returned. They then "judge" the readings,
 -- which opens, updates or ends findings, and report the result.
 
--- Judge the objects that a refresh has read. Returns the refresh's state, version, run and times,
--- with which kl_internal.refresh_changes finds the affected findings.
+-- Open, update or end the findings of the objects that a refresh has read. Returns a record of the
+-- refresh (state ID, version, run ID and times) to pass to kl_internal.refresh_changes.
 -- p_version_no: the version that the refresh has written. It is null after a failure or in a dry
--- run, and the live objects are then still in the staging table.
--- p_read: the stored objects that were read. p_kept: the deleted objects that stay in the state.
--- The other arguments are those of kl.commit_refresh.
+-- run, and the live objects are then still in kl_internal.staged_objects.
+-- p_blocks: the arguments that each resource block sets, or null outside the root module.
+-- p_plan: the plan that a client of release 0.10 sends (kl_internal.adopt_planned), or null.
+--
+-- The arrays hold row IDs of kl_internal.objects:
+-- - p_read: all stored objects for which the refresh has a result, including "not found".
+-- - p_gone: the objects that their provider did not find.
+-- - p_kept: the gone objects that stay in the state, because their deletion is "unconfirmed":
+--   nothing proves that the provider searched the right account and region.
+-- - p_doubtful: the gone objects for which the client itself suspects the wrong account or region.
+--   They are kept even if the refresh has found other objects of their type.
+-- - p_upgraded: the objects that only a newer provider schema has changed.
 create or replace function kl_internal.judge_refresh(
     p_run        kl_internal.refresh_runs,
     p_version_no bigint,
@@ -46,6 +55,9 @@ begin
         perform kl_internal.record_block_arguments(v_state_id, p_blocks, p_run.slice = '');
     end if;
     if p_version_no is null then
+        -- No version holds the live objects, so save them outside any version for findings to refer
+        -- to. Until this function ends, also record in kl_internal.claims what they manage in other
+        -- objects, as an aws_route manages one route of a route table.
         v_live_ids := kl_internal.keep_staged_unstored(v_state_id);
         perform kl_internal.insert_claims(v_state_id, v_live_ids);
     else
@@ -55,8 +67,9 @@ begin
         v_state_id, p_read, v_live_ids, p_gone, p_kept, p_doubtful
     );
 
-    -- In p_upgraded, only the schema version has changed. An upgrade may rename any attribute, so
-    -- record it as harmless, and then compare the upgraded object with itself.
+    -- Record each schema upgrade with the kind "normalized", which does not count as drift. The
+    -- next statement compares the upgraded object with itself instead of the stored one, because an
+    -- upgrade may rename any attribute.
     for v_upgraded in
         select reading.*
         from unnest(v_readings) as reading
@@ -94,9 +107,10 @@ begin
 end;
 $$;
 
--- Whether no refresh has judged this state or slice yet. With p_has_configuration, only earlier
--- refreshes in the root module count. Only they know which arguments a block sets, and so can find
--- a stored element, such as a firewall rule, that neither its block nor another resource manages.
+-- Whether no earlier refresh has checked this state or slice for drift.
+-- p_has_configuration: the current run is in the root module. Earlier refreshes then count only if
+-- they ran there too. A refresh elsewhere does not know which arguments a resource block sets, and
+-- so misses some drift, such as a hand-made firewall rule that is already in the state.
 create or replace function kl_internal.is_first_reading(
     p_state_id          uuid,
     p_slice             text,
@@ -114,9 +128,11 @@ as $$
     );
 $$;
 
--- Return a reading for each stored object in p_read, paired with the object in p_live at the same
--- path, or with itself if there is none. p_gone: the objects that were not found. p_kept: the gone
--- objects that stay in the state. p_doubtful: those that may have been sought in the wrong account.
+-- Return a reading for each stored object in p_read. The reading's live object is:
+-- - null, if the stored object is in p_gone;
+-- - or else the object in p_live (the row IDs of the providers' results) with the same address;
+-- - or else the stored object itself, which means that it has not changed.
+-- p_read, p_gone, p_kept, p_doubtful: see kl_internal.judge_refresh above.
 create or replace function kl_internal.refresh_readings(
     p_state_id uuid,
     p_read     bigint[],
@@ -132,8 +148,9 @@ set jit = off
 as $$
     select array(
         select kl_internal.new_reading(
-            -- If the contents are equal, use the live ID on both sides, so that the object counts
-            -- as unchanged. On a mirror, a removed object may have been restored under a new ID.
+            -- If both rows have the same content, use the live row's ID on both sides, so that the
+            -- object counts as unchanged. This happens on a mirror, when an earlier refresh removed
+            -- the object from the state, and this one has restored it as a new row.
             p_stored_id => case when live.digest = stored.digest then live.id else stored.id end,
             p_live_id => case when stored.id not in (select unnest(p_gone)) then
                 coalesce(live.id, stored.id)
@@ -156,9 +173,10 @@ as $$
     );
 $$;
 
--- End the findings of deleted objects that were deposed, or whose block has left the configuration.
--- The exception is p_gone, the objects that this refresh did not find. They are still in
--- Terraform's state, so the next refresh would report them again.
+-- End, as "adopted", each finding of the kind "deleted" in p_paths whose object Terraform would not
+-- create again: the object was deposed, or its resource block is not a key of p_blocks.
+-- Keep the finding if this very refresh has reported the object as missing (p_gone). That object
+-- may still be in the state that Terraform uses, and the next refresh would then report it again.
 create or replace function kl_internal.end_unconfigured_deletions(
     p_origin kl_internal.reading_origin,
     p_paths  kl_internal.paths,
@@ -200,8 +218,10 @@ as $$
     where slice.state_id = p_state_id and slice.permanent and p_slice = '';
 $$;
 
--- The column "changes" of kl.commit_refresh: each object for which the refresh has opened, updated
--- or ended a row, or whose deletion is still not confirmed.
+-- Return the column "changes" of kl.commit_refresh: [{"address", "deposed", "is_kept", "kind"}]. It
+-- lists each object for which the refresh has opened or ended a finding, or has found a new drifted
+-- value. It also lists, with is_kept, each object of p_kept (gone, but still in the state) whose
+-- "deleted" finding is open, even if an earlier refresh opened that finding.
 create or replace function kl_internal.refresh_changes(
     p_origin kl_internal.reading_origin,
     p_kept   bigint[]
@@ -214,7 +234,8 @@ as $$
         select distinct on (finding.path)
             finding.path, finding.address, finding.deposed, judged.is_kept, case
                 when finding.settled_at is null then finding.kind
-                -- Report "settled" only if kl drift lists no other finding of the object.
+                -- This finding has ended, so report the kind of the object's remaining drift, or
+                -- "settled" if there is none.
                 else kl_internal.listed_kind(p_origin.state_id, finding.path)
             end as kind
         from kl_internal.drift as finding
@@ -227,7 +248,8 @@ as $$
                 finding.run_id = p_origin.run_id and finding.settled_at is null
                 or finding.settled_at = p_origin.judged_at or judged.is_kept
             )
-        -- Prefer the kinds that kl drift lists, even if the finding has just ended.
+        -- Choose one finding for each object: first changed or deleted, then tolerated, then any
+        -- other kind. Within each of these groups, prefer an open finding to an ended one.
         order by
             finding.path, finding.kind not in ('changed', 'deleted'),
             finding.kind <> 'tolerated', finding.settled_at is not null,
@@ -240,7 +262,8 @@ as $$
     from touched;
 $$;
 
--- The most serious kind with which kl drift lists an object, or "settled".
+-- The most serious of the kinds deleted, changed and tolerated among an object's open findings, or
+-- "settled" if it has none of these.
 create or replace function kl_internal.listed_kind(p_state_id uuid, p_path text)
 returns text
 language sql stable

@@ -8,15 +8,16 @@
 -- - drops an added element that this state had; or
 -- - creates a deleted object again.
 --
--- There is one exception. If the block does not set an argument, and no plan changes it, Terraform
--- can only have read its new value. That value is more drift, unless the block has been edited
--- since kl last read it. So the finding stays open, and the next refresh decides.
+-- There is one exception to the second case. If the resource block does not set the argument, and
+-- no plan changes it, then Terraform has only read the new value from the cloud. That value is
+-- further drift, unless the block was edited after kl recorded which arguments it sets. A write
+-- cannot tell which, so the finding stays open, and the next refresh decides.
 --
 -- A value from a state edit or a rollback ends no finding, because the real object has not changed.
 -- The remaining findings in an apply's scopes stay open, because the apply may have used -target.
 -- They are marked as older (left_no).
 --
--- Example, on a mirror whose source has "small", and whose finding is small -> large:
+-- Example, on a mirror whose old backend has "small", and whose finding is small -> large:
 --
 --     the next import has  result
 --     small                older: Terraform has not written the argument
@@ -46,11 +47,13 @@ declare
     );
 begin
     if p_version.source = 'refresh' and p_scopes = '{}' then
-        -- Do nothing for kl.commit_refresh, which knows what was read and updates the findings.
+        -- This version comes from kl.commit_refresh, which updates the findings itself.
         return;
     end if;
     perform kl_internal.follow_moves(v_origin, p_version.source, v_has_watched);
     if p_version.source = 'refresh' then
+        -- A client has uploaded a state file as a refresh, so treat its objects as providers'
+        -- results.
         perform kl_internal.judge_readings(
             v_origin, kl_internal.pushed_readings(p_version, p_scopes)
         );
@@ -71,7 +74,8 @@ begin
     end if;
     if p_version.operation = 'migrate' then
         perform kl_internal.age_findings(p_version, kl_internal.all_paths());
-    -- Only Terraform's lock names the operation, so an upload without one counts as an apply.
+    -- Count an upload through the HTTP backend as an apply if its operation is unknown. Terraform
+    -- names the operation only in its lock request, so it is unknown without a lock.
     elsif p_version.source = 'apply'
         or p_version.source = 'http_backend' and p_version.operation is null
     then
@@ -80,9 +84,10 @@ begin
 end;
 $$;
 
--- For a state document that is pushed as a refresh, return the pairs of objects ("readings") to
--- compare. Each object of the previous version is paired with the pushed object at the same path. A
--- new object is paired with itself.
+-- For a state file that a client has uploaded as a refresh, return the pairs of objects
+-- ("readings") to compare. Each object of the previous version in p_scopes is paired with the
+-- uploaded object at the same address, or with null if there is none. A new object is paired with
+-- itself.
 create or replace function kl_internal.pushed_readings(
     p_version kl_internal.state_versions,
     p_scopes  kl_internal.paths
@@ -156,8 +161,10 @@ begin
                 ) and (written.relation = 'successor' or not kl_internal.is_only_stored(
                     finding, written.id, written.values, written.schema, written.shared
                 ))
-                -- The remaining findings are about a whole object: a deletion or a harmless change.
-                -- They end if the object is new or replaced, or if its attributes were updated.
+                -- A finding without an argument is about a whole object: a deletion or a harmless
+                -- change. End it if the object is new (no relation) or replaced ("successor"). Also
+                -- end it if the attributes differ, unless the write has only restored a removed
+                -- object.
                 when written.relation is null or written.relation = 'successor' then true
                 else written.relation <> 'restored' and kl_internal.value_change(
                     kl_internal.real_attributes(p_version.state_id, written.previous_id),
@@ -171,8 +178,9 @@ $$;
 -- Whether a write ends the finding of a field or element.
 -- p_read_id, p_written_id: the object in the state before and after the write.
 -- p_is_by_terraform: false for a version whose source is "move".
--- p_values: see kl_internal.watched_values.
--- p_schema, p_shared, p_ignored: see kl_internal.comparison_for.
+-- p_values: a map from row ID to the object's normalized attributes (kl_internal.watched_values).
+-- p_schema, p_shared, p_ignored: the type's schema, its arguments that other resources can manage,
+-- and the pattern of the ignored attribute paths (kl_internal.comparison_for).
 create or replace function kl_internal.is_rewritten(
     p_finding         kl_internal.drift,
     p_read_id         bigint,
@@ -203,10 +211,10 @@ begin
     v_keeps_drift := (
         kl_internal.part_change(v_drifted, v_written, p_schema, p_ignored) = any (v_counts)
     ) is not true;
-    -- Check whether any drifted value remains, because the write may have changed only other values
-    -- of the finding's collection. Skip the check for a finding in tolerated fields: if that
-    -- finding stayed open, it would include Terraform's own change, and would no longer be
-    -- tolerated.
+    -- The written value differs from the drifted one, but may be a collection in which only other
+    -- values have changed. So check whether any drifted value remains. Skip this for an argument in
+    -- p_shared. Also skip it for a finding in tolerated fields (is_named_once): if that finding
+    -- stayed open, it would include Terraform's own change, and would no longer be tolerated.
     if not v_keeps_drift and (p_shared ? p_finding.argument) is not true
         and not kl_internal.is_named_once(p_finding)
     then
@@ -229,9 +237,11 @@ begin
 end;
 $$;
 
--- Whether the object p_written_id only stores more drift, so that the finding must stay open. That
--- is the case if Terraform can only have read the value, because the block does not set the
--- argument, and the value still differs from the one before the drift.
+-- Whether the written object p_written_id only stores further drift, so that an open "changed"
+-- finding of a field must stay open. All of these must hold:
+-- - The resource block does not set the argument.
+-- - The last plan has left the value alone, or other resources can manage the argument (p_shared).
+-- - The written value still differs from the one before the drift.
 create or replace function kl_internal.is_only_stored(
     p_finding    kl_internal.drift,
     p_written_id bigint,

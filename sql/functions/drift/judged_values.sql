@@ -3,6 +3,7 @@
 --
 -- 1. `tags` gets the value of `tags_all`. A provider derives `tags` from the cloud's tags and its
 --    own default tags, so `tags` can change while the cloud does not.
+--    Likewise, `labels` and `annotations` get `effective_labels` and `effective_annotations`.
 -- 2. A shared collection, whose elements other resources can manage (shared_arguments.sql), becomes
 --    a map from each element's key to the element.
 -- 3. A firewall rule for all protocols loses its ports, because a provider may store any port, and
@@ -68,7 +69,9 @@ as $$
 $$;
 
 -- Reduce judged values to one "part", a field or element of p_argument, and return it as {argument:
--- value}. kl_internal.only_at explains the last three parameters. Inlined.
+-- value}. For tags.a, that might be {"tags": {"a": "b"}}. p_field: the digests of the keys and
+-- indexes that lead to the field. p_element: the element's digest, or null. p_ignored: the object's
+-- kl_internal.ignored_pattern. Inlined.
 create or replace function kl_internal.part_of(
     p_values   jsonb,
     p_argument text,
@@ -84,11 +87,12 @@ as $$
     );
 $$;
 
--- A map from object ID to judged values, for p_more_ids and for the before_id and after_id of the
--- findings at p_path that are "watched": open, or accepted and not yet ended. A large collection
--- can have a finding for each element, so callers compute this map once for all of them. The extra
--- key "ignored" has the object's kl_internal.ignored_pattern, if any finding is about a nested
--- field or an element.
+-- Return a map from row ID (of kl_internal.objects) to judged values, or null if it would be empty.
+-- It has the objects p_more_ids, and the objects before and after the drift of each "watched"
+-- finding of an argument at p_path. A finding is watched while it is open, or accepted and not yet
+-- ended. A large collection can have a finding for each element, so callers compute this map once
+-- for all findings. The extra key "ignored" has the object's kl_internal.ignored_pattern, if any
+-- finding is about a nested field or an element.
 create or replace function kl_internal.watched_values(
     p_state_id uuid,
     p_path     text,

@@ -24,4 +24,4 @@ comment on function kl.open_drift(text, text) is
 
 p_slice: only the objects that this slice may write.
 is_kept: the object is gone, but stays in the state, because nothing confirms the deletion.
-Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
+Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';

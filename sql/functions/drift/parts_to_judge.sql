@@ -1,5 +1,6 @@
 -- Return the parts (fields or elements) of an object for which judge_parts.sql may have to open,
--- update or end a finding: those that differ from the state, have a finding, or may lack an owner.
+-- update or end a finding. These are the parts whose live value, which the provider has returned,
+-- differs from the state, the parts that have a finding, and the parts that may lack an owner.
 --
 -- An "owner" is another resource that manages all or one element of a "shared" argument
 -- (shared_arguments.sql). For example, an aws_route owns one route of its route table.
@@ -104,9 +105,12 @@ begin
 end;
 $$;
 
--- The single part of a shared argument that is not a collection, such as a bucket's policy.
--- is_unowned: the value should not exist unless it has an owner.
--- is_delegated: the value does not count as this object's drift. This overrides is_unowned.
+-- Return the single part of a shared argument that is not a collection, such as a bucket's policy.
+-- The result has two flags:
+-- is_unowned: the value is a policy that the resource block does not set, so it counts as drift
+-- even if the state has it.
+-- is_delegated: the value does not count as this object's drift, for example because it has an
+-- owner. This overrides is_unowned.
 create or replace function kl_internal.shared_value(
     p_object    kl_internal.compared_object,
     p_argument  text,
@@ -117,8 +121,8 @@ language plpgsql immutable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    -- Destroying an owner usually leaves a default or its last value behind. Only a policy without
-    -- a default disappears, so only such a policy must have an owner.
+    -- Require an owner only for a policy without a default, which disappears with its owner. Other
+    -- arguments usually keep a default or their last value after their owner is destroyed.
     v_is_policy    constant boolean :=
         kl_internal.is_plain_policy(p_argument, p_object.shared -> p_argument);
     v_is_unowned   constant boolean := v_is_policy and p_ownership.is_unset
@@ -148,8 +152,10 @@ as $$
     select p_argument in ('policy', 'access_policies') and not p_options ? 'has_defaults';
 $$;
 
--- The elements to judge in a shared collection, such as a security group's rules. An element that
--- another resource manages is returned only if it has a finding, which then ends.
+-- Return a part for each element of a shared collection, such as a security group's rules, that
+-- differs from the state, lacks a required owner, or has a finding. An element that has an owner is
+-- returned only if it has a finding, and with is_delegated set, so that the caller ends the
+-- finding.
 create or replace function kl_internal.shared_elements(
     p_object    kl_internal.compared_object,
     p_argument  text,

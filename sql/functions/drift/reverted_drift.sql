@@ -18,24 +18,34 @@ declare
     v_paths    kl_internal.paths := (kl_internal.find_slice(v_state_id, p_slice)).writes;
 begin
     return query
+    -- For each planned change, collect the origins of the object's values. Return an attribute if
+    -- the plan changes it, and thereby overwrites the drift from one of these origins.
     select distinct change.address, origin.argument
     from jsonb_to_recordset(p_changes) as change (
         address text, type text, unrefreshed jsonb, current jsonb, planned jsonb, arguments text[]
     )
+    -- Normalize the current and the planned attributes in the same way. This needs the type's
+    -- "shared" arguments, whose contents other resources can manage, such as a route table's
+    -- routes.
     cross join kl_internal.shared_arguments_of(change.type) as shared (arguments)
     cross join kl_internal.judged_values(change.current, shared.arguments) as current (arguments)
     cross join kl_internal.planned_arguments(change.planned, shared.arguments)
         as planned (arguments)
     cross join kl_internal.object_path(change.address, null) as object (path)
+    -- Load the attributes before and after the drift that the object's findings have recorded.
     cross join kl_internal.watched_values(v_state_id, object.path, shared.arguments)
         as watched (values)
     cross join lateral (
+        -- For drift that the plan's own refresh has found, the origin is the whole attribute as it
+        -- was before that refresh.
         select
             unrefreshed.key, '{}'::uuid[], null::uuid,
             jsonb_build_object(unrefreshed.key, unrefreshed.value)
         from jsonb_each(kl_internal.judged_values(change.unrefreshed, shared.arguments))
             as unrefreshed
         union all
+        -- For drift that was found earlier, the state may already have the drifted value. So take
+        -- the origin from the open finding.
         select
             part.argument, part.field, part.element,
             kl_internal.intended_value(part, watched.values - 'ignored')
@@ -62,10 +72,11 @@ the state has the object. unrefreshed, current: its attributes before and after 
 planned: the attributes that the plan changes, with {"(unknown)": true} for an unknown value.
 arguments: the names that its block sets. Both the drift that the plan''s refresh has found and the
 open findings are checked. Nothing is stored.
-Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
+Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';
 
--- Normalize planned attributes with kl_internal.judged_values, which turns the collections in
--- p_shared into maps by element key. If any key is unknown, the whole collection becomes unknown.
+-- Return planned attributes normalized by kl_internal.judged_values. That turns each collection in
+-- p_shared (from kl_internal.shared_arguments_of) into a map with keys such as "tcp 22 ::/0". If
+-- any key depends on an unknown value, the whole collection becomes unknown.
 create or replace function kl_internal.planned_arguments(p_planned jsonb, p_shared jsonb)
 returns jsonb
 language sql immutable
@@ -79,7 +90,8 @@ as $$
         else judged.value
     end), '{}')
     from jsonb_each(kl_internal.judged_values(
-        -- If the effective tags are unknown, drop them, so that the block's own tags are compared.
+        -- Drop tags_all and its equivalents if they are unknown, so that the tags, labels or
+        -- annotations that the resource block sets are compared instead.
         p_planned - array(
             select name
             from unnest('{tags_all,effective_labels,effective_annotations}'::text[]) as name
@@ -184,8 +196,10 @@ begin
     elsif v_removed && v_to_add then
         return true;
     elsif v_added && v_to_remove then
-        -- The plan seems to remove a drifted block, but may only edit another of its arguments. So
-        -- compare the elements by index if all three lists have the same length.
+        -- The plan seems to remove an element that the drift added or edited. But the element may
+        -- be a nested block in which the plan only edits another argument. If all three lists have
+        -- the same length, compare the elements by index to find out. If the lengths differ, the
+        -- elements cannot be paired, so count the plan as overwriting.
         return v_length <> jsonb_array_length(p_origin) or v_length <> jsonb_array_length(p_planned)
             or exists (
                 select
@@ -197,17 +211,20 @@ begin
                 )
             );
     end if;
-    -- If the drift has shortened the list, and the plan lengthens it with a block or an unknown
-    -- value, count that as overwriting: the new element may be the removed one, edited or unknown.
+    -- If the drift has shortened the list, and the plan lengthens it with a nested block or an
+    -- unknown value, count that as overwriting: the plan may be restoring the removed element.
     return v_length < least(jsonb_array_length(p_origin), jsonb_array_length(p_planned))
         and exists (select from unnest(v_to_add) as item where jsonb_typeof(item) = 'object');
 end;
 $$;
 
--- Normalize a result of kl_internal.plain_form, so that a state's and a plan's values compare
--- equal. JSON strings are parsed, and a dynamic value loses its {type, value} wrapper. Outside JSON
--- strings, false and 0 count as unset, and other numbers become strings. A number with a fraction
--- is rounded to 15 significant digits.
+-- Return p_value normalized so that the same value compares equal in a state and in a plan.
+-- kl_internal.plain_form must already have removed its empty values and sorted its sets.
+-- - A value of dynamic type loses the wrapper {"type", "value"}, which only a state has.
+-- - false and 0 become null, like an unset value.
+-- - Other numbers become strings. One with a fraction is rounded to 15 significant digits.
+-- - A string that holds a JSON document, such as a policy, is replaced by the parsed document. The
+--   three rules above do not apply inside that document.
 create or replace function kl_internal.overwritten_form(p_value jsonb)
 returns jsonb
 language plpgsql immutable

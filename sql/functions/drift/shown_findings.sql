@@ -202,6 +202,8 @@ $$;
 
 -- A map from finding ID to the masked changes of its element in a shared collection. The element's
 -- key is shown only if the masked element yields the same key, so that it reveals no secret.
+-- p_old, p_new: pairs [unmasked attributes, masked attributes]. p_shared: the collection's entry in
+-- the result of kl_internal.shared_arguments_of.
 create or replace function kl_internal.element_changes(
     p_findings kl_internal.drift[],
     p_old      jsonb,

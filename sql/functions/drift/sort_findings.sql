@@ -66,7 +66,8 @@ Locks: state row. Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
 
 -- Record the verdicts for the findings of one object. Returns false if another plan is needed: a
 -- finding has no verdict, and the client has reported no problem.
--- p_applied: the findings that an apply has followed. Only these end if they are adopted.
+-- p_applied: the IDs of the findings after whose detection an apply has run. A finding with the
+-- verdict "adopted" ends only if it is among them.
 -- p_plans: the object's entry in the argument of kl.sort_findings.
 create or replace function kl_internal.sort_object(
     p_origin   kl_internal.reading_origin,
@@ -169,8 +170,8 @@ declare
     v_argument  constant text := p_finding.argument;
     v_is_shared constant boolean := (p_shared ? v_argument) is true;
     v_has_first constant boolean := p_values ? 'from_live' and not v_is_shared;
-    -- Choose what to compare with the plans. Without the first plan, which an older client does not
-    -- send, compare the whole argument instead of the finding's field.
+    -- Choose what to compare with the plans. Without the first plan, compare the whole argument
+    -- instead of the finding's nested field. Clients of release 0.10 never send that plan.
     v_part      constant kl_internal.drift := kl_internal.planned_part(
         p_finding, p_shared, p_is_whole => not v_has_first
     );
@@ -179,6 +180,7 @@ declare
     v_second    constant jsonb := kl_internal.part_of(
         p_values -> 'from_earlier', v_argument, v_part.field, v_part.element
     );
+    -- Whether the second plan shows that the resource block sets the live value.
     v_is_given  boolean;
 begin
     if v_has_first and not (p_values -> 'from_live' ? v_argument and kl_internal.gives_live_value(
@@ -214,9 +216,10 @@ begin
 end;
 $$;
 
--- The verdict on a deletion: "adopted" if the block no longer has that instance, "undone" if it
--- does, or null without the second plan. The verdict also stays "undone" while Terraform's state
--- has the object, because the next refresh would report the deletion again.
+-- The verdict on an object that was deleted in the cloud: "adopted" if its resource block no longer
+-- has that instance, "undone" if it does, or null without the second plan. The verdict also stays
+-- "undone" while the object is in this state, or for a mirror in the old backend's state, because
+-- the next refresh would report the deletion again.
 create or replace function kl_internal.deletion_verdict(p_finding kl_internal.drift, p_plans jsonb)
 returns text
 language sql stable
@@ -259,12 +262,13 @@ as $$
         plan_inputs = case
             -- Plan again: the deletion is adopted as soon as the object leaves Terraform's state.
             when finding.kind = 'deleted' and p_plans -> 'from_earlier' = 'null' then null
-            -- Plan a tolerated finding again, because the inputs do not cover data sources'
-            -- results.
+            -- Plan a tolerated finding again if its plans read data sources, because the digest of
+            -- the inputs does not cover their results.
             when p_verdict = 'left' and finding.is_expected and p_plans -> 'reads_data' = 'true'
                 then null
             when p_verdict is not null then p_plans ->> 'inputs'
         end,
+        -- Have the webhook post the finding again if an earlier verdict changes to "undone".
         is_announced = finding.is_announced
             and (p_verdict = 'undone' and finding.plan_verdict <> 'undone') is not true
     where finding.state_id = p_finding.state_id and finding.id = p_finding.id;
@@ -327,8 +331,9 @@ as $$
         and kl_internal.value_change(p_intended, p_given, p_schema) is not distinct from 'changed';
 $$;
 
--- Whether a plan has a live element of a shared collection. Both are given as {key: element}. Only
--- the fields that the plan knows must match, because the provider may fill in the others.
+-- Whether the planned element p_planned of a shared collection exists and matches the live element
+-- p_live. Both are given as {key: element}. Only the fields whose planned value is known must
+-- match, because the provider may fill in the others.
 create or replace function kl_internal.has_planned_fields(p_live jsonb, p_planned jsonb)
 returns boolean
 language sql immutable

@@ -1,6 +1,18 @@
--- Before release 0.10, a row of kl_internal.drift was about a whole object. The installer calls
--- this once to split each open or accepted row into one finding for each changed argument or
--- element. Settled rows stay as they are. It also ends accepted findings that no longer apply.
+-- These functions convert the rows of kl_internal.drift that earlier releases wrote. Two columns
+-- give a row's status:
+--
+--     settled_at  settled_no  status
+--     null        null        open
+--     set         null        accepted: not listed, but refreshes still compare with its value
+--     set         set         ended: only history, and never converted
+--
+-- A "shared" argument is one whose contents other resources can manage, such as a security group's
+-- ingress (shared_arguments.sql).
+
+-- Split each open or accepted row of the kind changed or ignored into one finding for each changed
+-- argument, or for each changed element of a shared collection. Before release 0.10, a row was
+-- about a whole object. Then end the accepted findings that no longer apply. The installer calls
+-- this once.
 create or replace function kl_internal.split_stored_drift()
 returns void
 language plpgsql volatile
@@ -68,8 +80,10 @@ begin
 end;
 $$;
 
--- In release 0.10, a finding covered a whole argument. The installer splits those findings into
--- fields, once. The new rows inherit is_announced, so the webhook does not repeat them.
+-- Split each open or accepted finding about a whole argument, as release 0.10 wrote them, into one
+-- finding for each changed value or element inside it: tags may become tags.owner and tags.team.
+-- Shared arguments are skipped, because their findings are never split by nested value. The new
+-- rows inherit is_announced, so the webhook does not repeat them. The installer calls this once.
 create or replace function kl_internal.split_stored_arguments()
 returns void
 language plpgsql volatile
@@ -122,7 +136,8 @@ end;
 $$;
 
 -- Whether a finding that was accepted in an earlier release still applies. If the state no longer
--- has the object, only a deletion applies. If the state has it, the first matching case decides:
+-- has the object, only a deletion (a finding of the kind "deleted") applies. If the state has the
+-- object, the first matching case decides:
 --
 -- - A deletion applies if the object's attributes are the same as before the deletion.
 -- - Any other finding about the whole object does not apply.

@@ -1,8 +1,8 @@
 -- A finding refers to rows of kl_internal.objects, but a failed refresh writes no version that
--- could contain them. So they are kept as "unstored" objects, whose opened_no and closed_no are 0.
--- Such an object belongs to no version and to no history, but it is masked, scrubbed and pruned
--- like any other. It has no Terraform version, so masking assumes that its sensitive marks are
--- missing.
+-- could contain the providers' results. So those results are kept as "unstored" objects, whose
+-- opened_no and closed_no are 0. An unstored object belongs to no version and to no history, but
+-- masking, the removal of secrets and pruning treat it like any other. No Terraform release is
+-- recorded for it, so masking assumes that it does not say which of its values are sensitive.
 
 -- Move this transaction's rows of kl_internal.staged_objects, which hold what the providers
 -- returned, to kl_internal.objects as unstored objects. Returns their IDs.
