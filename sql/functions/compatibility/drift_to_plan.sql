@@ -22,7 +22,7 @@ end;
 $$;
 
 comment on function kl.drift_to_plan(text, jsonb, text) is
-'An older form of kl.findings_to_plan: the objects whose drift the configuration may have adopted.
+'An older form of kl.findings_to_plan: the objects whose drift the configuration may now match.
 
 p_blocks: the arguments that each resource block sets, as for kl.commit_refresh. attributes: the
 drifted arguments with their values before the drift. A deleted object is listed with empty
@@ -31,7 +31,8 @@ Nothing is masked, so this needs the permission to write.
 Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
 
 -- End the findings that the configuration has adopted, according to the plan of a 0.10 client.
--- p_plan: as for kl.commit_refresh.
+-- p_plan: {"objects": {ADDRESS: planned attributes}, "problems": {ADDRESS: why it was not
+-- planned}}. The attributes are null if the configuration no longer has that instance.
 create or replace function kl_internal.adopt_planned(
     p_origin kl_internal.reading_origin,
     p_slice  text,

@@ -26,8 +26,8 @@ $$;
 comment on function kl.rollback_resource(text, text, text, boolean, text) is
 'An older form of kl.rollback_state, for one address.
 
-Locks: state row. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL202, KL203, KL206, KL301,
-KL303.';
+Locks: state row. Raises: KL001, KL002, KL003, KL004, KL101, KL102, KL201, KL202, KL203, KL206,
+KL301, KL303.';
 
 create or replace function kl.known_path(p_state text, p_address text)
 returns text
@@ -51,7 +51,8 @@ declare
     v_grants kl_internal.access_grant[] := kl_internal.require_permission('state:write');
     v_name   text;
 begin
-    -- Not from kl.states: that view needs state:read.
+    -- Read the tables instead of the view kl.states, which needs the permission state:read. The
+    -- caller may have only state:write.
     select w.public_id || '/' || e.public_id || '/' || s.name into v_name
     from kl_internal.states as s
     join kl_internal.environments as e on e.id = s.environment_id
@@ -70,6 +71,6 @@ end;
 $$;
 
 comment on function kl.name_state(uuid) is
-'An older form of the column state of kl.states: ws_.../env_.../NAME for the ID of a state.
+'Return the full name, ws_.../env_.../NAME, for a state''s ID (an older form of kl.states.state).
 
 Raises: KL101, KL102, KL201.';
