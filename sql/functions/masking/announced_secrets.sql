@@ -31,7 +31,8 @@ as $$
         | xox[abcdeoprs]- | xapp- | xwfp-';
 $$;
 
--- Whether a string has a literal token after "Bearer". What counts as one depends on the context:
+-- Whether a string has a literal token after "Bearer", rather than a placeholder such as
+-- YOUR_TOKEN. What counts as a token depends on the context:
 --
 --     Bearer sunshine                  the whole string: anything but a placeholder
 --     Authorization: Bearer sunshine   a header in a text: anything but a placeholder

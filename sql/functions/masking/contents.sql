@@ -11,10 +11,11 @@
 --    - a copy of another state's sensitive output (upstream_secrets.sql, output_secrets.sql);
 --    - an edit that would otherwise have unmasked the value (edited_masks.sql).
 -- 2. The secret attribute of a common resource type, even without a mark (likely_secrets.sql).
--- 3. Values that are named like a secret, also inside JSON strings and scripts (named_values.sql);
---    secrecy.sql classifies the names. Also credentials in a recognizable format, such as a PEM
---    private key (announced_secrets.sql).
--- 4. Copies of all these in the same object (masked_attributes.sql, likely_secrets.sql).
+-- 3. Values that are named like a secret, also inside JSON-encoded strings and scripts
+--    (named_values.sql); secrecy.sql classifies the names. Also credentials in a recognizable
+--    format, such as a PEM private key (announced_secrets.sql).
+-- 4. Copies, within the same object, of the values that steps 1 to 3 mask (masked_attributes.sql,
+--    likely_secrets.sql).
 -- 5. If the marks are incomplete, as before Terraform 1.8: the strings whose attribute is in no
 --    known schema (unknown_strings.sql). Before 0.15: all strings (untraced_secrets.sql). The
 --    strings that only this step masks are called *hidden strings*.
@@ -130,8 +131,8 @@ cross join lateral (
     offset 0
 ) as shown;
 
--- One row of kl_internal.contents. "offset 0" forces an index lookup, whatever the row estimates.
--- Inlined.
+-- Return the row of kl_internal.contents for the object revision with the row ID p_id. "offset 0"
+-- forces an index lookup, whatever the row estimates. Inlined.
 create or replace function kl_internal.content_of(p_state_id uuid, p_id bigint)
 returns setof kl_internal.contents
 language sql stable rows 1

@@ -18,6 +18,8 @@ kl.incomplete_states says how to make these strings visible. This view is not ca
 by state or address.';
 comment on column kl.hidden_values.attribute_path is
 'The path of the string in the object''s attributes, for use with the operator #>.';
-comment on column kl.hidden_values.cause is '"no schema" or "old Terraform".';
+comment on column kl.hidden_values.cause is
+'Why the string is masked: "no schema" (no known provider schema has its attribute) or
+"old Terraform" (a release before 0.15, which did not mark copies of secrets, saved the object).';
 comment on column kl.hidden_values.delete_version_no is
 'The version that changed or removed the object, or null if this row is current.';

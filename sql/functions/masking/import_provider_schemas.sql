@@ -7,8 +7,8 @@ declare
     v_added integer;
 begin
     perform kl_internal.require_permission('state:write', p_everywhere => true);
-    -- Require READ COMMITTED. The import invalidates the cache, and an older snapshot would miss
-    -- recently cached rows.
+    -- Require READ COMMITTED. The import invalidates rows of resource_cache, and an older snapshot
+    -- would miss recently cached rows.
     perform kl_internal.require_read_committed();
     perform kl_internal.require_shapes(p_types);
     v_added := kl_internal.add_shapes(p_types, p_is_imported => true);
@@ -71,8 +71,8 @@ begin
 end;
 $$;
 
--- Store the types of an imported schema, or of the catalog of schemas that ships with Kilolock.
--- Returns the number of rows added to type_shapes.
+-- Store the types of an imported schema, or (if p_is_imported is false) of the schemas that ship
+-- with Kilolock. Returns the number of rows added to type_shapes.
 create or replace function kl_internal.add_shapes(p_types jsonb, p_is_imported boolean)
 returns integer
 language plpgsql volatile
@@ -82,7 +82,8 @@ as $$
 declare
     v_types text[];
 begin
-    -- Wait for the transactions that are filling the cache (fill_state), and for other imports.
+    -- Wait for the transactions that are filling resource_cache (fill_state), and for other
+    -- imports.
     lock table kl_internal.resource_schemas in share row exclusive mode;
     insert into kl_internal.attribute_types (type, digest, releases)
     select given.type, kl_internal.text_digest(given.attribute_types::text), given.attribute_types

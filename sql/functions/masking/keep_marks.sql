@@ -32,8 +32,9 @@ begin
 end;
 $$;
 
--- Propagate the new marks at p_paths: copy them to the objects' other addresses, then mark any
--- newly sensitive values in the states that read this one (upstream_secrets.sql).
+-- Propagate the new marks of the blocks at p_paths (encoded block addresses): copy the marks to the
+-- addresses that the blocks' objects had before or after a rename, then mark any newly sensitive
+-- values in the states that read this one (upstream_secrets.sql).
 create or replace function kl_internal.follow_marks(p_state_id uuid, p_paths text[])
 returns void
 language sql volatile
@@ -79,6 +80,7 @@ as $$
 $$;
 
 -- The digest of a mark that Kilolock adds itself, rather than reading it from a state document.
+-- p_upstream and p_output name the state and output whose secret caused the mark, or are null.
 -- Inlined.
 create or replace function kl_internal.mark_digest(p_marks jsonb, p_upstream text, p_output text)
 returns uuid
@@ -88,7 +90,9 @@ as $$
 $$;
 
 -- Copy the marks of the blocks at p_paths to every other address that their objects have had, in
--- this state or another. Returns p_paths, and the other paths of this state that got a mark.
+-- this state or another. Also copy them to this state's namesakes: the deleted states that had the
+-- same name or were imported from the same location. Returns p_paths, and the other paths of this
+-- state that got a mark.
 create or replace function kl_internal.share_marks(p_state_id uuid, p_paths text[])
 returns text[]
 language plpgsql volatile
@@ -109,6 +113,8 @@ declare
         where namesake.state_id = p_state_id
     );
 begin
+    -- v_crosses_states is null if the state has no renames. If it has no namesakes either, there is
+    -- nowhere to copy marks to.
     if v_crosses_states is null and v_namesakes = '{}' then
         return p_paths;
     elsif v_crosses_states or v_namesakes <> '{}' then
@@ -255,8 +261,9 @@ begin
 end;
 $$;
 
--- Record the renames in a version. An object counts as renamed if its id disappeared at one address
--- and appeared at another. An object without an id is identified by its whole value.
+-- Record a version's renames of objects of the resource types p_types. An object counts as renamed
+-- if the value of its attribute "id" disappeared at one address and appeared at another. An object
+-- without an id is identified by its whole value.
 create or replace function kl_internal.find_renames(
     p_state_id   uuid,
     p_version_no bigint,

@@ -1,11 +1,12 @@
 -- An object is *known* if it comes from a configuration that kl has read. kl has then recorded
 -- which outputs of other states the object can have used (used_outputs.sql).
 --
--- If a known object has the same string as a sensitive output that its state does not use, that is
--- a coincidence, and the string is not marked. An object that is not known may have copied any
--- output, so a match in it is marked.
+-- If a known object contains a secret of an upstream's sensitive output, but the object's state
+-- does not use that output, that is a coincidence, and the string is not marked. An object that is
+-- not known may have copied any output, so a match in it is marked.
 
--- Record which of a version's new objects, whose IDs are p_opened, are known. They are known if:
+-- Record which of a version's new objects, whose row IDs are p_opened, are known. They are known
+-- if:
 -- - kl applied them after it recorded the outputs that the configuration uses; or
 -- - a move, a refresh or a rollback derived them from known objects.
 -- p_is_native is true if the database built the objects itself, and false if a client sent them.
@@ -19,6 +20,7 @@ language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
 begin
+    -- Record nothing for a state without upstreams, because it has no outputs to copy.
     if not exists (
         select from kl_internal.upstreams as upstream where upstream.state_id = p_version.state_id
     ) then
@@ -86,7 +88,8 @@ begin
     if not exists (
         select from kl_internal.known_objects as known where known.state_id = p_version.state_id
     ) or (
-        -- The objects stay known if kl has read the configuration, or has made the plan.
+        -- Remove nothing if kl recorded the outputs that the writing run uses (has_reads), or made
+        -- that run's plan (resources_planned).
         select run.has_reads or run.resources_planned is not null
         from kl_internal.writing_run(p_version) as run
     ) then
@@ -104,7 +107,7 @@ begin
 end;
 $$;
 
--- Whether all of these objects are known. The result is null if there are none.
+-- Whether all objects with the row IDs p_ids are known. The result is null if p_ids is empty.
 create or replace function kl_internal.are_known(p_state_id uuid, p_ids bigint[])
 returns boolean
 language sql stable

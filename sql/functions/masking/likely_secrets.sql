@@ -54,6 +54,8 @@ set enable_seqscan = off  -- a cached plan may date from when the table was smal
 set jit = off
 as $$
 declare
+    -- Map the digest of each resource block of a type in known_secrets to that type's sensitive
+    -- attribute.
     v_attributes constant jsonb := (
         select jsonb_object_agg(b.digest, k.value)
         from jsonb_each(kl_internal.known_secrets()) as k
@@ -82,6 +84,8 @@ begin
                 cross join lateral (select v_attributes ->> w.block::text) as a (name)
                 where w.state_id = p_state_id and w.opened_no = v.version_no and case
                     when a.name is null then false
+                    -- Assume that the mark exists if the raw JSON has a path step with the
+                    -- attribute's name. This avoids parsing the object.
                     when strpos(w.body::text, '"value":"' || a.name || '"') > 0 then false
                     else kl_internal.projected(w.body) -> 'attributes' ? a.name
                 end
@@ -112,9 +116,10 @@ as $$
     }'::jsonb;
 $$;
 
--- Return p_shown with the copies that reformatted_inputs lists masked, if any part of their inputs
--- is masked. p_clear has the unmasked attributes, and p_shown the attributes as masked so far. A
--- dotted name, such as metadata.values, is a field of a nested block.
+-- If any of the "inputs" that reformatted_inputs lists for p_type contains a masked value, mask all
+-- of that type's "copies" in p_shown. Returns p_shown. p_clear has the unmasked attributes, and
+-- p_shown the attributes as masked so far. A dotted name, such as metadata.values, is a field of a
+-- nested block.
 create or replace function kl_internal.mask_reformatted(p_clear jsonb, p_shown jsonb, p_type text)
 returns jsonb
 language plpgsql immutable parallel safe

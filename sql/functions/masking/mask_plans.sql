@@ -1,5 +1,6 @@
--- The server masks a plan in the database that holds the state's marks and secrets. The role that
--- runs queries sees only the result. pyengine/_policies/messages.py defines the format of a plan.
+-- Mask plans before policies query them. The server calls this function in the database that holds
+-- the state's marks and secrets, and the role that runs the queries sees only the masked result.
+-- pyengine/_policies/messages.py defines the format of a plan.
 create or replace function kl.mask_plans(p_plans text)
 returns text
 language plpgsql stable security definer
@@ -102,6 +103,7 @@ as $$
         from unnest(p_secrets) as s (secret)
         cross join unnest(kl_internal.secret_forms(s.secret)) as f (form)
     ),
+    -- For each resource type: its dynamically typed attributes, and the marks of its schemas.
     types as materialized (
         select t.type, case
             when p_plan ? 'is_review' then '{}'
@@ -133,6 +135,9 @@ as $$
             group by o.type
         ) as t
     ),
+    -- Collect each block's marks: planned, inherited by a data source, stored, and on copies of
+    -- p_secrets. The column marks is for old values, and new_marks for new ones. In a review,
+    -- new_marks omits the marks that show only an earlier copy of an upstream secret (is_former).
     resources as materialized (
         select
             o.config_path, array_agg(distinct m.marks) as marks,
@@ -207,8 +212,9 @@ as $$
 $$;
 
 -- Return the masked attributes of p_document, the old or the new value of a change. For Terraform
--- before 1.5, whose plans lack the nested marks of the provider's schema, also apply mask_unknown.
--- A plan has all of the schema's marks from 1.5 on, although a state has them only from 1.8.
+-- before 1.5, whose plans lack the nested marks of the provider's schema, also apply mask_unknown,
+-- which masks the strings whose attribute is in no known schema. A plan has all of the schema's
+-- marks from 1.5 on, although a state has them only from 1.8.
 create or replace function kl_internal.mask_planned(
     p_document          jsonb,
     p_state_id          uuid,
@@ -276,9 +282,9 @@ as $$
 $$;
 
 -- Return the possible secrets in planned outputs that are or were sensitive: their strings of 8 or
--- more characters. Only the applied state shows which strings are secrets (output_secrets.sql). So
--- a string is omitted only if it is already stored as a non-secret, and long_strings does not
--- classify it as a secret.
+-- more characters. Which strings really are secrets is known only after the apply, so all count,
+-- with one exception. A string is omitted if the table output_secrets has it only as a non-secret,
+-- and it is neither a whole output nor named like a secret (long_strings).
 create or replace function kl_internal.planned_secrets(p_state_id uuid, p_outputs jsonb)
 returns text[]
 language sql stable
@@ -337,7 +343,8 @@ as $$
         else array(
             select distinct a.key
             from (
-                -- Read kl_internal.objects, because the cache may not have a recent upload yet.
+                -- Read kl_internal.objects, because resource_cache may not have a recent upload
+                -- yet.
                 select object.body, object.abbreviated
                 from kl_internal.blocks as block
                 cross join lateral (

@@ -1,8 +1,8 @@
 -- The attributes of an object, or the value of an output, with its known and likely secrets masked.
 -- contents.sql lists the steps. p_document: the body of the object. p_marks: lists of sensitive
--- paths, in the form that Terraform writes. p_output: the name of an output.
--- If the marks are incomplete, as with Terraform before 1.8, the caller must pass the result to
--- kl_internal.mask_unknown.
+-- paths, in the form that Terraform writes. p_type: the resource type, or '' for an output.
+-- p_output: the name of an output. If the marks are incomplete, as with Terraform before 1.8, the
+-- caller must pass the result to kl_internal.mask_unknown.
 create or replace function kl_internal.masked_attributes(
     p_document jsonb,
     p_type     text,
@@ -52,7 +52,8 @@ begin
         end if;
         -- Do not search for copies of the value of an SSM parameter that is not a SecureString. The
         -- provider marks every parameter's value as sensitive, so a value such as "production"
-        -- would mask the name and tags too. Mask only its copy in insecure_value.
+        -- would mask the name and tags too. The value itself stays masked, and the only copy to be
+        -- masked is insecure_value.
         if p_type = 'aws_ssm_parameter' and v_clear ->> 'type' in ('String', 'StringList')
             and v_clear ->> 'value' <> ''
         then
@@ -89,9 +90,11 @@ as $$
     )::jsonb;
 $$;
 
--- Mask the value at a sensitive path. A list index matches all elements, because their order can
--- change. Only a step such as {"element": 0}, which the marks of a review use, selects one element.
--- If a value's structure does not fit the path, the whole value is masked.
+-- Return p_value with the value at p_path masked. p_path is an array of steps, as in [{"type":
+-- "get_attr", "value": "password"}]. The step {} matches every element or key. A list index matches
+-- all elements, because their order can change. Only a step such as {"element": 0}, which the marks
+-- of a review use, selects one element. If a value's structure does not fit the path, the whole
+-- value is masked.
 create or replace function kl_internal.mask_path(p_value jsonb, p_path jsonb)
 returns jsonb
 language plpgsql immutable parallel safe

@@ -3,15 +3,16 @@
 --
 --     {"DB_PASS": "x"}                            the value
 --     {"name": "DB_PASS", "value": "x"}           the value
---     either of these inside a JSON string        that value, in a string that is still JSON
+--     either of these in a JSON-encoded string    that value, in a string that is still JSON
 --     DB_PASS=x, db_pass: x, pg://app:x@db        the whole string
 --     Bearer x, under any name                    the whole string (announced_secrets.sql)
 --
 -- These values are masked even if the provider's schema does not call them sensitive, because no
 -- schema flags a single key of a map, or a field of a computed block.
 
--- Mask the values that are named like a secret, and their copies. p_name is the name of an output,
--- or '' for the attributes of a resource.
+-- Return p_value with the values that are named like a secret masked, along with their copies.
+-- p_type is the resource type, or '' for an output. p_name is the name of an output, or '' for the
+-- attributes of a resource.
 create or replace function kl_internal.mask_named(p_value jsonb, p_type text, p_name text)
 returns jsonb
 language plpgsql immutable parallel safe
@@ -84,8 +85,9 @@ $$;
 
 -- The recursive step of mask_named, for one value and its name. Returns the masked value in shown,
 -- and the values whose copies must be masked too in secrets.
--- - p_is_attribute: p_name is the value's own key, and the value is in neither an output nor a JSON
---   string.
+-- - p_is_attribute: true if p_name is the value's own key (not taken from a sibling or parent), and
+--   the value is in neither an output nor a JSON-encoded string. is_named_secret then needs less
+--   evidence to mask a string.
 -- - p_naming_field: a field name that does not indicate a secret in this object, or null.
 -- - p_levels: how many more levels of nesting to descend.
 -- This runs for every field that may hold a secret, so it uses loops and inherits the search_path
@@ -195,9 +197,9 @@ as $$
         end;
 $$;
 
--- Whether an object is a map of secrets, such as passwords = {ann = "x"}. If its name is singular,
--- no key may suggest either a secret or an identifier (the level neutral in secrecy.sql). So secret
--- = {secretName = "db"} is not a map of secrets.
+-- Whether a JSON object is a map of secrets, such as passwords = {ann = "x"}. Its name, p_name,
+-- must suggest a secret. If that name is singular, every key must also be neutral: it suggests
+-- neither a secret nor an identifier. So secret = {secretName = "db"} is not a map of secrets.
 create or replace function kl_internal.is_map_of_secrets(p_object jsonb, p_name text)
 returns boolean
 language plpgsql immutable parallel safe
@@ -216,8 +218,8 @@ begin
 end;
 $$;
 
--- The fields of an object that may hold a secret, each with the name by which to classify it.
--- p_is_map is the result of is_map_of_secrets. Inlined.
+-- Return those fields of the JSON object p_object, named p_name, that may hold a secret, each with
+-- the name by which to classify it. p_is_map is the result of is_map_of_secrets. Inlined.
 create or replace function kl_internal.named_fields(p_object jsonb, p_name text, p_is_map boolean)
 returns table (key text, name text, value jsonb)
 language sql immutable parallel safe
@@ -231,6 +233,7 @@ as $$
                 p_object ->> 'name', p_object ->> 'Name', p_object ->> 'key', p_object ->> 'Key',
                 p_object ->> 'variable_name', p_name
             )
+            -- In a map of secrets, use the map's name for a key that suggests no secret itself.
             when p_is_map and jsonb_typeof(field.value) <> 'object'
                 and kl_internal.secrecy(field.key, null) < kl_internal.level('probable') then p_name
             else field.key

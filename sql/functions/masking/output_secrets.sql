@@ -98,8 +98,9 @@ as $$
 $$;
 
 -- The strings of a sensitive value that are long enough to search for (8 characters), including
--- those inside JSON strings. Surrounding white space is trimmed if 8 characters remain. is_secret
--- is true if the string is the whole value, or is named like a secret.
+-- those inside JSON-encoded strings. p_name is the value's name, such as an output's. Surrounding
+-- white space is trimmed if 8 characters remain. is_secret is true if the string is the whole
+-- value, or is named like a secret.
 create or replace function kl_internal.long_strings(p_name text, p_value jsonb)
 returns table (value text, is_secret boolean)
 language sql stable
@@ -168,8 +169,8 @@ end;
 $$;
 
 -- Promote a candidate to a secret if it contains another secret, or a value that is masked in the
--- objects p_ids. Returns the promoted strings. Sharing an output with a password is not enough: a
--- region that became a secret would mask every ARN.
+-- objects p_ids. Returns the promoted strings, joined by newlines, or null. Sharing an output with
+-- a password is not enough: a region that became a secret would mask every ARN.
 create or replace function kl_internal.confirm_candidates(p_state_id uuid, p_ids bigint[])
 returns text
 language plpgsql volatile

@@ -32,7 +32,8 @@ begin
             from kl_internal.state_schemas as own
             where own.state_id = p_state_id and own.type = p_type
         ) as cached
-        -- Skip data sources. Their schema differs from that of the resource type of the same name.
+        -- Skip data sources. The cached schemas describe resource types, and a data source of the
+        -- same name has a different schema.
         where p_mode = 'managed'
             and kl_internal.common_name(cached.source) = kl_internal.provider_source(p_provider)
     loop
@@ -43,7 +44,9 @@ begin
 end;
 $$;
 
--- The shape of a schema block. A nested block is expanded only if its name occurs in p_values, at
+-- Return the shape of p_block, the schema of a resource or nested block, such as {"name": false,
+-- "tags": {"*": false}}. false stands for a string, number or bool, and "*" for any map key. A
+-- nested block is expanded only if the attribute values p_values have a string under its name, at
 -- any depth. The shape does not flag sensitive attributes, because marks have already masked them.
 create or replace function kl_internal.block_shape(p_block jsonb, p_values jsonb)
 returns jsonb

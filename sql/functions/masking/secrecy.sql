@@ -12,7 +12,7 @@
 --   secret      A string is masked wherever it occurs: JWT_SECRET = "k3Jd9".
 --   password    A secret that a person chooses, so it need not look random: DB_PASS = "sunshine".
 --
--- With a null value, only the name counts.
+-- If p_value is null, only the name counts.
 create or replace function kl_internal.secrecy(p_name text, p_value text)
 returns integer
 language plpgsql immutable parallel safe
@@ -51,6 +51,8 @@ begin
     else
         return kl_internal.level('neutral');
     end if;
+    -- The name suggests a secret. Lower the level if the value is empty, or is or may be a setting
+    -- or a pointer to a secret that is stored elsewhere.
     if p_value = '' or kl_internal.is_setting_or_reference(p_value) then
         return kl_internal.level('possible');
     elsif kl_internal.may_be_reference(p_value) then
@@ -161,9 +163,9 @@ as $$
     end;
 $$;
 
--- Whether a string is a setting or a reference, and so not a secret under any name. Examples are
--- REQUIRE_API_KEY = "true", and a DB_PASSWORD that holds the ARN of the password. Masking such a
--- string would also mask every equal value in its object. Inlined.
+-- Whether a string is a setting or refers to a secret stored elsewhere, and so is not masked
+-- because of its name. Examples are REQUIRE_API_KEY = "true", and a DB_PASSWORD that holds the ARN
+-- of the password. Masking such a string would also mask every equal value in its object. Inlined.
 create or replace function kl_internal.is_setting_or_reference(p_text text)
 returns boolean
 language sql immutable parallel safe
@@ -217,8 +219,8 @@ as $$
 $$;
 
 -- Whether a string consists of lower-case words, such as "postgres" or "orders-prod". Even under a
--- secret's name, such a string is often just a name, so other occurrences do not count as copies.
--- Inlined.
+-- secret's name, such a string is often just a name, so callers use this test to avoid masking its
+-- other occurrences as copies of a secret. Inlined.
 create or replace function kl_internal.is_like_name(p_text text)
 returns boolean
 language sql immutable parallel safe

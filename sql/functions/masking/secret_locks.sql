@@ -9,8 +9,8 @@
 --
 -- A reader knows its upstream in one of two ways, and each has its own lock:
 -- - By name. upstreams.place is then 'WORKSPACE/ENVIRONMENT/', or '' for the default environment.
--- - By one of the locations of its import (state_locations), such as s3://bucket/key. Only a
---   location starts with a slash or has two in a row, which '(^|/)/' tests.
+-- - By a location in the backend from which the upstream was imported (state_locations), such as
+--   s3://bucket/key. Only a location starts with a slash or has two in a row, which '(^|/)/' tests.
 
 -- Take a shared lock on the secrets of each state that this state reads.
 create or replace function kl_internal.lock_upstreams(p_state_id uuid)
@@ -34,8 +34,9 @@ begin
 end;
 $$;
 
--- Lock the secrets of these states exclusively, then lock and return their readers. Two writes that
--- propagate secrets in opposite orders can deadlock; the server then retries one of them.
+-- Lock the secrets of these states exclusively, then lock their readers' rows in the table
+-- upstreams, and return the readers' state IDs. Two writes that propagate secrets in opposite
+-- orders can deadlock; the server then retries one of them.
 create or replace function kl_internal.lock_readers(p_state_ids uuid[])
 returns uuid[]
 language sql volatile

@@ -48,6 +48,8 @@ begin
                 'state "%s" has no such mark from another state; see kl.sensitive_marks', p_state
             );
     end if;
+    -- Record the matches that caused these marks, so that later searches for upstream secrets do
+    -- not mark the same secret in the same attribute again.
     insert into kl_internal.removed_marks (state_id, digest)
     select v_state.id, f.digest
     from kl_internal.find_secrets(v_state.id, null, null) as f

@@ -6,8 +6,10 @@
 -- Each shape for the object's provider and type is subtracted from the value in turn, and the
 -- remaining strings are masked. So the schemas of different provider releases need not agree.
 
--- Mask the unknown strings in p_value, which is a result of masked_attributes. With p_untraced,
--- ignore the schemas and mask all strings (untraced_secrets.sql).
+-- Mask the unknown strings in p_value, which is a result of masked_attributes. Returns the masked
+-- value, but leaves outputs and terraform_remote_state unchanged. p_untraced means that the value
+-- comes from Terraform before 0.15, which did not mark copies of secrets. In that case, ignore the
+-- schemas and mask all strings (untraced_secrets.sql).
 create or replace function kl_internal.mask_unknown(
     p_value    jsonb,
     p_state_id uuid,
@@ -47,6 +49,7 @@ begin
             end if;
         end loop;
     end loop;
+    -- Check the remaining strings against the provider schemas that refreshes have cached.
     v_unknown := kl_internal.unknown_to_plugins(v_unknown, p_state_id, p_provider, p_mode, p_type);
     if v_unknown is null then
         return p_value;
@@ -71,10 +74,11 @@ end;
 $$;
 
 -- Return p_value reduced to the strings whose attributes p_shape lacks, or null if there are none.
--- For example, {"a": "x", "b": "y"} with the shape {"a": false} gives {"b": "y"}. Arrays keep their
--- length, with null in place of an element without such strings.
--- This runs for every nested block, so it uses loops and shortcuts, and inherits its caller's
--- search_path. Starting a query or setting search_path would take longer than the work.
+-- For example, {"a": "x", "b": "y"} with the shape {"a": false} gives {"b": "y"}. In a shape, false
+-- is a non-sensitive scalar, "*" is any map key, and "any" allows any value. Arrays keep their
+-- length, with null in place of an element without such strings. This runs for every nested block,
+-- so it uses loops and shortcuts, and inherits its caller's search_path. Starting a query or
+-- setting search_path would take longer than the work.
 create or replace function kl_internal.unknown_part(p_value jsonb, p_shape jsonb)
 returns jsonb
 language plpgsql immutable parallel safe

@@ -3,8 +3,10 @@
 -- Its objects get the flag untraced, which masks all their strings until a later release has
 -- applied and saved them.
 
--- Set or clear the flag untraced for a new version. p_scopes: the paths that the client could
--- write.
+-- Set or clear the flag untraced for a new version. An apply by Terraform 0.15 or later clears the
+-- flag within p_scopes, the addresses that the client could write. All new rows get the flag if an
+-- older release wrote them, or if a write such as a refresh replaced a flagged row without
+-- evaluating the configuration.
 create or replace function kl_internal.flag_untraced(
     p_version kl_internal.state_versions,
     p_scopes  kl_internal.paths
@@ -31,6 +33,8 @@ declare
         and coalesce(p_version.operation, '') !~ '^(state-|migration |(un)?taint$|.*Invalid$)';
 begin
     if v_is_copy then
+        -- These operations only copy stored objects. Flag a new row if a flagged row, in any state,
+        -- has the same body.
         update kl_internal.objects as opened
         set untraced = true
         where opened.state_id = p_version.state_id and opened.opened_no = p_version.version_no
@@ -60,7 +64,7 @@ $$;
 -- Clear the flag untraced on the objects in p_scopes, which Terraform 0.15 or later has now saved.
 -- First mark each string that contains a secret of one of its object's dependencies, because
 -- Terraform may not have evaluated and marked every object. An apply may be targeted or unfinished,
--- and an import has no lock that names the operation.
+-- and for a state imported from another backend, no lock tells which Terraform command wrote it.
 create or replace function kl_internal.trace_secrets(
     p_version kl_internal.state_versions,
     p_scopes  kl_internal.paths
@@ -115,7 +119,8 @@ begin
 end;
 $$;
 
--- The secrets that the resources of a state have ever had, as an array for each address.
+-- Return the secrets that the resources of a state have ever had, as a JSON object that maps each
+-- block's address to an array of strings.
 create or replace function kl_internal.secrets_by_address(p_state_id uuid)
 returns jsonb
 language sql stable
@@ -159,7 +164,8 @@ begin
             select move.state_id from kl_internal.state_versions as move where move.source = 'move'
         )
         -- Sort by the running maximum of created_at, which keeps each state's versions in order. An
-        -- imported version has the time of its source, which may be earlier than its predecessor's.
+        -- imported version keeps its time from the old backend, which may be earlier than its
+        -- predecessor's.
         order by
             max(version.created_at) over (
                 partition by version.state_id order by version.version_no

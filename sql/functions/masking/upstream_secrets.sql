@@ -7,8 +7,8 @@
 -- 3. Repeat both steps in the readers of each state that has learned a new string or secret.
 --
 -- A mark is a path that the views mask; the stored state stays as it is. The rule runs when a state
--- is written, or its recorded reads change. So it does not matter which state is stored first, and
--- queries do no extra work.
+-- is written, or when the record of the upstreams and outputs that it reads changes. So it does not
+-- matter which state is stored first, and queries do no extra work.
 --
 -- The repetition ends even if states read each other: each round needs a string that is new or has
 -- become a secret, and the stored outputs have only finitely many strings.
@@ -198,8 +198,8 @@ $$;
 
 -- Search a state's objects for the secrets of its upstreams, and return a mark for each match. A
 -- null argument means all objects or all secrets. digest identifies the match in removed_marks. It
--- covers the address and the secret, so a removed mark returns if the block moves or the secret
--- changes. Inlined.
+-- covers the address and the secret, so a mark that an administrator has removed is added again if
+-- the block moves or the secret changes. Inlined.
 create or replace function kl_internal.find_secrets(
     p_state_id uuid,
     p_ids      bigint[],
@@ -317,7 +317,8 @@ begin
         perform kl_internal.find_upstreams(v_state.id, v_ids);
         perform kl_internal.learn_secrets(v_state.id, v_ids);
     end loop;
-    -- Earlier releases stored no output name. Delete such a row if a named row now replaces it.
+    -- Earlier releases stored no output name. Delete such a row if another row now has the same
+    -- string with an output name, unless that would turn a secret into a non-secret.
     delete from kl_internal.output_secrets as unnamed
     using kl_internal.output_secrets as named
     where (named.state_id, named.value) = (unnamed.state_id, btrim(unnamed.value, E' \t\r\n'))

@@ -1,12 +1,12 @@
--- Record which states a state reads (its upstreams). No upstream is ever removed from the list,
--- because old versions still hold the values that an old configuration read. upstream_secrets.sql
--- uses the list to mask secrets in the reading state.
+-- Record which states a state reads (its upstreams). No upstream is ever removed from the table
+-- upstreams, because old versions still hold the values that an old configuration read.
+-- upstream_secrets.sql uses that table to mask secrets in the reading state.
 --
 -- A reader refers to an upstream by the state's name, or by the location from which that state was
 -- imported, such as s3://bucket/key. Only a location starts with a slash, or has two in a row.
 
 -- Record the states that terraform_remote_state data sources read. This looks at the stored objects
--- p_ids, and at the objects that this transaction has put into the staging tables.
+-- p_ids, and at the objects that this transaction has put into the table staged_objects.
 create or replace function kl_internal.find_upstreams(p_state_id uuid, p_ids bigint[])
 returns void
 language plpgsql volatile

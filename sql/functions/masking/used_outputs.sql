@@ -1,14 +1,15 @@
--- Record which outputs of its upstreams a state uses. No output is ever removed from the list,
--- because old versions still hold the values that an old configuration read. The list applies only
--- to objects that come from a configuration that kl has read (known_objects.sql).
+-- Record in upstreams.outputs which outputs of its upstreams a state uses. Copies of the secrets in
+-- used outputs are masked in that state. No output is ever removed from this list, because old
+-- versions still hold the values that an old configuration read. The list applies only to objects
+-- that come from a configuration that kl has read (known_objects.sql).
 --
 -- If a sensitive output is unused, only its copy in the terraform_remote_state data source is
 -- masked. Besides the outputs that the configuration refers to, these count as used:
 -- - a secret inside a used sensitive output of any state, also in YAML, a URL or base64;
 -- - every output, after a write by plain Terraform, by kl apply with Terraform's plan file, or by a
 --   full apply without a lock;
--- - the outputs of a data source that was read during an apply. Its address is unknown, so they
---   count for every upstream.
+-- - the outputs used from a terraform_remote_state that is read only during the apply. kl does not
+--   know which state it reads, so these output names count for every upstream.
 --
 -- The secret of an unused output stays visible if it reaches the reader in one of these ways:
 -- - It is compressed, encrypted or encoded twice in another output.
@@ -33,9 +34,9 @@ as $$
 begin
     perform kl_internal.add_used_outputs(p_state_id, p_reads);
     if not p_complete then
-        -- Set has_reads on the caller's run that has no lock yet, because kl records the used
-        -- outputs before Terraform takes the lock. If several runs qualify, update none, because
-        -- the outputs could belong to any of them.
+        -- Set has_reads (the used outputs are recorded) on the caller's run that has no lock yet,
+        -- because kl records the used outputs before Terraform takes the lock. If several runs
+        -- qualify, update none, because the outputs could belong to any of them.
         update kl_internal.apply_runs as run
         set has_reads = true
         where run.state_id = p_state_id and run.id = (
@@ -59,7 +60,8 @@ begin
 end;
 $$;
 
--- Add the outputs in p_reads (see kl.record_state_reads) to each upstream, and mark their secrets.
+-- Add the outputs in p_reads (see kl.record_state_reads) to the state's rows in the table
+-- upstreams. If a row changes, search the state for upstream secrets again, and mark the copies.
 create or replace function kl_internal.add_used_outputs(p_state_id uuid, p_reads jsonb)
 returns void
 language plpgsql volatile
