@@ -29,6 +29,7 @@ $$;
 
 -- Split a secret into its direct parts: the fields or elements of a JSON document, the decoded text
 -- of a base64 string, or the credentials in a URL, a connection string or a file's contents.
+-- Returns one row for each part, with a null name if the part has none.
 create or replace function kl_internal.fields_of_secret(p_value jsonb)
 returns table (name text, value jsonb)
 language plpgsql stable
@@ -37,7 +38,8 @@ as $$
 declare
     v_in_url   constant text := '://[^:/\s]*:([^@/\s]+)@';
     v_text     constant text := p_value #>> '{}';
-    -- A JSON string over 16 kB is not parsed, because hashing all its fields would take too long.
+    -- Parse a string that holds a JSON document, but only up to 16 kB, because hashing all fields
+    -- of a larger one would take too long.
     v_document constant jsonb := case
         when octet_length(v_text) <= 16384 then kl_internal.decoded(p_value)
         else p_value

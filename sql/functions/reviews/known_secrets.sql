@@ -1,8 +1,8 @@
 -- Collect the secrets whose copies and checksums a review must mask. traces.sql does the search.
 --
--- Terraform's sensitive marks miss two kinds of copies: those of an upstream state's output, and
--- those of a secret from an unmarked variable or a file. In the second case, only the attribute
--- that the provider calls sensitive is masked:
+-- Terraform does not mark copies of an upstream state's sensitive output, or copies of a secret
+-- from an unmarked variable or a file. In the second case, only the attribute that the provider
+-- calls sensitive is masked:
 --
 --     password = var.login            (masked)
 --     triggers = sha256(var.login)    (visible, so a reviewer could test guesses of the password)
@@ -15,8 +15,8 @@
 -- - read: all traces of the secrets that the plan reads, such as upstream outputs and variables.
 -- - masked: all traces of the values that are masked in the plan itself.
 --
--- The results read and masked include harmless fields of a secret, such as a host. So mask_changes
--- applies these two only to old values that may have been derived from a secret.
+-- The arrays "read" and "masked" include harmless fields of a secret, such as a host. So
+-- mask_changes applies these two only to old values that may have been derived from a secret.
 create or replace function kl_internal.traces_of_plan(
     p_state_id  uuid,
     p_plan      jsonb,
@@ -44,6 +44,8 @@ as $$
         ) as side (clear, shown)
     )
     select
+        -- p_least => 3 selects only checksums and credentials, and 1 selects all traces. The plan's
+        -- "checksums" are SHA-1 hashes from the client, because PostgreSQL has no SHA-1.
         kl_internal.traces_of(p_least => 3, p_secrets => array(
             table given
             union table own
@@ -73,10 +75,10 @@ as $$
 $$;
 
 -- Return the real values that are masked in a state's stored resources, each as {"name": value}.
--- They are read from the state, because a scoped plan may not include these resources. A slice gets
--- only its own secrets, so that its user cannot plan a guess of another slice's secret and see
--- whether it is masked. The last 20 versions are read, because other objects still hold the old
--- secret after a failed rotation.
+-- They are read from the state, because a scoped plan may not include these resources. For a slice
+-- (p_slice), return only its own secrets, so that a caller who is limited to it cannot plan a guess
+-- of another slice's secret and see whether it is masked. The last 20 versions are read, because
+-- other objects still hold the old secret after a failed rotation.
 create or replace function kl_internal.stored_secrets(p_state_id uuid, p_slice text)
 returns setof jsonb
 language sql stable strict

@@ -18,6 +18,8 @@ as $$
     with changes as materialized (
         select
             row_number() over () as no, change.object,
+            -- In shown_before and shown_after, the client lists the fields that do not depend on a
+            -- secret. Mask all other fields. Null means that every field may be shown.
             kl_internal.mask_other_parts(
                 change.old, coalesce(nullif(change.object -> 'shown_before', 'null'), 'true')
             ) as old,
@@ -45,6 +47,8 @@ as $$
         cross join jsonb_each(side.shown) as attribute
         where attribute.value not in ('null', 'true', 'false', '""', '[]', '{}')
     ),
+    -- The traces in each attribute. A match with is_certain always masks the attribute. A match
+    -- with is_read can mask only its old value.
     found as materialized (
         select
             attribute.change_no, attribute.is_new, attribute.name, hit.trace,
@@ -68,6 +72,8 @@ as $$
         group by found.change_no, found.name, found.trace
         having not bool_or(found.is_new)
         union
+        -- Mask an old value that may derive from a secret but cannot be searched for traces, such
+        -- as compressed data.
         select attribute.change_no, false, attribute.name
         from attributes as attribute
         where not attribute.is_new and (attribute.was_exposed or attribute.is_computed) and (

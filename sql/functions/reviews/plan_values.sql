@@ -10,9 +10,9 @@
 -- 6. When kl writes a review file, add digests of the masked values (value_digests.sql). When it
 --    applies one, compare the unmasked values with the reviewed ones (unreviewed_values.sql).
 --
--- mask_changes.sql has steps 2 to 5. Masking only hides a value from the reviewer. The apply still
--- checks it, so masking too much is safe.
--- The client sends an unknown value as the string "(known after apply)".
+-- mask_changes.sql has steps 2 to 4, and the labelling of step 5. Masking only hides a value from
+-- the reviewer. The apply still checks it, so masking too much is safe. The client sends an unknown
+-- value as the string "(known after apply)".
 create or replace function kl.plan_values(p_plan text)
 returns text
 language plpgsql stable security definer
@@ -87,7 +87,7 @@ comment on function kl.plan_values(text) is
 'Return the masked values of a plan, and their differences from a review, as JSON
 (called by the server).
 
-Nothing is stored. Raises: KL001, KL101, KL102, KL206, KL310.';
+Nothing is stored. Raises: KL001, KL002, KL101, KL102, KL205, KL206, KL310.';
 
 -- Each object of a plan, joined to its masked old and new values from kl.mask_plans. Inlined.
 create or replace function kl_internal.masked_changes(p_plan jsonb, p_masked jsonb)
@@ -103,7 +103,8 @@ as $$
 $$;
 
 -- Steps 5 and 6: build one object's entry in the result of kl.plan_values. p_old and p_new are the
--- masked values from mask_changes. p_key is the review's key, or null without a review file.
+-- masked values from mask_changes. p_key is the HMAC key for the review's digests, or null without
+-- a review file.
 create or replace function kl_internal.review_change(
     p_object jsonb,
     p_old    jsonb,
@@ -136,8 +137,8 @@ declare
     v_digests    jsonb := '{}';
     v_unreviewed jsonb := '[]';
 begin
-    -- If a replacement keeps an attribute's value, mask both sides alike, so that the attribute
-    -- does not look changed.
+    -- If a replacement keeps an attribute's value, show the masked new value as the old value too,
+    -- so that the attribute does not look changed.
     select v_old || coalesce(jsonb_object_agg(attribute.key, attribute.value), '{}') into v_old
     from jsonb_each(v_new) as attribute
     where v_before -> attribute.key = v_after -> attribute.key;

@@ -15,7 +15,8 @@ declare
     v_own     constant jsonb[] := array(select kl_internal.stored_secrets(v_state.id, p_slice));
     v_strings constant text[] := array(select (kl_internal.secret_texts(v_read)).text);
     -- The outputs that contain a copy or a checksum of a secret, either of an upstream (v_read) or
-    -- of this state's resources (v_own). traces_of explains p_least.
+    -- of this state's resources (v_own). p_least => 3 searches for checksums and for copies of
+    -- credentials. 2 adds copies of whole secrets, and of fields that look like secrets.
     v_traced  constant text[] := array(
         select v_names[found.no]
         from kl_internal.find_traces(
@@ -36,6 +37,7 @@ begin
             -- equality, because a substring search for that region would match every ARN.
             or kl_internal.has_any(output.value -> 'value', jsonb_build_object('values', v_strings))
         union
+        -- Add the outputs with a stored mark, which include those that were sensitive in the past.
         select marked.name
         from kl_internal.sensitive_marks as mark
         cross join split_part(kl_internal.path_address(mark.config_path), '.', 2) as marked (name)

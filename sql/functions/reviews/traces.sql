@@ -73,8 +73,8 @@ as $$
 $$;
 
 -- The traces of a secret's copies: plain, and in base64 at each of the three possible byte offsets.
--- A secret with fewer than 4 letters and digits keeps its JSON quotes, so that its plain trace
--- matches only a whole string.
+-- If a secret has fewer than 4 letters and digits, its plain trace is the secret in JSON quotes,
+-- which matches only a whole string: "ab" does not match "table".
 create or replace function kl_internal.copy_traces(p_secret text)
 returns setof text
 language plpgsql stable
@@ -86,8 +86,9 @@ declare
     v_length  integer;
 begin
     return next case when length(v_letters) >= 4 then v_letters else to_json(p_secret)::text end;
-    -- letters_and_digits drops the %41 in a secret as an escape. But a URL-encoded copy has %2541,
-    -- of which 41 remains. So add a trace that keeps the characters after a % or a backslash.
+    -- Add a trace that keeps the characters after a % or a backslash. For example, the secret
+    -- pass%41 is reduced to pass, because %41 looks like an escape. But its URL-encoded copy,
+    -- pass%2541, is reduced to pass41.
     if length(v_letters) >= 4 and p_secret ~ '[%\\]' then
         return next kl_internal.letters_and_digits(to_json(translate(p_secret, '%\', '  '))::text);
     end if;

@@ -66,6 +66,7 @@ declare
     v_deposed      constant text := concat(p_reviewed ->> 'deposed');
 begin
     if p_planned ->> 'address' ^@ 'output.' then
+        -- A reviewed change of an output allows any action on that output.
         return true;
     elsif p_planned ->> 'moved_from' <> concat(p_reviewed ->> 'moved_from')
         or (p_planned @> '{"is_import": true}' and not p_reviewed @> '{"is_import": true}')
@@ -76,6 +77,7 @@ begin
         -- created the new object and left the old one behind, as deposed.
         return v_deposed = '' and v_planned = '["delete"]' and v_reviewed = any (v_replacements);
     elsif v_planned = '["update"]' and v_reviewed = v_planned then
+        -- An update may change only attributes that the reviewed update changes.
         return coalesce(p_planned -> 'attributes', '[]')
             <@ coalesce(p_reviewed -> 'attributes', '[]');
     elsif v_planned in (v_reviewed, '["no-op"]') then

@@ -46,6 +46,9 @@ begin
     loop
         v_old := coalesce(p_reviewed -> 'before' -> v_name, v_reviewed);
         v_planned := coalesce(p_after -> v_name, 'null');
+        -- If the review masked the old value, use its digest to test whether the attribute still
+        -- has that value. If it has, continue with the real old value. If it has changed since the
+        -- review and this plan leaves it alone, skip the attribute.
         if p_reviewed -> 'old_digests' ? v_name then
             if p_reviewed -> 'old_digests' ->> v_name
                 = kl_internal.digest_of_masked(p_key, v_name, null, p_before -> v_name)
@@ -122,6 +125,8 @@ declare
     v_empty      constant jsonb[] := array['null', '""', '[]', '{}'];
     v_kind       constant text := jsonb_typeof(p_reviewed);
     v_is_kept    constant boolean := p_after = p_before;
+    -- Whether the current value may still be the review's old value. A masked old value cannot be
+    -- compared, so it counts as a match.
     v_may_be_old constant boolean := p_before = p_reviewed_old
         or strpos(p_reviewed_old::text, '(sensitive value)') > 0;
     -- Whether the review requires the current value to change. A change from false or 0 to null is
@@ -204,10 +209,10 @@ begin
 end;
 $$;
 
--- Return p_blocks with each block's field "protocol" and its null fields replaced by
--- "(known after apply)", which matches anything. These fields can differ without a real change. If
--- a set contains an unknown value, the provider does not normalize its blocks: it plans "tcp" for
--- the stored protocol "6", and fills in no defaults.
+-- Return p_blocks, an array of nested blocks, with each block's field "protocol" and its null
+-- fields replaced by "(known after apply)", which matches anything. These fields can differ without
+-- a real change. If a set contains an unknown value, the provider does not normalize its blocks: it
+-- plans "tcp" for the stored protocol "6", and fills in no defaults.
 create or replace function kl_internal.free_spellings(p_blocks jsonb)
 returns jsonb
 language sql stable
@@ -230,7 +235,8 @@ $$;
 -- "(blocks known after apply)" allows any additional blocks.
 --
 -- The result is false unless p_reviewed contains a value that is unknown, masked or listed in
--- p_unbound. Such a value can change a set's order, and a plan does not tell a set from a list.
+-- p_unbound. Only such a value can explain a different order. Lists get the same treatment, because
+-- a plan does not tell a set from a list.
 create or replace function kl_internal.matches_as_set(
     p_path     text,
     p_unbound  text[],

@@ -7,8 +7,8 @@
 -- values, and p_before and p_after the unmasked ones.
 --
 -- - digests: for each new attribute with a mask, a digest of the masked values in it. An attribute
---   that contains an unknown value gets no digest, because the elements of a set may still be
---   reordered. The client checks that attribute's inputs instead.
+--   that contains a value known only after the apply gets no digest, because the elements of a set
+--   may still be reordered. The client checks that attribute's inputs instead.
 -- - old_digests: for each old attribute with a mask, a digest of its whole value. With this digest,
 --   the apply detects a plan that keeps the old value although the review showed a change.
 create or replace function kl_internal.value_digests(
@@ -60,9 +60,10 @@ as $$
     )::text), 'hex');
 $$;
 
--- The parts of p_clear that are masked in p_shown. Visible parts become null, because
--- unreviewed_below compares them by rules that allow some differences. Empty values become null
--- too, because providers use null, "", [] and {} interchangeably.
+-- Return the real value p_clear, reduced to the parts that its masked copy p_shown hides. A null
+-- p_shown counts as hiding everything. Visible parts become null, because unreviewed_below compares
+-- them by rules that allow some differences. Empty values become null too, because providers use
+-- null, "", [] and {} interchangeably.
 create or replace function kl_internal.masked_parts(p_shown jsonb, p_clear jsonb)
 returns jsonb
 language plpgsql stable
