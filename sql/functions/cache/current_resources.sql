@@ -16,6 +16,7 @@ where case when s.id not in (
     select b.state_id from kl_internal.cache_backlog as b
 ) then true end is not null;
 
+-- The current resource objects of the states in cache_backlog, masked on demand.
 create or replace view kl_internal.uncached_resources as
 select s.name as state_name, c.*
 from kl_internal.clear_states as s
@@ -99,7 +100,8 @@ as $$
     select case when pg_catalog.octet_length(p_text) <= 2500 then p_text end;
 $$;
 
--- The cache rows that are wrong, missing or left over. Objects in the backlog are not checked.
+-- Return one row for each object of a state whose row in resource_cache is wrong, missing or left
+-- over, or whose rows in identifier_cache are wrong. Objects in cache_backlog are not checked.
 create or replace function kl_internal.damaged_cache(p_state kl_internal.states)
 returns table (version_no bigint, address text, deposed_key text, problem text)
 language sql stable
@@ -126,5 +128,7 @@ as $$
     ) as r
     where not exists (select from backlog as b where b.object_ids is null)
     group by r.id
+    -- A correct object has two equal digests: one cached and one computed. A null digest means that
+    -- the object is in cache_backlog.
     having count(r.digest) = count(*) and (count(*) = 1 or count(distinct r.digest) > 1);
 $$;

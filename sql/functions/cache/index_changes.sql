@@ -6,8 +6,9 @@
 -- 3. index_changes removes versions from the queue first, and computes their rows in a later
 --    snapshot. A change that this snapshot misses has queued its version again.
 
--- Index the versions in a state's change_backlog until p_until. Returns 1, or 0 after an error or
--- if a lock was not available.
+-- Rebuild change_index and location_counts for a state's versions in change_backlog. After the time
+-- p_until, stop and queue the remaining versions again. Returns 1, or 0 after an error or if a lock
+-- was not available.
 create or replace function kl_internal.index_changes(p_state_id uuid, p_until timestamptz)
 returns integer
 language plpgsql volatile
@@ -72,7 +73,8 @@ exception
 end;
 $$;
 
--- Mark the indexed changes of these versions as stale. The caller needs no lock.
+-- Add these versions to change_backlog, so that their rows in change_index and location_counts are
+-- ignored until they are rebuilt. The caller needs no lock.
 create or replace function kl_internal.invalidate_versions(
     p_state_id uuid,
     p_versions int8multirange
@@ -189,7 +191,8 @@ cross join lateral (
     offset 0  -- masks the object once for all columns, and only if a query reads one of them
 ) as shown;
 
--- The masked form of each past or current object, from the cache if it has the object.
+-- The masked form of each past or current object, from resource_cache if that has the object and
+-- its state is not in cache_backlog. Other objects are masked on demand.
 create or replace view kl_internal.shown_objects as
 select
     object.state_id, object.id, coalesce(cached.attributes, computed.attributes) as attributes,

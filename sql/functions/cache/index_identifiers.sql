@@ -1,6 +1,7 @@
--- Store the cloud identifiers (such as IDs and ARNs) in a state's cached objects in
--- identifier_cache, until the time p_until. Returns the number of batches finished, each of up to
--- 200 objects. Caching an object stores only a placeholder there: a row with a null identifier.
+-- Find the cloud identifiers (such as IDs and ARNs) in a state's rows of resource_cache, and store
+-- them in identifier_cache. Stop after the time p_until. Returns the number of batches finished,
+-- each of up to 200 objects, or 0 after an error or if the lock was not available. When fill_state
+-- caches an object, it adds only a placeholder to identifier_cache: a row with a null identifier.
 -- Until this function replaces that row, queries search the object's attributes directly.
 create or replace function kl_internal.index_identifiers(p_state_id uuid, p_until timestamptz)
 returns integer

@@ -5,9 +5,9 @@
 -- outline, so that index alone can count the objects of each outline.
 
 -- The current objects of some states, grouped by type and outline, with one example for each group.
--- p_types: null for all. Each object in another database is its own group, and has no hidden_cause.
--- If p_counts is false, a group's count and states may cover only its example, which saves reading
--- the whole index.
+-- p_types: null for all. Each object in another database is its own group, and has no hidden_cause
+-- (the reason why strings are masked as a precaution). If p_counts is false, a group's count and
+-- states may cover only its example, which saves reading the whole index.
 create or replace function kl_internal.object_groups(
     p_types     text[],
     p_state_ids uuid[],
@@ -28,6 +28,8 @@ declare
     v_elsewhere uuid[];
     v_counts    boolean;
 begin
+    -- Sort the states into three arrays: up to date in resource_cache, waiting in cache_backlog,
+    -- and stored in another database.
     select
         array_agg(state.id) filter (where backlog.state_id is null),
         array_agg(state.id) filter (where backlog.state_id is not null),
@@ -204,7 +206,8 @@ begin
         from jsonb_object_keys(p_attributes) as name;
     end if;
     -- Add the positions of masked values. Skip the attributes in p_hidden_attributes, because their
-    -- masks cause no warning besides the one for p_hidden_cause.
+    -- masks cause no warning besides the one for p_hidden_cause. If there is a cause but no list of
+    -- attributes, any attribute may be affected, so skip all.
     if v_names is not null and (p_hidden_cause is null or p_hidden_attributes is not null)
         and strpos(p_attributes::text, v_mask) > 0
     then
