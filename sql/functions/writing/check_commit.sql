@@ -38,7 +38,8 @@ begin
 end;
 $$;
 
--- The run's reservation, which must be unexpired and cover all addresses that the run writes.
+-- Return the run's row of the table reservations, after checking that it is unexpired and covers
+-- all of p_addresses for writing.
 -- Raises: KL301 (another client has reserved one), KL305, KL306.
 create or replace function kl_internal.require_reserved(
     p_run       kl_internal.apply_runs,
@@ -186,7 +187,7 @@ $$;
 -- If other clients have written since p_base, check that they changed nothing in the run's
 -- reservation p_held, and that p_held covers the dependencies of the committed objects (conditions
 -- 1 and 2). p_is_edit: skip the second check.
--- p_closed: the objects that the commit replaces or deletes. Raises: KL302.
+-- p_closed: the IDs of the rows in objects that the commit replaces or deletes. Raises: KL302.
 create or replace function kl_internal.require_unchanged(
     p_base    kl_internal.state_versions,
     p_current kl_internal.state_versions,
@@ -206,10 +207,11 @@ begin
     if v_others = '{}' then
         return;
     end if;
-    -- Move the commit's dependency lists from the staging tables to dependency_sets now, because
-    -- list_needs reads only that table.
+    -- The commit's dependency lists are still in the table staged_lists. Move them to
+    -- dependency_sets now, because list_needs reads only that table.
     perform kl_internal.keep_shared(p_base.state_id);
     v_stale := array(
+        -- Condition 1. Outputs are not reserved, so change_outputs checks them separately.
         with changed_by_others as (
             select object.address
             from kl_internal.touched_objects(p_base.state_id, v_others) as object
@@ -243,7 +245,7 @@ begin
 end;
 $$;
 
--- The versions after the base that other writers made.
+-- Return the numbers of the versions after p_base that the run p_apply_id did not write.
 create or replace function kl_internal.versions_by_others(
     p_base     kl_internal.state_versions,
     p_apply_id uuid

@@ -1,3 +1,5 @@
+-- Discard the objects, resource blocks and lists that this transaction has staged, that is,
+-- inserted into these tables for write_version to store.
 create or replace function kl_internal.clear_stage()
 returns void
 language sql volatile

@@ -14,9 +14,10 @@
 -- reserves and commits db, still with the base 7. Serial 9 has both changes. If the second run had
 -- reserved web after the first ended, its base would be too old, and it would have to read again.
 --
--- The payload is in the staging tables (write_version.sql). The row lock of the state is held from
--- the checks until the transaction ends. A retry gets the first response (earlier_commit.sql).
--- A delta that is marked as an edit has further limits (preview_edit.sql).
+-- The caller stages the payloads: it inserts them into staged_objects, staged_blocks and
+-- staged_lists (write_version.sql). The row lock of the state is held from the checks until the
+-- transaction ends. A retry gets the first response (earlier_commit.sql). A manual edit (p_edit)
+-- has further limits (preview_edit.sql).
 
 create or replace function kl.commit_delta(
     p_state             text,
@@ -111,22 +112,22 @@ comment on function kl.commit_delta(
 unchanged.
 
 p_write_set, p_delete_set: the addresses to write and to delete. The run must have reserved all of
-them. First insert the instances and outputs to write into the staging tables, in the same
-transaction. The base, the version that the client has read, is p_version_id, or else the first
-version with p_base_serial. Other clients may have written since the base on two conditions: they
-changed no address that the run has reserved, and the run has reserved the old and new dependencies
-of all instances that it writes or deletes. A repeated request gets the same response, unless the
-run has written those addresses since. p_edit: the delta is a manual edit of attributes, and must
-pass the checks of kl.preview_edit. The version then has the source "edit" and does not count as an
-apply, and the run need not reserve dependencies. p_rest: other top-level fields of the state
-document, such as check_results. Returns {"ok", "committed_serial", "new_version_id",
-"commit_mode"}.
+them. First insert the instances and outputs to write into the tables staged_objects, staged_blocks
+and staged_lists, in the same transaction. The base, the version that the client has read, is
+p_version_id, or else the first version with p_base_serial. Other clients may have written since the
+base on two conditions: they changed no address that the run has reserved, and the run has reserved
+the old and new dependencies of all instances that it writes or deletes. A repeated request gets the
+same response, unless the run has written those addresses since. p_edit: the delta is a manual edit
+of attributes, and must pass the checks of kl.preview_edit. The version then has the source "edit"
+and does not count as an apply, and the run need not reserve dependencies. p_rest: other top-level
+fields of the state document, such as check_results. Returns {"ok", "committed_serial",
+"new_version_id", "commit_mode"}.
 Locks: state row. Raises: KL001, KL002, KL003, KL004, KL101, KL102, KL201, KL202, KL204, KL206,
 KL301, KL302, KL305, KL306.';
 
 -- Check that the delta is complete (condition 1). Returns the addresses of the instances that it
--- writes or deletes, and in closed the IDs of the objects that are there now, deposed ones
--- included. Raises: KL001, KL004.
+-- writes or deletes. The result closed has the row IDs of the current objects at those addresses,
+-- including deposed ones. Raises: KL001, KL004.
 create or replace function kl_internal.read_delta(
     p_state_id    uuid,
     p_write_set   text[],
@@ -278,6 +279,8 @@ begin
             )) = any (v_others), false)
         ) as last_write (is_foreign)
     ),
+    -- Drop the outputs that another client has changed from the delta, to keep their current
+    -- values.
     left_alone as (
         delete from kl_internal.staged_objects as staged
         where staged.xact = pg_current_xact_id() and staged.address in (

@@ -75,11 +75,12 @@ comment on function kl.commit_snapshot(
 ) is
 'Save a whole state document for an apply run.
 
-The state then has exactly the objects in p_digests. First insert those that kl.missing_objects
-returns into the staging tables, in the same transaction. No other client may have written since the
-base version (p_version_id or p_base_serial). The run must have reserved every instance that
-changes; outputs need no reservation. A repeated request gets the same response, unless the run has
-committed since. p_rest: the document''s other top-level fields, such as check_results.
+The state then has exactly the objects in p_digests. First insert the objects that
+kl.missing_objects returns into the tables staged_objects, staged_blocks and staged_lists, in the
+same transaction. No other client may have written since the base version (p_version_id or
+p_base_serial). The run must have reserved every instance that changes; outputs need no reservation.
+A repeated request gets the same response, unless the run has committed since. p_rest: the
+document''s other top-level fields, such as check_results.
 Returns {"ok", "committed_serial", "new_version_id", "commit_mode"}.
 Locks: state row. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL202, KL204, KL206, KL301,
 KL302, KL305, KL306, KL307.';

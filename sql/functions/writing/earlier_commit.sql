@@ -4,8 +4,9 @@
 -- Example: a run commits size = 1 twice, which gives one version. If it commits the sizes 1, 2 and
 -- 1, the last request does not count as a retry, and gives a third version.
 
--- If this request is a retry, discard its staged rows and return the original response. Returns
--- null if the request is new, or if a later commit of the run may have overwritten a part of it.
+-- If this request is a retry, discard its payload (clear_stage) and return the original response.
+-- Returns null if the request is new, or if a later commit of the run may have overwritten anything
+-- that the request wrote.
 -- p_request: the request's digest. p_mode: 'delta' (some instances) or 'snapshot' (a whole state).
 -- p_addresses: the instances and outputs that a delta deletes.
 -- p_rest: the delta's other document fields, such as check_results.
@@ -42,8 +43,10 @@ begin
         where staged.xact = pg_current_xact_id()
     ));
     v_checks := kl_internal.projected(p_rest) -> 'check_results' -> 0 is not null;
-    -- Treat the request as new if a later commit of the run may have changed the same objects or
-    -- the check results.
+    -- Treat the request as new if a later commit of the run has changed the same objects, or may
+    -- have replaced the request's check results (rest_no is the version that last changed the
+    -- fields of p_rest). Any later commit counts if the request is a snapshot, or if either version
+    -- was pruned from the history.
     if exists (
         select
         from kl_internal.state_versions as version

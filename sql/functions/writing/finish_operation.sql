@@ -78,8 +78,8 @@ begin
 end;
 $$;
 
--- The active locks and reservations that conflict with writing the objects p_closed, the staged
--- objects, or p_other_paths.
+-- Return up to 100 conflicts with active locks and reservations, for a write of the objects with
+-- the row IDs p_closed, the objects in staged_objects, and the address ranges p_other_paths.
 create or replace function kl_internal.operation_conflicts(
     p_state_id    uuid,
     p_closed      bigint[],
@@ -133,7 +133,8 @@ begin
 end;
 $$;
 
--- The current objects, other than p_ids, whose stored dependencies name the block of one of p_ids.
+-- Return the row IDs of the current objects that depend on the resource block of an object in
+-- p_ids, according to their stored dependencies. The objects p_ids themselves are left out.
 create or replace function kl_internal.dependents_of(p_state_id uuid, p_ids bigint[])
 returns bigint[]
 language sql stable
@@ -172,7 +173,8 @@ as $$
     where o.state_id = p_state_id and o.id = any (p_ids);
 $$;
 
--- Warnings about resources that the staged objects depend on, and that the state will not have.
+-- Return up to 20 warnings about resources that the objects in staged_objects depend on, but that
+-- the state will lack after the write.
 create or replace function kl_internal.missing_needs(p_state_id uuid, p_closed bigint[])
 returns text[]
 language sql volatile

@@ -26,6 +26,8 @@ declare
     v_target     jsonb;
     v_preview    jsonb;
 begin
+    -- Refuse a move from a state that the caller cannot read into one that it can read, because the
+    -- move would reveal the objects.
     if v_from.id <> v_to.id
         and not kl_internal.may('state:read', v_from.environment_id, v_from.name)
         and exists (
@@ -76,6 +78,8 @@ begin
         ) || '{"to_committed_serial": null, "to_version_id": null}'::jsonb;
     end if;
 
+    -- The move is between two states. Add the objects to the destination state first, then remove
+    -- them from the source state.
     perform kl_internal.stage_moved(v_from.id, v_moved.ids, v_moved.addresses, '{}');
     if v_to.version_no = 0 then
         v_head := kl_internal.new_document_head(

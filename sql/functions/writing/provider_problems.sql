@@ -86,8 +86,9 @@ as $$
                     from (
                         select b.address
                         union
-                        -- "tofu state mv" can cause the invalid providers. Add the old addresses of
-                        -- the objects that it moved here, so that the rollback restores them.
+                        -- "tofu state mv" can put instances with different providers into one
+                        -- resource. Add the old addresses of the moved objects, found by their
+                        -- identical JSON, so that the rollback restores them.
                         select c.address
                         from kl_internal.objects as c
                         join kl_internal.objects as n

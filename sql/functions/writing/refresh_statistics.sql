@@ -17,7 +17,8 @@ declare
     v_rows       constant real := (
         select c.reltuples from pg_class as c where c.oid = 'kl_internal.objects'::regclass
     );
-    -- The statistics target of state_id: pg_stats lists the 25 largest states (migration 0029).
+    -- How many states pg_stats lists as the most common values of objects.state_id. This is the
+    -- column's statistics target (migration 0029).
     v_listed     constant integer := 25;
     v_plan       json;
     v_is_unknown boolean := false;
@@ -45,8 +46,9 @@ begin
                 and s.n_distinct not between 0 and v_listed + 20
         );
     end if;
-    -- Use skip_locked, because waiting for ANALYZE's table locks could deadlock with share_marks.
-    -- If a table is skipped, a later write tries again.
+    -- Analyze if the state is underestimated, or if the write is large relative to the table. Use
+    -- skip_locked, because waiting for ANALYZE's table locks could deadlock with another
+    -- transaction that runs share_marks. If a table is skipped, a later write tries again.
     if v_is_unknown or p_opened >= greatest(1000, v_rows / 2) then
         analyze (skip_locked) kl_internal.objects (
             state_id, id, opened_no, closed_no, block, dependencies, path, deposed

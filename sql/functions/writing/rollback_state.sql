@@ -35,6 +35,8 @@ begin
         v_paths := kl_internal.paths_below(p_addresses);
     end if;
 
+    -- Compare the current objects (o) with those of the target version (t). v_closed gets the IDs
+    -- of the current rows to replace or remove, and v_opened the IDs of the old rows to restore.
     with changes as materialized (
         select
             o.id, coalesce(o.path, t.path) as path, coalesce(o.address, t.address) as address,

@@ -1,7 +1,7 @@
 -- The rule: a move changes addresses, and never attributes. An object's digest covers its address
 -- and its dependency lists, so each moved object and each dependent needs a new row. This file
--- stages the new rows: it inserts them into the staging tables. The caller (move_resources.sql)
--- then has write_version replace the old rows with them.
+-- stages the new rows: it inserts them into staged_objects, staged_blocks and staged_lists. The
+-- caller (move_resources.sql) then has write_version replace the old rows with them.
 --
 -- An object has up to two lists. dependencies names resources, without keys. OpenTofu's depends_on
 -- names instances. Example: web depends on a.old[0], which moves to a.new[0].
@@ -111,9 +111,9 @@ begin
         select distinct on (list.digest) list.digest, list.dependencies, list.depends_on
         from new_lists as list
     ),
-    -- Stage the attributes that the provider's schema declares sensitive as marks of the new
-    -- address, so that they stay masked. A schema that is cached only for this state would mask
-    -- nothing after a move to another state.
+    -- Keep the attributes that the provider's schema declares sensitive masked, by staging
+    -- sensitive marks for the new address. The schema alone is not enough: state_schemas caches it
+    -- for this state, and the destination may be another state.
     stage_marks as (
         insert into kl_internal.staged_lists (digest, config_address, list)
         select
