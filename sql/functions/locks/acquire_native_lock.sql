@@ -87,6 +87,8 @@ begin
     end if;
     v_run := kl_internal.lock_run(v_apply_id);
     update kl_internal.reservations as held
+    -- Remove the lock's message and its placeholder address. A reservation of the whole state stays
+    -- whole.
     set info = kl_internal.run_info(v_run, held.info ->> 'Who'),
         writes = case
             when held.writes = kl_internal.all_paths() then held.writes

@@ -60,17 +60,18 @@ end;
 $$;
 
 comment on function kl.acquire_reservations(text, uuid, json, text, numeric, boolean) is
-'Reserve parts of a state for an apply run: all of them, or none.
+'Reserve addresses of a state for an apply run: all of them, or none.
 
-p_want: [{"address_glob": "module.db", "mode": "write"}]; "*" is the whole state. A scope may have
-one writer or several readers. Returns {"ok": true, "expires_at"}, or {"error":
+p_want: [{"address_glob": "module.db", "mode": "write"}]; "*" is the whole state. An address may
+have one writer or several readers. Returns {"ok": true, "expires_at"}, or {"error":
 "reservation_conflict", "conflicts"}. p_queue: if rejected, keep the queue position for two seconds;
 retry within that time. A run that already has a reservation is not queued.
 p_apply_id: the ID of a run, or a new UUID.
 Locks: state row. Raises: KL001, KL004, KL101, KL102, KL201, KL206, KL306.';
 
--- The response to a granted or renewed reservation. The fields widened and note exist only for
--- older clients. They are constant, because a reservation is never wider than its address.
+-- Return the response to a granted or renewed reservation. The fields widened and note exist only
+-- for older clients. They are constant, because a reservation is never widened beyond the requested
+-- address.
 create or replace function kl_internal.describe_lease(p_expires_at timestamptz, p_scopes json)
 returns json
 language sql stable

@@ -37,19 +37,22 @@ where not r.is_edit and case
 end is not null;  -- CASE ... IS NOT NULL keeps this filter from lowering the row estimate
 
 comment on view kl.apply_runs is
-'One row for each kl apply and each run of the state engine protocol, finished or not.
+'One row for each kl apply and each run of the state engine protocol (the API for reserving and
+committing single resources), finished or not.
 
 kl apply -recursive has a row for each root module that it did not skip. If kl planned a root module
 more than once, the latest row has its result. The values of lane and all later columns, except
 person, are reported by the client. kl state edit does not count as an apply, and has no row.';
 comment on column kl.apply_runs.lane is
-'How kl apply ran Terraform: native-slice (on a slice of the state) or full-trunk-fallback (in the
-real directory, with the backend''s ordinary lock). Null unless kl apply made or used a plan.';
+'How kl apply ran Terraform: native-slice (on a slice of the state) or full-trunk-fallback (on the
+whole state, in the root module''s own directory, with the backend''s ordinary lock). Null unless kl
+apply made or used a plan.';
 comment on column kl.apply_runs.invocation_id is 'The same in all rows of one kl apply command.';
 comment on column kl.apply_runs.root is 'The name of the root module, for kl apply -recursive.';
 comment on column kl.apply_runs.result is
-'The outcome that kl reports: applied, unchanged, failed, stopped, not run or incomplete. If there
-is none, this equals the column status. error_summary has the reason.';
+'The outcome that kl reports: applied, unchanged, failed, stopped, not run or incomplete. If kl
+reported no outcome and the run''s status is not committed, this equals the column status.
+error_summary has the reason.';
 comment on column kl.apply_runs.job_url is 'The http or https URL of the CI job.';
 comment on column kl.apply_runs.reviewed is
 'Whether the apply was limited to the changes in a review file.';

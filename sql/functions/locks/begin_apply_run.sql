@@ -23,6 +23,8 @@ begin
     v_run := kl_internal.open_run(
         coalesce(p_apply_id, gen_random_uuid()), kl_internal.full_name(v_state.id), null
     );
+    -- open_run creates each run as implicit, which means not yet begun by this function. Update
+    -- only an implicit run, so that a repeated call changes nothing.
     update kl_internal.apply_runs as run
     set implicit = false, info = p_info,
         source_serial = coalesce(p_source_serial, run.source_serial),
@@ -33,7 +35,8 @@ end;
 $$;
 
 comment on function kl.begin_apply_run(text, uuid, numeric, json, uuid) is
-'Begin an apply run: the record of one apply by a client of the state engine protocol.
+'Begin an apply run: the record of one apply by a client of the state engine protocol, the API for
+reserving and committing single resources.
 
 Give the state''s name or ID. p_source_serial: the serial that the plan used. p_info: free-form
 details for users. p_apply_id: an ID that the client chose, and may already have used for

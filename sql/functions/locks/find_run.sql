@@ -2,7 +2,7 @@
 -- rejects other callers.
 
 -- Lock the row of a run's state, check that the caller owns the run, and return the run.
--- p_admin: an administrator may use any run.
+-- p_admin: if true, also accept an administrator who does not own the run.
 -- Raises: KL001 (the run belongs to another state), KL102, KL204.
 create or replace function kl_internal.lock_run(
     p_apply_id uuid,
@@ -71,7 +71,7 @@ begin
 end;
 $$;
 
--- A run as JSON, for the responses of the state engine protocol.
+-- Return a run as JSON, for the responses of kl.apply_run_status and the other functions on runs.
 create or replace function kl_internal.describe_run(p_apply_id uuid)
 returns json
 language sql stable

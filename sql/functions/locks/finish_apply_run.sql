@@ -51,6 +51,9 @@ comment on function kl.abort_apply_run(uuid, text) is
 An administrator may abort any run. The call is idempotent.
 Locks: state row. Raises: KL101, KL102, KL201, KL204, KL306.';
 
+-- End a run with p_status, release its reservations, and return the run as JSON. The caller sets
+-- the results to store, such as error_summary, in p_run. A run that already has p_status stays
+-- unchanged.
 create or replace function kl_internal.end_run(p_run kl_internal.apply_runs, p_status text)
 returns json
 language plpgsql volatile

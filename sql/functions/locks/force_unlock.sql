@@ -29,6 +29,8 @@ begin
     from kl_internal.reservations as held
     where held.state_id = v_state.id and held.slice = v_slice and not held.waits
         and (p_lock_id is null or held.holder = p_lock_id);
+    -- If no lock matches, raise an error that names any other lock or run that blocks the state.
+    -- Only a caller who may write the whole state gets these details.
     if not found and kl_internal.may('state:write', v_state.environment_id, v_state.name) then
         select conflict.* into v_conflict
         from kl_internal.find_conflicts(
@@ -75,6 +77,6 @@ $$;
 comment on function kl.force_unlock(text, text, text) is
 'Force-release the lock that Terraform holds on a state or a slice.
 
-Returns the released locks. p_lock_id: release only this lock, on any slice. Reservations of the
-state engine protocol are released when their run finishes.
+Returns the released locks. p_lock_id: release only this lock, on any slice. This does not release
+reservations made with kl.acquire_reservations, which end with their run.
 Locks: state row. Raises: KL001, KL101, KL102, KL201, KL205, KL206, KL303, KL304.';

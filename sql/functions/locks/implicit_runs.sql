@@ -1,5 +1,6 @@
--- A client may reserve under an apply_id of its own before it begins a run, or without ever
--- beginning one. The first request with that ID creates an implicit run.
+-- A client may reserve addresses under a run ID (apply_id) of its choice, without first calling
+-- kl.begin_apply_run. The first request with that ID creates a row in apply_runs, which is called
+-- an implicit run.
 --
 -- kl.begin_apply_run continues the implicit run only if the client passes that ID. Otherwise it
 -- creates a second run, which has no reservations, so the client must keep committing under the ID
@@ -19,6 +20,7 @@ begin
     -- No index keeps the ID unique across states, so serialize the requests that use the same ID.
     perform pg_advisory_xact_lock(hashtextextended('kl_internal.apply_runs ' || p_apply_id, 0));
     if not exists (select from kl_internal.apply_runs as run where run.id = p_apply_id) then
+        -- Reject an ID that a stored version or a Terraform lock of this state already uses.
         if p_apply_id is null or exists (
             select
             from kl_internal.state_versions as version

@@ -64,8 +64,8 @@ begin
     end if;
     if v_info ->> 'Operation' = 'OperationTypeApply' and p_slice <> '' then
         -- Make the slice's saved plan stale if, for example, its objects have gained a dependent
-        -- since the plan. This is checked only here, because the reservation that was just granted
-        -- keeps other clients from adding dependents.
+        -- since the plan. One check at this point is enough, because the reservation that was just
+        -- granted keeps other clients from adding dependents.
         perform kl_internal.outdate_plan(v_state.id, p_slice);
     end if;
     perform set_config('kl.actor', v_info ->> 'Who', true)
@@ -80,10 +80,10 @@ $$;
 comment on function kl.lock_state(text, json, text, boolean) is
 'Lock a state, or a slice of it, for Terraform.
 
-Returns null, or the LockInfo of the conflicting lock. A state that does not exist yet can be
-locked: its first write creates it. Repeating the call with the same ID succeeds, unless
-p_repeatable is false.
-Locks: state row. Raises: KL001, KL101, KL102, KL205, KL206.';
+Returns null, or the LockInfo (Terraform''s JSON description) of the conflicting lock. A state that
+does not exist yet can be locked: its first write creates it. Repeating the call with the same ID
+succeeds, unless p_repeatable is false.
+Locks: state row. Raises: KL001, KL002, KL101, KL102, KL205, KL206.';
 
 -- An unlock without p_lock_id is not safe to repeat. It cannot be recognized as a retry, so it also
 -- releases a lock that another user has taken in the meantime.
@@ -139,7 +139,7 @@ comment on function kl.unlock_state(text, text, text) is
 
 If nothing is locked, or the caller has released this lock within the last day, nothing happens.
 Without an ID (terraform force-unlock) every lock of this state or slice is released, and the audit
-event is force_unlock. Reservations of state engine protocol runs are not released.
+event is force_unlock. Reservations made with kl.acquire_reservations are not released.
 Locks: state row. Raises: KL001, KL101, KL102, KL206, KL304.';
 
 -- Whether the caller has already released this lock within the last day. Events are matched by the

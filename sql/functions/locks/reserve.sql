@@ -272,9 +272,10 @@ as $$
     );
 $$;
 
--- The LockInfo that a rejected client sees. Terraform before 1.15 shows only the field ID, so a
--- description of the conflict replaces the ID. An active Terraform lock on the same state or slice
--- keeps its real ID, because the user can pass that to force-unlock.
+-- Return the LockInfo (Terraform's JSON description of a lock) that a rejected client sees.
+-- Terraform before 1.15 shows only the field ID, so a description of the conflict replaces the ID.
+-- An active Terraform lock on the requested state or slice (p_slice) keeps its real ID, because the
+-- user can pass that to force-unlock.
 create or replace function kl_internal.conflict_info(p_conflict kl_internal.conflict, p_slice text)
 returns json
 language sql stable

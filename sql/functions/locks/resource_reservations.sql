@@ -43,13 +43,15 @@ where not held.waits and (held.slice is not null or held.writes <> '{}')
 comment on view kl.state_locks is
 'Every lock that keeps Terraform from writing a state, and who holds it.
 
-kind: "terraform", or "native" for a run of the state engine protocol that writes. addresses: the
-addresses reserved for writing; "*" is everything. kl.holders also shows those reserved for reading.
+kind: "terraform", or "native" for a run that has a write reservation from kl.acquire_reservations
+or kl.acquire_native_lock. addresses: the addresses reserved for writing; "*" is everything.
+kl.holders also shows those reserved for reading.
 A Terraform lock lasts until it is released, so a high age suggests that it was forgotten.';
 
--- Convert the path ranges of a reservation back to addresses, for display. This omits the ranges
--- that the client did not request, but that shared_paths added as intention locks. A reservation of
--- everything except some slices shows as "*".
+-- Convert the path ranges of a reservation back to addresses, for display. A range without a lower
+-- bound shows as "*": it is the whole state, or the first range of the slice "rest". The filter
+-- omits the later ranges of "rest", which start at path_end(). It also omits the read ranges that
+-- shared_paths added to the request, such as module.m.x.y for module.m["a"].x.y.
 create or replace function kl_internal.held_scopes(
     p_writes kl_internal.paths,
     p_reads  kl_internal.paths
