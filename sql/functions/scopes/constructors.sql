@@ -2,7 +2,9 @@
 -- callers can name each field. migrations/0051_steps.sql explains the fields. The functions have no
 -- SET clause, so PostgreSQL inlines them.
 
--- One address in a request to kl.expand_scope. p_role: write, read, undeployed or removed.
+-- One address in a request to kl.expand_scope. p_role: write, read, undeployed (not applied yet) or
+-- removed (no longer in the configuration). p_path: the address in its indexed form. p_config_path:
+-- the same without instance keys.
 create or replace function kl_internal.new_scope_item(
     p_role        text,
     p_address     text,
@@ -56,8 +58,9 @@ as $$
 $$;
 
 -- A stored object that the selected objects or blocks depend on.
--- p_listed: the dependency comes from a list in the state, not from the client's configuration.
--- p_instances: how many instances of the block are included because the exact one is unknown.
+-- p_listed: the state records the dependency. False if it comes from the client's configuration.
+-- p_instances: how many instances of the block are in the scope because it is unknown which of them
+-- the dependent reads.
 create or replace function kl_internal.new_needed_object(
     p_config_path  text,
     p_listed       boolean,

@@ -64,7 +64,8 @@ as $$
 $$;
 
 -- The extra paths that a holder of these addresses reserves for reading: each address with one or
--- more of its module keys omitted. They work like intention locks.
+-- more of its module keys omitted. Like intention locks, they make a reservation inside one module
+-- instance conflict with a write reservation across all instances.
 --
 -- Example: a writer of module.m["new"].x.y also reserves module.m.x.y for reading. It therefore
 -- conflicts with a writer of that whole block, even if the module instance is not stored yet. It

@@ -7,6 +7,8 @@
 --       "keys": {"t.grant[\"a\"]": ["t.repo[\"x\"]"]}},
 --      {"reader": "t.repo", "dependency": "t.org"}]
 --
+-- In this file, a "reader" is the dependent end of an edge: a block or instance that reads another.
+--
 -- The edges are checked against the state. If a requested object has a stored dependency that
 -- cannot be reached from its block along the edges, all instances of that dependency are needed.
 
@@ -76,14 +78,18 @@ begin
                 -- The edge lists no addresses for this instance. Take the whole dependency if:
                 -- - the edge has no keys,
                 -- - all instances of the dependent block are needed, or
-                -- - the instance is in p_objects. It was then removed from the configuration.
+                -- - the instance is in p_objects. Its absence from "keys" means that it was
+                --   removed from the configuration.
                 when not dependency.has_keys::boolean
                     or reached.instance = reached.block or reached.reader is null
                     then jsonb_build_array(dependency.name)
-                -- Any other instance that the keys omit does not exist. Null says it reads nothing.
+                -- Any other instance that "keys" omits does not exist, so it reads nothing, and the
+                -- CASE returns null.
             end
         )) as target (address) on true
     ),
+    -- Compare the blocks that the edges reach (explained) with the dependencies that the state
+    -- records (stored). needed adds each stored dependency that was not reached, as a whole block.
     explained as materialized (
         select reached.origin, kl_internal.paths_below(array_agg(distinct reached.block)) as paths
         from reached

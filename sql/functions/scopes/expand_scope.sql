@@ -90,8 +90,8 @@ comment on function kl.expand_scope(text, json, json, boolean) is
 
 p_selectors: [{"kind": "resource_address" or "module_prefix", "value": ADDRESS}]. p_client_context:
 a description of the client''s configuration; docs/reference/http-api.md lists its fields and those
-of the response. confidence: safe, widened (perhaps more than needed), or unsafe (culprits says
-why). p_require_safe: raise an error unless confidence is safe.
+of the response. confidence: safe, widened (perhaps more than needed), or unsafe (perhaps
+incomplete; the field culprits says why). p_require_safe: raise an error unless confidence is safe.
 Raises: KL001, KL002, KL004, KL101, KL102, KL201, KL206, KL401.';
 
 -- Build the response's field scope_contract: group the rows of scope_rows into lists of addresses,
@@ -148,9 +148,10 @@ begin
             where scope.reserve is not null
             group by 1, 2
         ),
-        -- The rows that make the scope unsafe. A file_hint selector names a file, whose resources
-        -- the state does not record. It makes the scope unsafe if the request has no addresses. In
-        -- a request with addresses, its role is 'hint', and it only produces a note.
+        -- The rows that make the scope unsafe. One case is a file_hint selector, which names a
+        -- configuration file: the state does not record which resources a file declares. If the
+        -- request also has addresses, that selector's row has the role 'hint', and only produces a
+        -- note.
         culprits as (
             select jsonb_build_object('address', scope.address, 'reason', scope.reason) as culprit
             from scope

@@ -1,3 +1,5 @@
+-- In this file, a "slice" is the set of objects that one request reads. It is unrelated to the
+-- named slices of kl.create_slice.
 create or replace function kl.fetch_slice(
     p_state       text,
     p_addresses   text[] default '{}',

@@ -29,7 +29,8 @@ as $$
     ) as object;
 $$;
 
--- The resources that a stored dependency list names. path is the exact instance, if OpenTofu
+-- Return the resources that the dependency list p_digest in dependency_sets names. config_path is
+-- the resource's address in its indexed form, without keys. path is the exact instance, if OpenTofu
 -- recorded it in depends_on. If path is null, the dependency is on all instances.
 create or replace function kl_internal.list_needs(p_state_id uuid, p_digest uuid)
 returns table (config_path text, path text)

@@ -73,7 +73,8 @@ language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    -- The maximum number of module keys in an address. Each doubles the work of shared_paths.
+    -- The maximum number of module keys in an address. Each key doubles the work of shared_paths,
+    -- which builds every combination of kept and omitted keys.
     v_keys    constant integer := 12;
     v_invalid record;
 begin

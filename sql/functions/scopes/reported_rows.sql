@@ -1,8 +1,11 @@
 -- The last step of scope expansion (scope_rows.sql): build the result rows, such as those to write
--- and to read. The functions share these parameters:
+-- and to read. A row has a role, an address, its path (indexed form), its config_path (without
+-- keys), the address to reserve, the reason why the scope may be incomplete, and a count of
+-- instances. The functions share these parameters:
 --
 -- - p_items: the addresses in the request.
--- - p_nodes: the blocks that the client describes in config_nodes, with their dependencies.
+-- - p_nodes: the configuration's blocks and their dependencies, which the client describes in the
+--   request's field config_nodes.
 -- - p_blocks, p_selected: the described blocks and the stored objects that p_items select.
 -- - p_needed: the objects that p_blocks and p_selected depend on.
 
@@ -118,7 +121,8 @@ $$;
 
 -- The requested addresses that match no stored object. This omits addresses that the client has
 -- declared as removed. It also omits modules that are new or have blocks in config_nodes, because
--- absent_rows reports their blocks instead.
+-- absent_rows reports their blocks instead. is_new: the client describes the address's block, or
+-- declares an overlapping address as undeployed (not applied yet).
 create or replace function kl_internal.absent_items(
     p_items    kl_internal.scope_item[],
     p_nodes    kl_internal.scope_node[],

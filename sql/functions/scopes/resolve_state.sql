@@ -64,6 +64,7 @@ end;
 $$;
 
 comment on function kl.capabilities() is
-'Show which parts of the state engine protocol the caller may use, on at least one state.
+'Show which features of the state engine protocol (the API for reserving and committing single
+resources) the caller may use, on at least one state.
 
 Raises: KL101.';

@@ -120,9 +120,9 @@ begin
             -- Several items may select one object. It is written or removed if any of them says so.
             p_is_written => bool_or(item.role <> 'read') over (partition by object.id),
             p_is_removed => bool_or(item.role = 'removed') over (partition by object.id),
-            -- If the item is one module instance, reserve each resource in it. Otherwise reserve
-            -- the item's own address: without a key, it also covers instances that do not exist
-            -- yet.
+            -- If the item is one module instance, such as module.m["a"], reserve the object's
+            -- resource, module.m["a"].x.y. For any other item, reserve the item's own address, so
+            -- that x.y also covers instances that do not exist yet.
             p_reserve => case
                 when starts_with(object.path, item.path || kl_internal.path_dot()) then
                     kl_internal.block_address(block.module, block.mode, block.type, block.name)
@@ -164,6 +164,8 @@ begin
     return array(
         with recursive
         nodes as materialized (select * from unnest(p_nodes) as node where node.target is not null),
+        -- within: the module instance that contains the dependency, or '' for any. path: the exact
+        -- instance, or null for all. listed: the dependency comes from the state, not from p_nodes.
         needed (config_path, within, path, listed) as (
             select
                 need.config_path, kl_internal.own_module(list.module, need.config_path, p_calls),
