@@ -5,9 +5,10 @@
 -- state keeps net's value. app's value is stored in app's row of the table slices, where it has no
 -- history and only app reads it.
 
--- Return p_changes, with the uploaded outputs that other slices own moved from its field skipped to
--- clashing (names) and clashing_bodies (JSON). For a temporary slice, p_changes stays unchanged.
--- Call this before those outputs are deleted from staged_objects.
+-- Return p_changes, the summary of what an upload to p_slice changes. On entry, its field skipped
+-- names the uploaded outputs that other slices own. For a permanent slice, move those names to the
+-- field clashing, and put the outputs' JSON in clashing_bodies. For a temporary slice, which serves
+-- one scoped plan, change nothing. Call this before those outputs are deleted from staged_objects.
 create or replace function kl_internal.keep_clashing(
     p_slice   kl_internal.slices,
     p_changes kl_internal.document_changes
@@ -31,7 +32,8 @@ begin
 end;
 $$;
 
--- The outputs that Terraform reads through a slice, or from the whole state, at a version.
+-- Return the outputs that Terraform reads through a slice, or from the whole state, at a version.
+-- p_paths: the addresses that the slice covers. If a name clashes, the slice sees its own value.
 create or replace function kl_internal.visible_outputs(
     p_state_id   uuid,
     p_version_no bigint,

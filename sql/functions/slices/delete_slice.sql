@@ -42,8 +42,9 @@ end;
 $$;
 
 comment on function kl.delete_slice(text, text, boolean) is
-'Delete a slice. Its objects stay in the state and belong to the slice "rest" again.
+'Delete a slice. Its objects stay in the state. Those of a permanent slice belong to the slice
+"rest" again.
 
-p_unlock: force-release its locks first. For a temporary slice that the caller created, the
-permission state:read is enough.
+p_unlock: force-release its locks first. For a temporary slice (one that serves a scoped plan) that
+the caller created, the permission state:read is enough.
 Locks: state row. Raises: KL001, KL101, KL102, KL201, KL205, KL206, KL303.';

@@ -26,13 +26,15 @@ begin
 
     v_gained := kl_internal.instance_paths(v_state.id, v_added) - v_before;
     if v_gained <> '{}' then
-        -- Refuse while this slice, the added addresses or "rest" are in use by an apply. That apply
-        -- has read the old set of objects, and would save a document with the wrong ones.
+        -- Refuse while this slice or the added addresses are locked or reserved, or while an apply
+        -- has locked "rest". A running apply has read the old set of objects, and would save a
+        -- document with the wrong ones.
         perform kl_internal.require_free(v_state.id, v_before + v_gained);
         perform kl_internal.change_rest(v_state);
         perform kl_internal.store_serials(v_state.id, array[p_slice]);
-        -- Make saved plans stale: those of this slice, and scoped plans that write the added
-        -- addresses. Each scoped plan has a temporary slice with a serial of its own.
+        -- Raise serials to make saved plans stale: the plans of this slice, and scoped plans that
+        -- write the added addresses. Each scoped plan has a temporary slice with a serial of its
+        -- own, which is left alone while that slice is locked.
         update kl_internal.slices as slice
         set serial = slice.serial + 1
         where slice.state_id = v_state.id and case
@@ -43,6 +45,7 @@ begin
     end if;
     update kl_internal.slices as slice
     set writes = slice.writes || v_added,
+        -- made lists the blocks that joined the slice automatically. Drop those now in writes.
         made = array(select unnest(slice.made) except select unnest(v_added) order by 1)
     where slice.state_id = v_state.id and slice.name = p_slice;
     perform kl_internal.record_event(
@@ -55,5 +58,6 @@ comment on function kl.extend_slice(text, text, text[]) is
 'Add modules, resources or outputs of the slice "rest" to a permanent slice.
 
 The slice keeps its objects and its lineage. The saved plans of both slices become stale, as do
-scoped plans that write the addresses. It fails while the slice or the addresses are locked.
+scoped plans that write the addresses. It fails while the slice or the addresses are locked, or
+while an apply has locked "rest".
 Locks: state row. Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206, KL301, KL303, KL308.';

@@ -9,6 +9,9 @@
 -- - seen: what only the slice's outputs depend on.
 -- - taken: for a permanent slice, what the other permanent slices own, apart from "rest".
 --
+-- writes includes the blocks that joined the slice automatically (the column made). The instances
+-- in the column hidden are left out of writes, reads and seen.
+--
 -- Raises: KL002, KL205.
 create or replace function kl_internal.find_slice(p_state_id uuid, p_slice text)
 returns kl_internal.slice_paths
@@ -102,10 +105,10 @@ $$;
 -- Return the stored dependencies of the objects in p_writes that a lock must reserve in all module
 -- instances, as paths without instance keys. p_reads: the addresses that the slice reads.
 --
--- Terraform stores a dependency without keys, such as module.m.x.y. Only the configuration shows
--- that it stays inside one module instance, and the client then puts module.m["a"].x.y in p_reads.
--- The result omits module.m.x.y in that case, unless a written object outside module.m["a"] also
--- depends on it.
+-- Example: an object in module.m["a"] has the stored dependency module.m.x.y, because Terraform
+-- stores no keys. If the configuration shows that the object reads only its own module instance,
+-- the client puts module.m["a"].x.y in p_reads. The result then omits module.m.x.y, unless an
+-- object of p_writes outside module.m["a"] also depends on it.
 create or replace function kl_internal.whole_dependencies(
     p_state_id uuid,
     p_writes   kl_internal.paths,

@@ -65,7 +65,7 @@ $$;
 comment on function kl.list_slices(text, text) is
 'List the slices of a state, with their writable addresses, object counts and locks.
 
-p_slice: only this slice.
+p_slice: only this slice. permanent: false for a slice that serves one scoped plan.
 writes: the addresses that the slice may change. reads: their dependencies. seen: the addresses that
 only its outputs depend on.
 outdated: another client has changed an object in writes or reads since the slice''s last write.
@@ -78,4 +78,4 @@ did not change them. The slice''s last write kept the other client''s result.
 seen_changed: the addresses in the column seen whose values have changed since the plan. It is null
 unless an output is both skipped and superseded.
 removed_sensitive: the outputs in the column writes that were sensitive and no longer exist.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL002, KL101, KL102, KL201, KL206.';

@@ -1,4 +1,5 @@
--- The rule: an object belongs to the permanent slice that covers its block, or else to "rest".
+-- The rule: an object belongs to the permanent slice that covers its block, or else to "rest". A
+-- permanent slice has its own configuration, whereas a temporary slice serves one scoped plan.
 --
 -- A slice covers the addresses that a user gave it (the column writes), and the blocks that it has
 -- claimed, that is, gained automatically (the column made). An upload claims the blocks that it
@@ -18,7 +19,8 @@
 --     mv a.vpc a.db[1], run on net            rest, with a warning: it has an object in that block
 --     mv a.vpc a.main, run without a slice    rest, with a warning
 
--- The configuration paths of each permanent slice. No rows if the state has no such slice.
+-- Return each permanent slice with the addresses that it covers, as ranges of paths without
+-- instance keys. Returns no rows if the state has no permanent slice.
 create or replace function kl_internal.slice_owners(p_state_id uuid)
 returns table (slice text, paths kl_internal.paths)
 language plpgsql stable rows 3
@@ -136,6 +138,8 @@ as $$
     with owners as materialized (
         select owner.* from kl_internal.slice_owners(p_state_id) as owner
     ),
+    -- For each restored object, list the slices that it has belonged to, newest first: at any
+    -- address (slices), and at the restored address (slices_here).
     histories as (
         select
             old.address, array_agg(known.slice order by later.version_no desc) as slices,
@@ -272,7 +276,8 @@ $$;
 
 -- Add the blocks that an upload creates to its slice, so that the slice's next plan does not create
 -- their objects again. The first permanent slice to write a new address gets it, regardless of
--- other slices' locks. p_holder: the ID of the upload's lock, or null. Raises: KL301, KL303.
+-- other slices' locks. A temporary slice is refused if another client has reserved the address.
+-- p_holder: the ID of the upload's lock, or null. Raises: KL301, KL303.
 create or replace function kl_internal.claim_for_upload(
     p_state_id uuid,
     p_slice    text,
@@ -289,6 +294,7 @@ begin
     if not (kl_internal.require_slice(p_state_id, p_slice)).permanent then
         perform kl_internal.require_free(p_state_id, v_paths, coalesce(p_holder, ''), p_slice);
     end if;
+    -- Add the blocks to the upload's lock, and remove them from all other locks on slices.
     update kl_internal.reservations as held
     set writes = case
         when held.holder = p_holder then held.writes + v_paths

@@ -94,8 +94,8 @@ $$;
 -- change. slice_head counts the changes since the stored serial at the slice's present paths, so
 -- losing a path could lower the serial, and make a stale plan valid again.
 --
--- A locked slice is skipped, because the next save of the lock's holder must exceed the stored
--- serial.
+-- A locked slice is skipped. The next save of the lock's holder must exceed the stored serial, so
+-- raising that serial could make the save fail. An encrypted state is skipped too.
 create or replace function kl_internal.store_serials(p_state_id uuid, p_slices text[])
 returns void
 language sql volatile

@@ -10,6 +10,7 @@ as $$
 declare
     v_state_id uuid := (kl_internal.find_state(p_state, 'state:read', p_slice)).id;
     v_paths    kl_internal.paths := (kl_internal.find_slice(v_state_id, p_slice)).writes;
+    -- If the caller's grant is limited to a slice, list only the dependents inside that slice.
     v_limited  boolean := (kl_internal.find_place(p_state, 'state:read', p_slice)).slice
         is not null;
 begin

@@ -2,10 +2,13 @@
 -- values. No lock protects the outputs of a scoped apply, so another client may have changed an
 -- output or its inputs since the plan.
 --
--- p_stale: an object that the outputs read has changed, so no output is written.
+-- p_stale: true if an object that the outputs read has changed. All outputs are then removed. If it
+-- is false, only the outputs that another client has written or deleted since the plan are removed,
+-- and none for a permanent slice (one with its own configuration).
 --
--- Returns p_changes without the removed outputs in closed, the objects to replace or delete. Two of
--- its fields list output names, and may overlap:
+-- Returns p_changes, the summary of what the upload changes. The removed outputs are deleted from
+-- staged_objects, and from the field closed, the row IDs of the objects to replace or delete. Two
+-- other fields list output names, and may overlap:
 --
 -- - skipped: the client must compute the output again.
 -- - superseded: another client, probably with a newer configuration, has deleted the output, or has
@@ -52,7 +55,9 @@ begin
         from changed as c
         cross join lateral (select kl_internal.address_path(c.address)) as p (path)
         cross join lateral (
-            -- Whether another client last wrote or deleted the output, after version v_base_no.
+            -- Whether another client last wrote or deleted the output, after the version that the
+            -- plan read (v_base_no). The slice's own last write (serial_no) and the writes of the
+            -- run p_run_id do not count.
             select count(*) > 0 as is_foreign
             from kl_internal.state_versions as v
             where v.state_id = p_slice.state_id and v.version_no = coalesce(c.opened_no, (
