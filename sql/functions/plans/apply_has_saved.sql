@@ -19,10 +19,11 @@ begin
             message = format('apply run %s belongs to another client or state', p_apply_id);
     end if;
 
-    -- For a run in the lane full-trunk-fallback, count any version written since the run began.
+    -- For a run in the lane (execution mode) full-trunk-fallback, count any version written since
+    -- the run began.
     -- That run has no slice of its own and takes Terraform's ordinary lock, which the server
     -- matches to the run only by the lock's Who field. If the match fails, the run's versions lack
-    -- its ID.
+    -- its ID, so a search by run_id would miss them.
     if v_run.lane is distinct from 'native-slice' then
         return v_state.version_no > v_run.from_no;
     end if;
@@ -53,7 +54,8 @@ $$;
 comment on function kl.apply_has_saved(text, uuid) is
 'Tell whether the server has received a state from the caller''s running kl apply.
 
-Terraform treats any response with status 200 as a successful save, even one from a proxy. The
-result false proves that no save has arrived. For a run without a slice of its own (the lane
-full-trunk-fallback), the result is true if any client has written a version since the run began.
-Raises: KL001, KL101, KL102, KL204, KL206.';
+Terraform treats any response with status 200 as a successful save, even one from a proxy, so
+Terraform''s success does not prove that the state arrived. The result false proves that no save has
+arrived. For a run without a slice of its own (the lane full-trunk-fallback), the result is true if
+any client has written a version since the run began.
+Raises: KL001, KL101, KL102, KL204, KL206, KL310.';

@@ -78,14 +78,14 @@ comment on function kl.begin_scoped_apply(
 p_lane: native-slice if Terraform runs on a temporary slice, or full-trunk-fallback if it runs in
 the real directory and takes the ordinary lock of the backend address.
 p_slice: the slice in Terraform''s backend address.
-p_who: the Who field of Terraform''s lock, or null if Terraform does not lock. That lock and its
-versions then belong to this run.
+p_who: the Who field of Terraform''s lock, or null if Terraform does not lock. That lock and the
+versions saved under it then belong to this run.
 p_blocks: the blocks that the plan changes.
 p_objects: the changed objects, as [{"address", "deposed", "moved_from"}], or null if unknown.
 p_source: the client''s description of its branch and its uncommitted edits. No view shows the
 hashes of those edits.
-p_is_unnamed_job: the run is a CI job without KL_ACTOR. kl.last_runs uses this value, p_objects and
-p_source.
+p_is_unnamed_job: the run is a CI job that has not set its actor in the environment variable
+KL_ACTOR. kl.last_runs uses this value, p_objects and p_source.
 p_block_texts: {address: hash of the source code} for the changed blocks and the module calls that
 contain them. With p_is_saved_plan, the plan is stale if a later run has applied different source
 code for one of them; see kl.stale_causes.
@@ -148,6 +148,7 @@ begin
         perform kl_internal.find_place(p_state, 'state:write', coalesce(v_run.slice, v_slice));
     end if;
     update kl_internal.apply_runs as a
+    -- A null slice records that kl has reported the end of the run.
     set slice = null, finished_at = clock_timestamp(),
         -- If kl abort has marked the run as aborted and Terraform then failed, keep 'aborted'. If
         -- Terraform succeeded, the abort came too late, so store 'committed'.
@@ -173,9 +174,10 @@ $$;
 comment on function kl.finish_scoped_apply(text, uuid, text, text) is
 'End a scoped apply as committed, failed or aborted. The call is idempotent.
 
-Returns the ID of Terraform''s lock if the run is in the lane full-trunk-fallback and that lock is
-still held, which suggests that Terraform left it behind. In all other cases it returns null.
-Locks: state row. Raises: KL001, KL101, KL102, KL206.';
+Returns the ID of Terraform''s lock if the run has no temporary slice (its lane is
+full-trunk-fallback) and that lock is still held, which suggests that Terraform left it behind. In
+all other cases it returns null.
+Locks: state row. Raises: KL001, KL101, KL102, KL206, KL310.';
 
 create or replace function kl.last_applies(p_state text, p_blocks text[])
 returns table (git_commit text, actor text, blocks text[], git_branch json)
@@ -240,8 +242,8 @@ $$;
 -- Link a Terraform lock to the scoped apply that takes it, and return the LockInfo p_info with the
 -- run named in its Info field. If no run matches, p_info is returned unchanged. A run in the lane
 -- full-trunk-fallback shares its backend address with plain Terraform, so the address does not
--- identify it. It gets the first apply lock within 2 minutes whose Who equals the p_who of
--- kl.begin_scoped_apply.
+-- identify it. That run gets the first apply lock that is taken within 2 minutes of its start, and
+-- whose Who field equals the p_who of kl.begin_scoped_apply.
 create or replace function kl_internal.claim_lock(p_state_id uuid, p_slice text, p_info json)
 returns json
 language plpgsql volatile
@@ -296,6 +298,8 @@ declare
 begin
     select a.* into v_run
     from kl_internal.apply_runs as a
+    -- Match by the lock ID. For an upload without a lock, match the run of this temporary slice, or
+    -- else an unexpired run of the same caller that takes no lock (who is null).
     where a.state_id = p_state_id and a.slice = p_slice and case
         when p_lock_id is not null then a.lock_id = p_lock_id
         else a.lane = 'native-slice' or a.who is null and a.status <> 'expired'

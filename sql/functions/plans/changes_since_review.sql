@@ -59,13 +59,13 @@ that changed it.
 These do not count as changes: refreshes, values that kl apply only refreshed, new dependencies or
 computed values, and an equivalent representation of the same value.
 p_version_id: the result of kl.current_version_id before the reviewed plan.
-p_review: the checksum of the review file. Runs that applied this file, and so have the checksum as
-"review" in their info, are ignored.
+p_review: the checksum of the review file. Runs that applied this file, and so have the checksum in
+the field "review" of their column info, are ignored.
 p_objects: [{"address", "deposed", "moved_from"}]; a move between these two addresses does not
 count as a change.
 is_certain: false if encryption or pruning prevents comparing the version with the previous one. The
 object is then listed although it may be unchanged.
-Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
+Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';
 
 create or replace function kl.current_version_id(p_state text, p_slice text default '')
 returns uuid
@@ -138,6 +138,9 @@ begin
         from kl_internal.drift as drift
         where drift.state_id = p_state_id and drift.found_no = any (p_versions) and drift.is_stored
     ),
+    -- Pair each object with the versions that may have changed it. Skip a version whose plan is
+    -- known not to change the object's block. A version that cannot be compared with the previous
+    -- one counts, unless both are unencrypted and the object's row outlived it.
     suspects as (
         select wanted.address, wanted.paths, later.version_no, later.can_compare
         from wanted
@@ -207,7 +210,9 @@ as $$
     select p_run.lane is not null and (p_run.blocks <> '{}' or p_run.resources_planned = 0);
 $$;
 
--- Whether a version created, changed or removed the object that is at one of these paths.
+-- Whether a version created, changed or removed the object that is at one of p_paths: its address
+-- and, if it moves, its old address, both encoded by object_path. A resource has changed only if
+-- its cloud ID, arguments or taint status differ. For an output, any difference counts.
 create or replace function kl_internal.changes_object(
     p_state_id   uuid,
     p_version_no bigint,
@@ -267,8 +272,8 @@ as $$
     cross join kl_internal.object_values(p_new) as later (body);
 $$;
 
--- Whether one of these paths has an object row that is older than a version and still current after
--- it, which proves that the version did not write the object.
+-- Whether one of the encoded addresses p_paths has a row in kl_internal.objects that is older than
+-- a version and still current after it, which proves that the version did not write the object.
 create or replace function kl_internal.outlives(
     p_state_id   uuid,
     p_version_no bigint,

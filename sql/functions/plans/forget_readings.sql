@@ -38,6 +38,7 @@ begin
     perform from kl_internal.receipt_keys as receipt_key
     where receipt_key.state_id = p_state_id
     for update;
+    -- Record the receipts of these blocks, and of all root modules ("root:..."), as not refreshed.
     update kl_internal.receipts as receipt
     set refreshed_no = null
     where receipt.state_id = p_state_id and receipt.refreshed_no is not null and (
@@ -50,6 +51,7 @@ begin
         select kl_internal.text_digest(object.path)
         from kl_internal.open_objects(p_state_id, v_paths) as object
     ));
+    -- Remove the objects from the addresses that each slice's last kl refresh has read (confirmed).
     update kl_internal.refresh_runs as run
     set confirmed = run.confirmed - v_paths
     where run.state_id = p_state_id and run.id in (

@@ -15,7 +15,7 @@ begin
         return false;
     end if;
     -- To detect a lock on a whole block, test the block's address without a key: a lock on
-    -- aws_instance.web covers that path, but a lock on aws_instance.web[0] does not.
+    -- aws_instance.web covers aws_instance.web itself, but a lock on aws_instance.web[0] does not.
     return v_locked && kl_internal.instance_paths(v_state_id, p_addresses) or exists (
         select
         from unnest(p_blocks) as block (address)
@@ -30,8 +30,8 @@ comment on function kl.is_locked(text, text[], text[]) is
 A lock on single instances of p_blocks does not count.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
--- Return all paths of a state that are reserved for writing. They all belong to other clients,
--- because this is called only for a client that holds no reservation.
+-- Return all address ranges of a state that are reserved for writing. They all belong to other
+-- clients, because this is called only for a client that holds no reservation.
 create or replace function kl_internal.written_by_others(p_state_id uuid)
 returns kl_internal.paths
 language sql stable

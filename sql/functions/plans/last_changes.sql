@@ -1,5 +1,6 @@
 -- Find the write that last changed an object, for kl.last_runs. changes_since_review.sql defines
--- when a version has changed an object.
+-- when a version has changed an object. A path is an address in sortable form
+-- (core/address_path.sql).
 
 -- Return the last change of each object in p_objects or p_blocks (both as for kl.last_runs),
 -- skipping the runs p_ignored. paths: the object's path and, if it moves, its old path. run_id:
@@ -35,6 +36,8 @@ begin
     )
     select
         given.address, named.paths, change.version_no, change.run_id,
+        -- is_certain: the change is newer than every version whose changes are unknown, or the
+        -- object's current row has not been rewritten since the change.
         change.version_no > v_hidden_no or exists (
             select
             from unnest(named.paths) as spelled (path)
@@ -56,9 +59,11 @@ end;
 $$;
 
 -- Return the version and run that last changed the object which is, or was, at one of p_paths, or
--- no row if none is found. p_blocks: the addresses of its blocks. p_ignored: the runs to skip.
+-- no row if none is found. p_blocks: the addresses of its resource block before and after a move.
+-- p_ignored: the runs to skip.
 --
--- A committed run has changed exactly the objects of its plan, so no values need to be compared.
+-- A run that succeeded (status committed) has changed exactly the objects of its plan, so no values
+-- need to be compared.
 -- Any other write counts as a change only if the stored versions of the object differ.
 create or replace function kl_internal.last_change(
     p_state_id uuid,
@@ -173,9 +178,9 @@ as $$
         and not kl_internal.is_refresh(version) and run.has_objects is not true;
 $$;
 
--- The last run that planned to change each block and saved a version. It replaces
--- last_object_changes for an encrypted state, whose objects cannot be read, so is_certain is always
--- false.
+-- The last run that planned to change each block and saved a version. kl.last_runs calls this
+-- instead of last_object_changes for an encrypted state, whose objects cannot be read, so
+-- is_certain is always false.
 create or replace function kl_internal.last_block_changes(p_state_id uuid, p_blocks text[])
 returns table (address text, paths text[], version_no bigint, run_id uuid, is_certain boolean)
 language sql stable

@@ -67,6 +67,8 @@ begin
         where plan.state_id = v_state_id and plan.git_commit = any (p_clean_commits)
         order by plan.version_no desc
     ),
+    -- Group the objects by the run that changed them last. Leave out an object if a plan of one of
+    -- p_clean_commits has found it unchanged since then.
     by_run as (
         select
             change.run_id, change.is_certain, max(change.version_no) as version_no,
@@ -120,11 +122,11 @@ matches a CI job of the default branch.
 only_warns: reverting the run does not stop an apply, because the run and the caller have the same
 actor or pull request, or are both CI jobs of the default branch.
 is_certain: false if encrypted or pruned versions may hide a later change.
-source: the p_source of kl.begin_scoped_apply.
-Actors are compared without their @host, and all CI jobs without KL_ACTOR (p_is_unnamed_job) are one
-actor. If kl runs outside CI and without KL_ACTOR, a signed-in person is the actor. Two signed-in
-persons are compared by their whole names, including any part after an @.
-Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
+source: the run''s branch and uncommitted edits (p_source of kl.begin_scoped_apply).
+Actors are compared without their @host, and all CI jobs without the environment variable KL_ACTOR
+(p_is_unnamed_job) are one actor. If kl runs outside CI and without KL_ACTOR, a signed-in person is
+the actor. Two signed-in persons are compared by their whole names, including any part after an @.
+Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';
 
 create or replace function kl_internal.has_run_with_commit(p_state_id uuid)
 returns boolean

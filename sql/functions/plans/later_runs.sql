@@ -1,10 +1,12 @@
 -- A branch is often applied several times, but a squash merge keeps only the final version of its
 -- files, so git never finds the edits of the earlier runs. An earlier run therefore counts as
--- merged if a later run of the same branch is merged. The later run must have planned everything,
--- and must have a version of each file that the earlier run edited.
+-- merged if a later run of the same branch is merged. The later run must have succeeded, must be
+-- the same author's or pull request's work (whose_run.sql), and must have planned everything
+-- (is_complete). Unless it belongs to a pull request, it must also have recorded each file that the
+-- earlier run edited.
 --
--- For example, Ann applies the key a, and then the key b of the same file. A checkout that has her
--- second run's edits also has the first one's.
+-- For example, Ann applies the for_each key a, and then the key b of the same file. A checkout that
+-- has her second run's edits also has the first one's.
 
 create or replace function kl.later_runs(p_state text, p_runs uuid[])
 returns table (earlier_id uuid, run_id uuid, git_commit text, source json)
@@ -56,5 +58,6 @@ comment on function kl.later_runs(text, uuid[]) is
 'Find, for each given run, the later runs of the same branch that include its edits.
 
 If one of the later runs is merged, the given run (earlier_id) counts as merged too. Returns at most
-three for each run, from the following 30 days. source: as in kl.last_runs.
+three for each run, from the following 30 days. source: the later run''s branch and edits, as in
+kl.last_runs.
 Raises: KL001, KL101, KL102, KL201, KL206.';

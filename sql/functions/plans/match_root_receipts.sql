@@ -38,15 +38,16 @@ end;
 $$;
 
 comment on function kl.match_root_receipts(text[], text[], boolean) is
-'Check for several root modules at once whether a receipt records an empty plan for their current
-inputs and state.
+'Check for several root modules at once whether a receipt (cached result) records an empty plan for
+their current inputs and state.
 
 Returns one boolean for each state, in the given order. All states must be in one environment.
 p_digests: for each state, a hash of the root module''s inputs and of the result of kl.state_heads.
 kl.record_receipts stores these hashes, under an address that begins with "root:". p_refresh:
-whether the plan refreshes, as for kl.unmatched_receipts. With null, the receipts of plans with and
-without a refresh both count.
-Raises: KL001, KL101, KL102, KL206.';
+whether the plan refreshes. With true, every object must have been refreshed since its last write.
+With false, a receipt whose plan found drift does not count. With null, the receipts of plans with
+and without a refresh both count.
+Raises: KL001, KL101, KL102, KL206, KL310.';
 
 -- Whether every object of a root module has been refreshed since its last write, by kl refresh or
 -- by the plan of p_receipt. The slice is taken from the receipt's address, "root:SLICE:NUMBER".

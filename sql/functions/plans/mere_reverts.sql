@@ -50,8 +50,9 @@ runs.
 p_changes: [{"address", "planned"}]. planned has the attributes that the change sets, or is null if
 it destroys the object. The placeholder {"(unknown)": true} matches any stored value, so use it only
 for values that the provider computes. p_runs: the runs whose edits the checkout lacks. Returns
-addresses, and no values. It omits an object whose earlier version is pruned.
-Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
+addresses, and no values. It omits an object that p_slice cannot see, that was tainted before those
+runs, or whose earlier version is pruned or encrypted.
+Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';
 
 create or replace function kl.outputs_losing_changes(
     p_state   text,
@@ -99,8 +100,9 @@ comment on function kl.outputs_losing_changes(text, json, uuid[], text) is
 'Find the planned outputs that would lose a change which one of the runs p_runs has made to them.
 
 p_outputs: [{"address", "planned"}]; planned is the new value, or null for a removal. Returns
-addresses, and no values. It includes an output whose earlier version is pruned.
-Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
+addresses, and no values. It includes the outputs that cannot be checked, because p_slice cannot see
+them, or because the version before or after a run is pruned or encrypted.
+Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';
 
 -- The version just before the runs p_runs began to change an object. Only their versions after the
 -- object's last change by another writer count. For example, if p_runs changed it in v3, v7 and v8,
@@ -158,8 +160,9 @@ as $$
 $$;
 
 -- Whether a planned value equals a stored one. Providers store a zero value for an unset argument,
--- so a planned null also equals "", [], {}, false and 0. p_is_exact turns that tolerance off. It is
--- set inside a dynamically typed value, which is stored as {"value": ..., "type": ...}.
+-- so a planned null also equals "", [], {}, false and 0, and the first three equal one another. The
+-- placeholder {"(unknown)": true} equals anything. p_is_exact turns the tolerance for zero values
+-- off, and is set inside a dynamically typed value, which is stored as {"value": ..., "type": ...}.
 create or replace function kl_internal.is_restored(
     p_planned  jsonb,
     p_stored   jsonb,

@@ -52,10 +52,12 @@ comment on function kl.moved_away(text, text[], text, text) is
 'Find the objects that a state mv has moved from p_addresses to other addresses in the same state.
 
 only_warns: reverting the move does not stop an apply, because p_actor made the move, or a release
-before 0.13 did. Signed-in persons are compared as in kl.last_runs.
-Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
+before 0.13 did. If both the caller and the author of the move are signed-in persons, the persons
+are compared instead of the actors, as in kl.last_runs.
+Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';
 
--- The path of an object after a move and all later ones. Null if it has left the state.
+-- Return an object's address, encoded by address_path, after p_move and all its later moves.
+-- Returns null if the object has left the state.
 create or replace function kl_internal.path_after_moves(p_move kl_internal.moves)
 returns text
 language plpgsql stable

@@ -16,11 +16,13 @@ declare
     v_fresh boolean;
 begin
     if v_slice.narrower is null and (v_slice.writes, v_slice.reads) = (p_writes, p_reads) then
-        -- The request is a retry. The first result was not stored, so report the plan as stale.
+        -- The request is a retry: narrower, the principal that may narrow the slice, is null after
+        -- the first call. The result of that call was not stored, so report the plan as stale.
         return false;
     end if;
-    -- This function needs only state:read. Without these checks, a read-only caller could narrow a
-    -- colleague's slice, and so make the colleague's apply drop its changes.
+    -- Refuse if the caller is not the slice's creator, the slice is locked, or an address is
+    -- outside its blocks. This function needs only state:read. Without these checks, a read-only
+    -- caller could narrow a colleague's slice, and so make the colleague's apply drop its changes.
     if v_slice.narrower is distinct from (kl_internal.caller()).principal or exists (
         select from kl_internal.reservations as r
         where r.state_id = v_state.id and r.slice = p_slice and not r.waits
@@ -59,16 +61,17 @@ dependencies.
 
 p_writes may name single instances of the slice''s blocks. p_reads may name a block in one module
 instance, such as module.m["a"].x.y: the objects in module.m["a"] then need no lock on x.y in other
-instances of the module. p_edges has the format of kl.dependency_closure. If it is given, the lock
-reserves only those instances of a stored dependency that are in the closure of p_writes. The
-slice''s other objects stay visible to Terraform.
+instances of the module. p_edges lists the dependencies in the configuration, in the format of
+kl.dependency_closure. If it is given, the lock reserves only those instances of a stored dependency
+that p_writes depends on, directly or indirectly. The slice''s other objects stay visible to
+Terraform.
 Returns false if the request is repeated, or if an object that the slice reserves, before or after
 narrowing, has changed since the slice was created. The plan must then be discarded.
 Locks: state row. Raises: KL001, KL101, KL102, KL205, KL206.';
 
--- Return the paths of the instances that p_writes does not depend on, within the blocks and modules
--- that it does depend on. For example, if p_writes reads only x.y["a"], the result covers every
--- other key of x.y. p_edges: as for kl.dependency_closure.
+-- Return the address ranges of the instances that p_writes does not depend on, within the blocks
+-- and modules that it does depend on. For example, if p_writes reads only x.y["a"], the result
+-- covers every other key of x.y. p_edges: as for kl.dependency_closure.
 create or replace function kl_internal.find_unread_keys(
     p_state_id uuid,
     p_writes   text[],

@@ -56,7 +56,8 @@ If one of them has a new dependent when the apply locks the slice, the slice''s 
 Terraform refuses the plan as stale. p_objects: the destroyed instances of those blocks; by default,
 all that the slice may write. p_version_no: the version at which the plan has seen their dependents,
 if that was before the slice was created. p_readers: the instances or blocks that already read a
-replaced instance by its key, so that an edit does not make them new dependents.
+replaced instance by its key, such as x.y["a"]. A later write of one of them does not count as a new
+dependency merely because it reads that key.
 Locks: state row. Raises: KL001, KL101, KL102, KL205, KL206.';
 
 -- The objects that have begun to depend on something that the plan over a slice destroys, each with
@@ -92,6 +93,9 @@ begin
     end if;
 
     return query
+    -- Find each object row written since the plan that depends on a destroyed block, if the object
+    -- still does. earlier_body is the object's last earlier body, at or after the planned version,
+    -- that had this dependency. It is null if the dependency is new.
     with writes as materialized (
         select
             written.address, written.opened_no, dependency.path as block, written.body,
@@ -115,6 +119,8 @@ begin
             and dependency.path
                 = any (kl_internal.stored_dependencies(p_state_id, present.dependencies))
     ),
+    -- Find the destroyed objects that have an instance key. For module.m["a"].x.y, unit is module.m
+    -- and instance is module.m["a"].
     destroyed as materialized (
         select
             object.path, kl_internal.config_path(object.address) as block,
@@ -142,6 +148,8 @@ begin
         offset 0
     ) as dependent
     where case
+        -- Rule 1, in two tests. unread_keys has the instances that the run does not depend on, and
+        -- module_reads has the single instances that it locked for reading.
         when run.unread_keys @> (
             select range_agg(kl_internal.range_below(destroyed.path))
             from destroyed
@@ -168,8 +176,8 @@ begin
                 p_has_key => (dependent.reads -> destroyed.unit) ? destroyed.instance and (
                     writes.earlier_body is null or not writes.is_known_reader and (
                         -- An object that reads a module's output also depends on objects of that
-                        -- module whose values it does not use. An object in a module instance
-                        -- therefore counts only if the run locked it for reading.
+                        -- module whose values it does not use. A destroyed object in a module
+                        -- instance therefore counts only if the run locked it for reading.
                         destroyed.block = kl_internal.address_path(destroyed.unit)
                         or kl_internal.paths_below(run.module_reads) @> destroyed.path
                     )

@@ -1,8 +1,8 @@
 -- When a checkout lacks the block of a stored object, kl must know whether the block was removed in
 -- the checkout's git history, or was never there. Recorded runs cannot tell for an object from an
--- import or from plain Terraform, because those record no commit. A clean plan
--- (record_clean_plans.sql) can: if a commit's plan left the object unchanged, that commit had the
--- block, since the plan would have destroyed the object without it.
+-- import or from plain Terraform, because those record no commit. This function therefore uses the
+-- table clean_plans (record_clean_plans.sql): if a commit's plan left the object unchanged, that
+-- commit had the block, since the plan would have destroyed the object without it.
 
 create or replace function kl.once_configured(
     p_state     text,
@@ -58,6 +58,6 @@ $$;
 comment on function kl.once_configured(text, text[], text[], text) is
 'List the objects that a plan of any given commit has found unchanged since their last change.
 
-p_addresses: the resource instances to look for. p_commits: from kl.clean_commits. p_slice: the
-slice that the caller may read; objects outside it are never listed.
-Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
+p_addresses: the resource instances to look for. p_commits: git commits from kl.clean_commits.
+p_slice: the slice that the caller may read; objects outside it are never listed.
+Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';

@@ -1,7 +1,7 @@
 -- An apply that has waited for a colleague's lock plans against the colleague's new state, but from
 -- an older checkout, so it may undo the colleague's work. Nobody reviews the plan of an unattended
--- apply, so it must not change an object that an overlapping run has changed. This file finds those
--- objects.
+-- apply, so it must not change an object that an overlapping run (one that ended after this apply
+-- began) has changed. This file finds those objects.
 
 create or replace function kl.overlapping_changes(
     p_state      text,
@@ -68,6 +68,6 @@ comment on function kl.overlapping_changes(text, interval, text, json, text) is
 version that changed it.
 
 p_elapsed: how long that command has been running; the clock of its machine does not matter.
-p_invocation: the command''s invocation_id. Runs with this ID are ignored. p_objects and the result
-are as for kl.changes_since_review.
-Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
+p_invocation: the ID that all runs of that command share (invocation_id). Runs with this ID are
+ignored. p_objects and the result are as for kl.changes_since_review.
+Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';

@@ -19,8 +19,9 @@ comment on function kl.pending_moves(text, text) is
 'List the objects that were moved into or out of a state, while their resource blocks may still be
 in the old configuration.
 
+has_arrived: true if the object came from other_address in other_state, and false if it went there.
 An unattended kl apply neither destroys an object that has arrived, nor creates one that has left.
-Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
+Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';
 
 create or replace function kl.settle_moves(
     p_state      text,
@@ -46,12 +47,12 @@ comment on function kl.settle_moves(text, text[], bigint, text) is
 'Remove objects from kl.pending_moves, because the configuration now matches their move.
 
 p_version_no: the version that was planned. Later moves stay pending.
-Locks: state row. Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
+Locks: state row. Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';
 
--- Record in pending_moves that the objects p_ids have moved to p_addresses. p_from and p_to are the
--- states' rows from before the move, and are equal for a move within one state. A move within one
--- state is recorded only if the object's earlier move from another state is still pending: its new
--- address is then pending too.
+-- Record in pending_moves that the managed objects with the row IDs p_ids have moved to p_addresses
+-- (a parallel array). p_from and p_to are the states' rows from before the move, and are equal for
+-- a move within one state. A move within one state is recorded only if the object's earlier move
+-- from another state is still pending: its new address is then pending too.
 create or replace function kl_internal.record_moves(
     p_from      kl_internal.states,
     p_to        kl_internal.states,

@@ -58,8 +58,9 @@ begin
         return v_reason;
     end if;
 
-    -- Prefer the run's stored error to p_reason if the run failed, or if kl abort ended it while
-    -- Terraform ran. The stored error is more specific.
+    -- Prefer the run's stored error to p_reason if p_result is 'failed' and the run either failed
+    -- or has taken a lock, as when kl abort ended it while Terraform ran. The stored error is more
+    -- specific.
     if p_result = 'failed' and (v_run.status = 'failed' or v_run.lock_id is not null) then
         v_reason := coalesce(v_run.error_summary, v_reason);
     end if;
@@ -74,6 +75,6 @@ comment on function kl.record_apply_result(text, text, text, text, jsonb, text, 
 'Record why kl apply did not finish a root module, and return the stored reason.
 
 p_result is failed, stopped, not run or incomplete. It is stored in the caller''s latest run that
-has the "invocation" and the "root" of p_info. If there is no such run, a finished run with the
-status aborted is created. The call is idempotent.
+has the "invocation" and the "root" of p_info, which identify the kl command and the root module. If
+there is no such run, a finished run with the status aborted is created. The call is idempotent.
 Locks: state row. Raises: KL001, KL101, KL102, KL206, KL309.';

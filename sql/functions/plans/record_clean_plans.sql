@@ -1,7 +1,7 @@
 -- Git cannot find the edits of a branch that was amended before its merge, or merged with another
 -- edit of the same file. But if a plan of a commit finds an object unchanged (a clean plan), the
--- commit agrees with the object's last change. A checkout that contains the commit can then change
--- the object without that counting as a revert.
+-- commit agrees with the object's last change. This file records clean plans, so that a checkout
+-- that contains the commit can change the object without that counting as a revert.
 
 create or replace function kl.record_clean_plans(
     p_states      text[],
@@ -30,13 +30,13 @@ comment on function kl.record_clean_plans(text[], text[], bigint[], text, text[]
 'Record that plans from a commit without uncommitted edits have found objects unchanged, for
 kl.last_runs and kl.once_configured.
 
-The states are in one environment. p_version_nos: for each state, the version that was planned, or
-an older one. p_planned: the addresses that the plans cover; "" is everything. p_changed: the
+All states must be in one environment. p_version_nos: for each state, the version that was planned,
+or an older one. p_planned: the addresses that the plans cover; "" is everything. p_changed: the
 addresses within p_planned that change, or that were left out. Returns for each state whether its
 plan was recorded.
 The result is false if the caller lacks the permission state:write. A state keeps its newest 1,000
 plans.
-Raises: KL001, KL101, KL102, KL201, KL205, KL206, KL309.';
+Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206, KL309.';
 
 create or replace function kl.clean_commits(p_state text, p_slice text default '')
 returns text[]
@@ -60,6 +60,7 @@ comment on function kl.clean_commits(text, text) is
 p_slice: the slice that the caller may read.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
+-- Record the plan of one state for kl.record_clean_plans, and return whether it was recorded.
 create or replace function kl_internal.record_clean_plan(
     p_state      text,
     p_slice      text,

@@ -23,6 +23,8 @@ begin
         raise exception using
             errcode = 'KL001', detail = '{}', message = 'modules and providers must be objects';
     end if;
+    -- Keep a recorded module call if p_modules has null for it, or if p_modules omits it but the
+    -- state or slice still has objects in that module.
     select coalesce(jsonb_object_agg(m.key, m.value), '{}') into v_kept
     from kl_internal.inventories as i
     cross join lateral jsonb_each(i.modules) as m

@@ -32,5 +32,6 @@ comment on function kl.recorded_reads(text[]) is
 root modules.
 
 Returns one row for each state, in the given order. All states must be in one environment. reads:
-{ADDRESS: STATE} for the rows of kl.remote_state_reads that have a Kilolock URL.
-Raises: KL001, KL101, KL102, KL206.';
+{ADDRESS: STATE} for the rows of kl.remote_state_reads that have a Kilolock URL. ADDRESS is a
+terraform_remote_state data source, and STATE is the state that it reads.
+Raises: KL001, KL101, KL102, KL206, KL310.';

@@ -14,7 +14,8 @@ begin
         from kl_internal.states as s
         where s.environment_id = v_place.environment_id and s.name = v_place.name
             and s.version_no > 0
-        -- Prefer a state that is not deleted (null sorts first), and then the last deleted one.
+        -- Prefer a state that is not deleted (null sorts first), and then the last deleted one. A
+        -- state that is not deleted matches no row of d, so no error is raised.
         order by s.deleted_at desc
         limit 1
     );
@@ -33,5 +34,5 @@ $$;
 comment on function kl.require_not_deleted(text) is
 'Raise an error if the last state of this name was deleted, and can be restored.
 
-A plan for that name would create everything again.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Without this check, a plan for that name would create everything again.
+Raises: KL001, KL101, KL102, KL201, KL206, KL310.';

@@ -8,9 +8,12 @@ cross join lateral kl_internal.runs_of_objects(state.id) as object;
 comment on view kl.resource_runs is
 'One row for each managed object whose last change was made by a kl apply, with that run.
 
-Refreshes, bookkeeping, and drift that a run only stored are not changes. Join kl.apply_runs for the
-branch and the pull request. Runs of releases before 0.12 and encrypted states have no rows.';
+Refreshes, bookkeeping (such as updated dependencies), and drift that a run only stored are not
+changes. Join kl.apply_runs for the branch and the pull request. Runs of releases before 0.12 and
+encrypted states have no rows.';
 
+-- Return each current managed object of a state whose last change was made by a kl apply, with the
+-- ID of that run. Deposed objects are left out.
 create or replace function kl_internal.runs_of_objects(p_state_id uuid)
 returns table (address text, apply_id uuid)
 language sql stable

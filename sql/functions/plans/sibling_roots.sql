@@ -40,9 +40,9 @@ comment on function kl.sibling_roots(text[]) is
 'List the states whose root modules kl plan -recursive has found in the same repository as those of
 the given states.
 
-The states are in one environment. Empty states are left out, and so are those that the caller may
-not read. has_resources: false if only data sources and outputs are left.
-Raises: KL001, KL101, KL102, KL206.';
+All states must be in one environment. Empty states are left out, and so are those that the caller
+may not read. has_resources: false if only data sources and outputs are left.
+Raises: KL001, KL101, KL102, KL206, KL310.';
 
 create or replace function kl.record_root(
     p_state      text,
@@ -59,7 +59,8 @@ declare
 begin
     perform kl_internal.require_release();
     perform kl_internal.find_slice(v_state_id, p_slice);
-    -- A root module for the whole state replaces those of its slices, and vice versa.
+    -- When recording the root module of the whole state (slice ''), delete the records of its
+    -- slices' root modules, and vice versa.
     delete from kl_internal.root_modules as m
     where m.state_id = v_state_id and (m.slice = '') <> (p_slice = '');
     insert into kl_internal.root_modules (state_id, slice, repository, directory)

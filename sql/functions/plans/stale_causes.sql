@@ -5,8 +5,9 @@
 -- 3. The plan was saved, and a later run has applied different source code for a block that the
 --    plan writes.
 --
--- For example, Ann saves a plan that adds a bucket to a block of public ones. Bob then makes that
--- block private. He changes no object that her apply locks, but her bucket would be public.
+-- For example, Ann saves a plan that adds a bucket to a resource block whose for_each creates
+-- public buckets. Bob then applies an edit that makes the buckets of that block private. He changes
+-- no object that her apply locks, but her bucket would be public. Cause 3 makes her plan stale.
 
 create or replace function kl.stale_causes(p_state text, p_slice text)
 returns table (

@@ -53,16 +53,18 @@ comment on function kl.state_heads(text[], text[], boolean) is
 'Show the version and digest of several states for kl plan -recursive: one row for each, in the
 given order.
 
-The states are in one environment. p_slices: a slice for each state, or "". name: as in kl list.
+All states must be in one environment. p_slices: a slice for each state, or "" for the whole state.
+name: as in kl list.
 version_no: 0 if there is no state yet. digest: changes whenever a plan would see different
 contents. p_outputs: return a digest of each output instead, for which outputs:read is enough.
 digest and outputs are null for a state that is encrypted or does not exist. digest is also null
-while the state or slice has an object that a refresh has reported as deleted.
-Raises: KL001, KL002, KL101, KL102, KL205, KL206.';
+while the state or slice has an object that a refresh has reported as deleted in the cloud.
+Raises: KL001, KL002, KL101, KL102, KL205, KL206, KL310.';
 
 -- A digest of the contents that a plan of a state or slice would see. Writes to other slices do not
--- change a slice's digest. The result is null while a refresh has reported an object as deleted
--- that is still in the state: that finding creates no version, but a plan would report it.
+-- change a slice's digest. The result is null while the state still has an object that a refresh
+-- found deleted in the cloud. That finding creates no version, so the digest would stay the same
+-- although a plan would differ.
 create or replace function kl_internal.head_digest(
     p_state_id   uuid,
     p_version_no bigint,
@@ -89,6 +91,8 @@ begin
     return (
         select p_state_id || '/' || encode(sha256(convert_to(
             concat(p_paths, string_agg(concat(o.path, o.block, o.digest), '' order by o.path), (
+                -- Include the outputs that the slice stores in its own row, because their names
+                -- belong to another permanent slice.
                 select concat(s.clashing, s.clashing_bodies)
                 from kl_internal.slices as s
                 where s.state_id = p_state_id and s.name = p_slice

@@ -22,6 +22,7 @@ begin
         coalesce(array_agg(distinct held.address) filter (where held.is_new), '{}') as new_blocks
     into v_held
     from kl_internal.locked_blocks(v_state.id) as held
+    -- Hide the running applies from a caller whose permission is limited to a slice.
     where coalesce(v_place.slice, '') = '';
     return json_build_object(
         'version_no', coalesce(v_state.version_no, 0),
@@ -76,12 +77,13 @@ comment on function kl.state_outline(text, text) is
 
 version_no: 0 if there is no state yet. instances: the number of instances of each block that has
 more than one.
-deleted: objects that a refresh did not find, and that are still in the state. applying: the blocks
-and outputs that running scoped applies may write. applying_instances: the instances that those
-applies may write, where an apply is limited to single instances of a block. creating: the blocks
-and outputs that had no object when their run began.
+deleted: objects that a refresh did not find in the cloud, and that are still in the state.
+applying: the blocks and outputs that running scoped applies may write. applying_instances: the
+instances that those applies may write, where an apply is limited to single instances of a block.
+creating: the entries of applying that had no object when their run began. has_receipts: the state
+has unexpired cached results.
 features: what this release supports, so that a newer client need not try each request.
-Raises: KL001, KL002, KL101, KL102, KL205, KL206.';
+Raises: KL001, KL002, KL101, KL102, KL205, KL206, KL310.';
 
 -- Return the blocks, instances and outputs that running scoped applies may write. Only runs on a
 -- temporary slice (the lane native-slice) that hold their lock, or are about to take it, count.

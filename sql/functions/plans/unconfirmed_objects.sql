@@ -1,4 +1,5 @@
--- The rule that makes a receipt safe for a plan that refreshes.
+-- This file decides when a plan that refreshes may skip a block because of a receipt (a cached
+-- result). A path is an address in sortable form (core/address_path.sql).
 --
 -- A stored object may differ from the real one from the moment it is written: a provider may store
 -- a value that the cloud has refused, and a rollback or a push stores anything. A plan without a
@@ -59,6 +60,8 @@ as $$
     where lookup.is_missing or not exists (
         select
         from last_refreshes as run
+        -- The refresh must have read this address (confirmed). The object's row must either date
+        -- from before the refresh (from_no), or be the one that the refresh wrote (to_no).
         where run.confirmed @> object.path
             and (object.opened_no <= run.from_no or object.opened_no = run.to_no)
     );

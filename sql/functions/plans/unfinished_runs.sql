@@ -35,11 +35,12 @@ comment on function kl.unfinished_runs(text[], text[]) is
 'Show the runs of Terraform that have not ended in several states: one row for each state, in the
 given order.
 
-The arguments are as for kl.state_heads. runs: [{"actor", "apply_id", "lock_id", "age_seconds",
-"is_routine"}]. apply_id: null for plain Terraform. lock_id: null if the run holds no lock; such a
-run is listed until a later kl apply succeeds, for at most a week. is_routine: the lock does not
-belong to an apply, and is less than 10 minutes old.
-Raises: KL001, KL002, KL101, KL102, KL205, KL206.';
+All states must be in one environment. p_slices: a slice for each state, or "" for the whole state.
+runs: [{"actor", "apply_id", "lock_id", "age_seconds", "is_routine"}]. apply_id: null for plain
+Terraform. lock_id: null if the run holds no lock; such a run is listed until a later kl apply
+succeeds, for at most a week. is_routine: the lock does not belong to an apply, and is less than 10
+minutes old.
+Raises: KL001, KL002, KL101, KL102, KL205, KL206, KL310.';
 
 -- Return the unfinished runs of one state or slice, with the fields that kl.unfinished_runs
 -- describes. p_sees_all: the caller may read the whole state, so also return other slices' locks

@@ -31,7 +31,8 @@ begin
         from wanted as w
         cross join lateral unnest(w.reads) as r (entry)
     ),
-    -- For each receipt, the earliest version at which its plan must have refreshed.
+    -- Find for each receipt the earliest version at which its plan must have refreshed. An element
+    -- of reads that ends in a space names the block's own objects.
     needed as materialized (
         select own.no, max(unconfirmed.needed_no) as version_no
         from (
@@ -66,10 +67,12 @@ end;
 $$;
 
 comment on function kl.unmatched_receipts(text, text[], boolean) is
-'Find the blocks that kl plan -changed must plan: those without a receipt for the current state.
+'Find the blocks that kl plan -changed must plan: those without a receipt (cached result) for the
+current state.
 
-p_digests: a hash of the inputs of each block. no: its position, from 1. reason: "input" (no receipt
-has these inputs), "state" (its objects changed), or "reads" (an attribute that it reads changed).
+p_digests: a hash of the inputs of each block. no: the block''s position in p_digests, from 1.
+reason: "input" (no receipt has these inputs), "state" (its objects changed), or "reads" (an
+attribute that it reads changed).
 p_refresh: the plan refreshes, so a receipt counts only if its own plan or kl refresh has read the
 block''s objects since their last write. If neither has, the reason is "unread".
 Raises: KL001, KL101, KL102, KL201, KL206.';
@@ -181,10 +184,11 @@ comment on function kl.record_receipts(text, bigint, json, boolean) is
 'Store receipts: records that Terraform planned certain blocks at a version of the state, and found
 no changes.
 
-p_receipts: [{"address", "digest", "reads", "has_drift"}]. An element of reads is "ADDRESS
-ATTRIBUTE" for one attribute that the block reads, "ADDRESS *" for all attributes, or "ADDRESS " for
-the block''s own objects. An address with an instance key means only that instance of a resource, or
-of an outermost module. p_refreshed: the plan refreshed the blocks.
+p_receipts: [{"address", "digest", "reads", "has_drift"}]. digest is a hash of the block''s inputs.
+An element of reads is "ADDRESS ATTRIBUTE" for one attribute that the block reads, "ADDRESS *" for
+all attributes, or "ADDRESS " for the block''s own objects. An address with an instance key means
+only that instance of a resource, or of an outermost module. p_refreshed: the plan refreshed the
+blocks.
 has_drift: that refresh found other values than the stored ones, so the receipt counts only for
 plans that refresh. Returns false, and stores nothing, if the state has a newer version. A receipt
 lasts 7 days, and an address keeps its newest 16.
@@ -216,14 +220,15 @@ end;
 $$;
 
 comment on function kl.drop_receipts(text, text[]) is
-'Delete the receipts of blocks that an unscoped plan has contradicted, and record an event.
+'Delete the receipts of blocks in which an unscoped plan has found changes after all, and record an
+event.
 
 The receipts of their instances and of whole root modules (kl.match_root_receipts) are deleted too.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
--- For each receipt, the current digests of its own objects and of the attributes that it reads. The
--- arrays are parallel: p_entries[i] is an element of "reads" (see kl.record_receipts) of the
--- receipt numbered p_numbers[i].
+-- Return for each receipt the current digests of its own objects and of the attributes that it
+-- reads. The arrays are parallel: p_entries[i] is an element of "reads" (see kl.record_receipts) of
+-- the receipt numbered p_numbers[i]. p_key: the state's hash key from receipt_keys.
 create or replace function kl_internal.state_digests(
     p_state_id uuid,
     p_key      bytea,

@@ -1,10 +1,11 @@
--- Any edit of a data file invalidates the receipt of a block with for_each, and with it the proof
--- that providers have read its objects (unconfirmed_objects.sql). A plan that refreshes therefore
--- also stores a "reading" for each unchanged instance: a record that the provider has read it.
+-- Any edit of a file that supplies a block's for_each invalidates the block's receipt (cached
+-- result). That also loses the proof that providers have read the block's objects
+-- (unconfirmed_objects.sql). A plan that refreshes therefore also stores a "reading" for each
+-- unchanged instance: a record that the provider has read it.
 -- After an apply changes one instance of 1,000, the next plan must refresh only that instance.
 --
 -- A reading is valid only for the same source code of the block, because other code may undo drift
--- that this code ignores.
+-- that this code ignores, for example with ignore_changes.
 
 create or replace function kl.unread_objects(p_state text, p_blocks text[], p_texts text[])
 returns text[]

@@ -1,5 +1,7 @@
 -- Decide whether the earlier run p_run is the caller's own work (is_own), for kl.last_runs.
--- p_person is the caller's signed-in person, or null. The other arguments are as for kl.last_runs.
+-- p_person is the caller's signed-in person, or null. p_is_unnamed_job: the caller is a CI job
+-- without the environment variable KL_ACTOR. p_work: the caller's {"pull_request": {"number",
+-- "url"}, "job"}, where job is "default" for a CI job of the default branch.
 --
 -- If the run and the caller both have a pull request, compare the pull requests instead of the
 -- actors. The actor is weak evidence: one bot may apply all pull requests, and several people may
