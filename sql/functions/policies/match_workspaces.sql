@@ -35,8 +35,8 @@ $$;
 comment on function kl.match_workspaces(text, jsonb) is
 'Find the Terraform workspace that a plan belongs to, since its JSON does not name one.
 
-p_ids: the id of each existing object of the plan, by address. Returns p_state and the states whose
-names differ from it only in the suffix @WORKSPACE, the one with the most equal ids first. A masked
-id is compared only in the states that the caller may read in full. A constant id, such as that of a
-random_password, is not compared.
+p_ids: {ADDRESS: id attribute} for the existing objects of the plan. is_given: the row is p_state
+itself. Returns p_state and the states whose names differ from it only in the suffix @WORKSPACE, the
+one with the most equal ids first. A masked id is compared only in the states that the caller may
+read in full. A constant id, such as that of a random_password, is not compared.
 Raises: KL001, KL101, KL102, KL201, KL206.';

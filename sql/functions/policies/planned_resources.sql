@@ -1,9 +1,12 @@
--- A plan is never stored. These views read it from settings, which last for one transaction:
+-- A plan is never stored. These views read it from PostgreSQL settings, which last for one
+-- transaction:
 --
 --   kl.plan         the objects that the plans touch, as kl.mask_plans returns them
 --   kl.replaced     the stored objects that kl.plan overrides, listed to avoid parsing it twice
 --   kl.environment  the public ID of the only environment to show
 --   kl.plan_stage   "before" in a policy's first run, which sees only moves and refreshed values
+--
+-- A policy runs twice, without and with the plan's changes (run_policy.sql).
 --
 -- These settings need no protection. A session that changes them can only hide rows from its own
 -- queries, or add rows that it has made up.
@@ -17,8 +20,9 @@ select
     u.state_id, u.state_name, u.address, u.module, u.mode, u.type, u.name, u.index_key,
     u.deposed_key, u.provider, u.attributes, u.config_address, u.resource_id, u.arn, u.is_planned,
     u.unknown_paths,
-    -- A missing account or region is inferred if the other objects of the provider configuration
-    -- agree on one. A plan can change that result, even for objects that it does not touch.
+    -- Infer a missing account or region if the other objects of the provider configuration agree on
+    -- one. In a state with a plan, do not reuse what kl.inventory has inferred, because the plan
+    -- can change that result, even for objects that it does not touch.
     case
         when u.lacks_account and (select agreed.locations from agreed) ? u.state_name
             and kl_internal.shares_location(u.type, u.resource_id)
@@ -106,7 +110,8 @@ Without a plan, it shows the current objects. A policy sees only the states of i
 The columns are named and masked as in kl.inventory.';
 comment on column kl.planned_resources.state_id is 'Null if the state does not exist yet.';
 comment on column kl.planned_resources.is_planned is 'Whether kl.planned_changes has the object.';
-comment on column kl.planned_resources.unknown_paths is 'As in kl.planned_changes.';
+comment on column kl.planned_resources.unknown_paths is
+'The paths of the values that are unknown until the apply, as in kl.planned_changes.';
 comment on column kl.planned_resources.properties is
 'As in kl.inventory. A value that is unknown until the apply is null, too; see unknown_paths.';
 comment on column kl.planned_resources.account is
@@ -115,7 +120,7 @@ comment on column kl.planned_resources.region is 'As in kl.inventory, and inferr
 comment on column kl.planned_resources.tags is
 'As in kl.inventory. Null if any tag is unknown until the apply.';
 comment on column kl.planned_resources.tags_status is
-'known, or why tags is null: untaggable, masked or unknown.';
+'The word known, or the reason why the column tags is null: untaggable, masked or unknown.';
 
 create or replace view kl.planned_changes
 with (security_barrier)
@@ -264,7 +269,8 @@ begin
 end;
 $$;
 
--- Whether a dotted path leads to an object's tags, to one of them, or to the block that has them.
+-- Whether a dotted path leads to an object's tags, to one of them, or to the nested block that
+-- contains them. Examples are tags and tags.Name.
 create or replace function kl_internal.affects_tags(p_type text, p_path text)
 returns boolean
 language plpgsql immutable parallel safe

@@ -5,8 +5,9 @@
 --    into the setting kl.plan and calls kl.begin_check.
 -- 3. In that session, it calls kl.run_policy and kl.unchecked_values for each policy.
 --
--- Each policy runs without and with the plan, and a row counts if only the second run returns it.
--- The first run already has the plan's moves and refreshed values, so those add no violation.
+-- Each policy runs without and with the plan, and a row is a violation if only the run with the
+-- plan returns it. The run without the plan (stage "before") already has the plan's moves and
+-- refreshed values, so those add no violation.
 --
 -- kl.run_policy and kl.policy_rows are stable, so both runs of a policy have the snapshot of the
 -- calling statement. They run with the caller's privileges and search path.
@@ -82,8 +83,9 @@ comment on function kl.run_policy(text, text[], integer) is
 server).
 
 Without a plan, it returns all violations. p_visible has the name prefixes of the states whose
-violations are listed, up to p_limit. All other violations are only counted. If the statement fails,
-the result has only the field error.';
+violations are listed, up to p_limit. Violations by the objects that the plan changes are listed
+too. All other violations are only counted. If the statement fails, the result has only the field
+error.';
 
 create or replace function kl.policy_rows(p_statement text, p_stage text)
 returns table (state_name text, address text, message text)
@@ -185,6 +187,8 @@ begin
     perform set_config('kl.environment', v_environment.public_id, true);
     if current_setting('kl.plan', true) <> '' then
         perform kl_internal.use_applied_values();
+        -- List in kl.replaced the stored objects that the plan overrides, so that
+        -- kl.planned_resources leaves them out.
         perform set_config('kl.replaced', coalesce(json_agg(r), '[]')::text, true)
         from (
             select o.state_id, a.address, coalesce(o.deposed_key, '') as deposed_key
@@ -209,5 +213,5 @@ comment on function kl.begin_check(text, text[]) is
 (called by the server).
 
 The effect lasts until the transaction ends. Returns the encrypted states, which no policy can read.
-Those whose names have no prefix in p_visible are only counted.
+A state whose name starts with none of the prefixes in p_visible is only counted, in hidden_count.
 Raises: KL002, KL102, KL206.';

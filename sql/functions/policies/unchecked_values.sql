@@ -15,6 +15,7 @@ declare
     v_names         constant text[] := kl_internal.quoted_words(
         regexp_replace(p_statement, '(=|<>|\mfrom)\s*''\w+''', '', 'gi')
     );
+    -- Whether the policy compares the column type, as in type = 'aws_vpc'.
     v_selects_types constant boolean := p_statement ~* (
         '\mtype\s*(=|in\M)|(\s=|\mcase)\s*(\w+\.)?type\M|\musing\s*\(type\M'
     );
@@ -30,7 +31,10 @@ declare
         '(attributes|properties)\s*(::\s*|\sas\s+)(text|varchar)|\$\.\*'
         || '|\mjsonb_(each|each_text|pretty)\s*\([\s\w.]*(attributes|properties)\s*\)'
     );
+    -- Whether the policy may read nested fields without naming them, through a JSON path wildcard
+    -- or a cast to text.
     v_reads_nested  constant boolean := p_statement ~ '\.\*\*|\]\.\*|''\s*\)\s*::\s*text';
+    -- Whether the check has no plan. kl.begin_check sets kl.replaced only for a plan.
     v_is_audit      constant boolean := coalesce(current_setting('kl.replaced', true), '') = '';
     -- Whether to report masked values of stored objects too. With a plan, they are reported only if
     -- the policy names the type of a planned object, and so may compare stored and planned values.
@@ -40,6 +44,7 @@ declare
             where c.type = any (v_words) and c.attributes is not null
         )
     );
+    -- The policy without comments and literals, or null if it does not mention planned_resources.
     v_code          constant text := case when p_statement ~* 'planned_resources' then
         regexp_replace(
             p_statement, $pattern$--[^\n\r]*|/\*(?:[^*]|\*+[^*/])*\*+/|'[^']*'$pattern$, ' ', 'g'
@@ -85,7 +90,8 @@ begin
                 v_reads_all or v_reads_nested
                 or coalesce(substring(v.path from '\.\d+\.([a-z]\w*)') = any (v_names), true)
             )
-            -- The column tags may be known although tags_all is not, so skip tags_all here.
+            -- Skip tags_all if the policy reads the column tags and the provider's default_tags are
+            -- known, because that column may then be known although tags_all is not.
             -- unchecked_columns reports the values that the column lacks.
             and not (v.path = 'tags_all' and (o.state_name, o.address) in (
                 select planned.state_name, planned.address
@@ -116,7 +122,9 @@ $$;
 comment on function kl.unchecked_values(text, text[], integer) is
 'List the unknown and masked values in the attributes that a policy names (called by the server).
 
-The arguments are those of kl.run_policy. The statement is not run.';
+p_statement is the policy, which is not run. Returns {"unchecked_count", "unchecked"}. unchecked
+lists up to p_limit values, of planned objects and of states whose names start with a prefix in
+p_visible.';
 
 -- Return the unknown and masked values in the columns account, region and tags of
 -- kl.planned_resources, if the policy mentions the column.

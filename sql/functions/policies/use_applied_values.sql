@@ -2,9 +2,9 @@
 -- values that were unknown during the first check.
 --
 -- Each applied change in the setting kl.plan gets the attributes that are stored now. A policy runs
--- once without and once with the plan (run_policy.sql). The first run still sees the values from
--- before the plan, so only this apply's violations are reported, even if other states have changed
--- meanwhile. An object that a failed apply did not create is left out.
+-- once without and once with the plan (run_policy.sql). The run without the plan still sees the
+-- values from before the plan, so only this apply's violations are reported, even if other states
+-- have changed meanwhile. An object that a failed apply did not create is left out.
 create or replace function kl_internal.use_applied_values()
 returns void
 language plpgsql stable
@@ -51,9 +51,10 @@ begin
 end;
 $$;
 
--- Return the paths whose stored values a policy check of p_plan may show, or null if the plan has
--- not been applied. The result has only the paths that the plan's slice may write, so that a token
--- for a slice cannot read other objects by naming them in a plan. Raises: KL205.
+-- Return the address ranges whose stored values a policy check of p_plan may show, or null if the
+-- plan has not been applied. The result has only the addresses that the plan's slice may write, so
+-- that a token for a slice cannot read other objects by naming them in a plan. Raises: KL002,
+-- KL205.
 create or replace function kl_internal.applied_paths(p_state_id uuid, p_plan jsonb)
 returns kl_internal.paths
 language sql stable strict
