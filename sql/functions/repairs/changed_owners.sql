@@ -24,8 +24,8 @@ begin
                 from kl_internal.link_to(v_state.id, change.new_id) as link
                 cross join lateral kl_internal.object_of(v_state.id, link.previous_id) as previous
             ),
-            -- Fall back to the last row at the same address, because an object that was removed and
-            -- then restored may have no link to its previous row.
+            -- Fall back to the last row of kl_internal.objects at the same address, because an
+            -- object that was removed and then restored may have no link to its previous row.
             (
                 select earlier.former_slice
                 from kl_internal.objects_ever_at(v_state.id, array[change.path]) as earlier

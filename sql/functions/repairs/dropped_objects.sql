@@ -21,6 +21,8 @@ begin
     from kl_internal.changed_objects(v_state.id, p_version_no - 1, p_version_no) as change
     cross join lateral kl_internal.object_of(v_state.id, change.old_id) as old
     cross join lateral kl_internal.block_of(v_state.id, old.block) as block
+    -- Find the same object's row in the new version. A 'successor' is a different object that took
+    -- the address, so it does not count.
     left join lateral (
         select next.address
         from kl_internal.links_from(v_state.id, old.id) as link
@@ -30,9 +32,9 @@ begin
     where kept.address is distinct from old.address
         and (block.mode = 'managed' or change.new_id is null)
         -- Show a slice's token only the objects that belonged to its slice (former_slice). The
-        -- slice's current paths would not do, because a slice can lose a block when the block's
-        -- last object is removed. former_slice names only permanent slices, which is enough,
-        -- because a token can be limited only to a permanent slice.
+        -- slice's current addresses cannot decide this, because a slice can lose a block when the
+        -- block's last object is removed. former_slice names only permanent slices, which is
+        -- enough, because a token can be limited only to a permanent slice.
         and (
             old.former_slice = p_slice
             or (select kl_internal.may('state:write', v_state.environment_id, v_state.name))
@@ -45,6 +47,6 @@ comment on function kl.dropped_objects(text, bigint, text) is
 'List the objects that one version has removed from their addresses.
 
 moved_to: the address that the object has instead, or null if it has left the state. is_replaced:
-another object has taken the address. It needs the permission state:write, as the write did. A token
-that is limited to the slice p_slice gets only the objects of that slice.
+another object has taken the address. The caller needs the permission state:write, as the write did.
+A token that is limited to the slice p_slice gets only the objects of that slice.
 Raises: KL001, KL002, KL101, KL102, KL201, KL202, KL206.';

@@ -29,8 +29,9 @@ end;
 $$;
 
 -- Pair each object row of p_ids (old_id) with itself, and with each row (id) that added the same
--- cloud object to the state again after a removal. Rows are matched by identity, because a re-added
--- object may have no link to its previous row, so that later_contents can miss it.
+-- cloud object to the state again after a removal. Rows are matched by unique cloud ID, or else by
+-- ARN, attributes or address, because a re-added object may have no link to its previous row, so
+-- that later_contents can miss it.
 create or replace function kl_internal.reappearances(p_state_id uuid, p_ids bigint[])
 returns table (old_id bigint, id bigint)
 language sql stable
@@ -75,8 +76,8 @@ $$;
 
 -- The other addresses at which this state now manages the cloud objects of the old rows p_restored.
 -- The rows p_closed, which the repair removes, do not count. All current rows written since the
--- first of p_restored was closed are compared. Older ones are looked up in resource_cache, so that
--- the cost does not grow with the state.
+-- first of p_restored was replaced or removed are compared. Older rows are looked up in
+-- resource_cache, so that the cost does not grow with the state.
 create or replace function kl_internal.second_addresses(
     p_state_id uuid,
     p_restored bigint[],
@@ -145,7 +146,8 @@ as $$
         );
 $$;
 
--- Warn of the objects p_restored that were moved to another state, or that another state manages.
+-- Return warnings for the objects with the row IDs p_restored that this state no longer has, and
+-- that were moved to another state, or that another state manages.
 create or replace function kl_internal.warn_of_other_states(p_state_id uuid, p_restored bigint[])
 returns text[]
 language sql stable

@@ -3,8 +3,9 @@
 -- itself. A "step" is what the change did to one object (undo_steps.sql).
 
 -- Return the suggestion to append to the error message, or "" if no step can be undone. The caller
--- must raise that error, to discard the objects that the dry run has staged. p_saves: the version
--- numbers of the change. p_blocked: the addresses that blocked the full undo.
+-- must raise that error, to discard the objects that the dry run has put into staged_objects.
+-- p_saves: the version numbers of the change. p_blocked: the addresses that blocked the full undo.
+-- p_apply: false adds -dry-run to the suggested command.
 create or replace function kl_internal.advise_partial_undo(
     p_state   kl_internal.states,
     p_saves   int8multirange,
@@ -24,6 +25,8 @@ declare
     v_steps   kl_internal.undo_step[];
     v_foreign text;
 begin
+    -- Drop the blocked steps and try the remaining ones, until a dry run passes. Give up if no step
+    -- remains, or if none was dropped.
     loop
         v_steps := kl_internal.steps_apart_from(
             v_tried, array(select jsonb_array_elements_text(v_blocked))

@@ -2,8 +2,9 @@
 -- plan or repair where the object went. Unlike a row of pending_moves, the record stays after the
 -- configuration has been updated.
 
--- Record the old and new address of each moved object, in both states. p_from and p_to are the
--- states' rows from before the move, and are equal for a move within one state.
+-- Record the old and new address of each moved object, in both states. p_ids has the objects' row
+-- IDs, and p_addresses their new addresses. p_from and p_to are the states' rows from before the
+-- move, and are equal for a move within one state.
 create or replace function kl_internal.record_move_ends(
     p_from      kl_internal.states,
     p_to        kl_internal.states,

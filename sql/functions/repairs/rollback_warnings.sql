@@ -1,6 +1,8 @@
 -- The warnings of kl.rollback_state about changes made after the target version p_to_no.
 -- p_restored: the old object rows that the rollback restores. p_closed: the current rows that it
--- replaces or removes.
+-- replaces or removes. Both are IDs in kl_internal.objects. p_paths: the address ranges to roll
+-- back, where '{(,)}' is the whole state. p_apply: false for a dry run. Each warn_of function
+-- returns an array of messages, which may be empty.
 
 create or replace function kl_internal.rollback_warnings(
     p_state    kl_internal.states,
@@ -140,6 +142,8 @@ as $$
             count(*) over () as total
         from writes as write
         cross join lateral kl_internal.version_of(p_state.id, write.no) as version
+        -- Do not count refreshes. If the user has given addresses, also skip the writes that only
+        -- refreshed a resource or updated details such as its dependencies.
         where not kl_internal.is_refresh(version) and not (
             p_is_narrowed and not starts_with(write.address, 'output.')
             and kl_internal.is_incidental(version, write.path, write.closed_id, write.opened_id)

@@ -1,6 +1,6 @@
--- The warnings about permanent slices that a repair (a state mv, an undo or a rollback) returns. An
--- "arrival" is an object that the repair moves or restores, and its "owner" is the slice that it
--- belongs to. slices/membership.sql has the rules.
+-- The warnings that a repair (a state mv, an undo or a rollback) returns about permanent slices, as
+-- opposed to the temporary slices of plans. An "arrival" is an object that the repair moves or
+-- restores, and its "owner" is the slice that it belongs to. slices/membership.sql has the rules.
 
 -- Return warnings for the arrivals that change their slice, or whose previous slice is unknown.
 -- Call this after claim_for_arrivals has assigned their blocks to slices.
@@ -39,7 +39,7 @@ $$;
 
 -- A state mv that names no slice usually gives its objects to the slice that covers the
 -- destination. Warn of the objects that keep their slice instead, because they return to a former
--- address. p_grown: all paths of the slices to which claim_for_arrivals has added blocks.
+-- address. p_grown: all address ranges of the slices to which claim_for_arrivals has added blocks.
 create or replace function kl_internal.warn_of_kept_owners(
     p_arrivals kl_internal.arrival[],
     p_grown    kl_internal.paths

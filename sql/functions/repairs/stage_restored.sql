@@ -1,5 +1,7 @@
--- Copy the old object rows p_ids into staged_objects, so that the next version restores them.
--- p_version is used only in the error message. Raises: KL202 if kl scrub has altered one of them.
+-- Copy the old rows of kl_internal.objects with the IDs p_ids into staged_objects, so that the next
+-- version restores them.
+-- p_version is used only in the error message. Raises: KL202 if kl scrub has erased a value in one
+-- of them.
 create or replace function kl_internal.stage_restored(
     p_state_id uuid,
     p_ids      bigint[],

@@ -40,6 +40,9 @@ begin
         array_remove(array_agg(step.old_id) filter (where step.kind <> 'moved'), null)
     into v_steps, v_replaced, v_restored
     from unnest(v_selected) as step
+    -- Leave three kinds of objects as they are: those with no real update, such as only a new
+    -- computed value (bookkeeping), outputs and data sources that have changed again (superseded),
+    -- and those that already have their old values (restored).
     where step.kind not in ('bookkeeping', 'superseded', 'restored');
 
     begin
@@ -96,8 +99,8 @@ The result is one new version, as with kl.rollback_state. It fails if a later ch
 of the addresses, or if a removed object now has another address. Without p_apply this is a dry run,
 and the permission state:read is enough.
 p_slice: the caller''s slice. A warning names the objects of other slices.
-Locks: state row. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL202, KL203, KL206, KL301,
-KL303, KL307.';
+Locks: state row. Raises: KL001, KL002, KL003, KL004, KL101, KL102, KL201, KL202, KL203, KL206,
+KL301, KL303, KL307.';
 
 -- The numbers of all versions of the change that p_change names. Raises: KL001, KL202.
 create or replace function kl_internal.find_saves(p_state kl_internal.states, p_change text)
@@ -140,7 +143,7 @@ end;
 $$;
 
 -- The steps whose old or new address is at or below one of p_addresses, or all steps if p_addresses
--- is null. Raises: KL001, KL203.
+-- is null. Raises: KL001, KL004, KL203.
 create or replace function kl_internal.select_steps(
     p_steps     kl_internal.undo_step[],
     p_addresses text[]
@@ -219,9 +222,10 @@ begin
 end;
 $$;
 
--- Stage the moved objects at their old addresses. Returns the IDs of their dependents, whose stored
--- dependencies are rewritten. p_replaced: the rows that the steps already replace or remove, which
--- are not treated as dependents.
+-- Put the moved objects into staged_objects at their old addresses, and with p_apply record these
+-- moves. Returns the row IDs of their dependents, whose stored dependencies are rewritten.
+-- p_replaced: the rows that the steps already replace or remove, which are not treated as
+-- dependents.
 create or replace function kl_internal.stage_moves_back(
     p_state    kl_internal.states,
     p_steps    kl_internal.undo_step[],

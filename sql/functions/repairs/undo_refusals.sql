@@ -16,6 +16,7 @@ begin
         select
         from kl_internal.version_of(p_state.id, p_version_no) as version
         left join kl_internal.version_of(p_state.id, p_version_no - 1) as earlier on true
+        -- Only a move between states changes the number of objects.
         where version.source = 'move' and version.object_count is distinct from earlier.object_count
     ) then
         raise exception using
@@ -109,7 +110,8 @@ end;
 $$;
 
 -- Return the versions outside p_saves that changed the object at p_path after a version in p_saves
--- first wrote it.
+-- first wrote it. Writes that only refreshed it or updated details such as its dependencies
+-- (is_incidental) are left out. p_path is an address, encoded by object_path.
 create or replace function kl_internal.later_writes(
     p_state_id uuid,
     p_saves    int8multirange,
@@ -155,8 +157,9 @@ begin
 end;
 $$;
 
--- Whether a version replaced or removed the row p_closed_id only because of a refresh or of
--- Terraform's bookkeeping, such as updated dependencies. Neither kind of write blocks an undo.
+-- Whether a version replaced or removed the row p_closed_id of kl_internal.objects only because of
+-- a refresh or of Terraform's bookkeeping, such as updated dependencies. Neither kind of write
+-- blocks an undo.
 -- p_opened_id: the new row, or null.
 create or replace function kl_internal.is_incidental(
     p_version   kl_internal.state_versions,
@@ -200,7 +203,8 @@ end;
 $$;
 
 -- Refuse to restore an object at an address that another object keeps. This happens if the user
--- selects only part of a chain of moves, such as b to c without a to b. Raises: KL001.
+-- selects only part of a chain of moves, such as b to c without a to b. p_closed: the IDs of the
+-- current object rows that the undo replaces or removes, which do not count. Raises: KL001.
 create or replace function kl_internal.refuse_occupied(
     p_state_id uuid,
     p_steps    kl_internal.undo_step[],

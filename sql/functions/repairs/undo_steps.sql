@@ -1,11 +1,12 @@
 -- Return one "step" for each object that a change wrote, which says what the change did to it.
 -- p_saves: the change's version numbers. A "content" is a row of kl_internal.objects. old_id and
--- new_id are the contents before and after the change, and current_id is the content that the new
--- path has now. "Bookkeeping" is a difference that is not an update, such as a new computed value.
+-- new_id are the contents before and after the change, and current_id is the content that the
+-- object's new address has now. A path is an address in sortable form (core/address_path.sql).
+-- "Bookkeeping" is a difference that is not an update, such as a new computed value.
 --
 --     kind         the change has                                its undo
 --     added        added the object                              removes it
---     removed      removed it; a replacement is both of these    restores it
+--     removed      removed it (a replacement also has "added")   restores it
 --     edited       updated or deposed it, and perhaps moved it   restores the old content
 --     moved        only moved it                                 moves the current content back
 --     relinked     changed only its dependencies or provider,    restores the old content
@@ -91,7 +92,8 @@ as $$
     cross join lateral kl_internal.block_of(p_state_id, coalesce(new.block, old.block)) as block;
 $$;
 
--- Whether a content differs from its predecessor by more than an address or bookkeeping.
+-- Whether a content differs from its predecessor (the same object's previous content) by more than
+-- an address or bookkeeping. Returns null if it has no predecessor.
 create or replace function kl_internal.is_edited_content(p_state_id uuid, p_id bigint)
 returns boolean
 language plpgsql stable

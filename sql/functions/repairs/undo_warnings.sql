@@ -91,7 +91,7 @@ as $$
 $$;
 
 -- Warn of each address at which the undo replaces one cloud object with another. The warning shows
--- the replaced object's ID, because the state loses it, and the user may have to delete that
+-- the replaced object's cloud ID, because the state loses it, and the user may have to delete that
 -- object.
 create or replace function kl_internal.warn_of_exchanges(
     p_state_id uuid,
@@ -113,6 +113,8 @@ as $$
         cross join lateral kl_internal.object_identity(p_state_id, step.old_id) as old
         cross join lateral kl_internal.object_identity(p_state_id, present.id) as new
         where step.mode = 'managed' and (old.object_id <> new.object_id or old.arn <> new.arn)
+            -- Skip an object that the undo moves back to another address, because it stays in the
+            -- state.
             and present.id not in (
                 select moved.current_id
                 from unnest(p_steps) as moved
