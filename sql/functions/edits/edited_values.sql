@@ -12,8 +12,8 @@
 --
 -- No message contains a value, because it may be a secret.
 
--- Check the edited attributes of an instance. p_type is null without a schema. Returns the paths of
--- the values that could not be checked. Raises: KL001.
+-- Check the edited attributes of an instance. p_type is their Terraform object type, or null
+-- without a schema. Returns the paths of the values that could not be checked. Raises: KL001.
 create or replace function kl_internal.check_attributes(p_old jsonb, p_new jsonb, p_type jsonb)
 returns text[]
 language plpgsql stable
@@ -46,8 +46,8 @@ end;
 $$;
 
 -- Check the type of the edited value p_new and of everything in it. Returns the paths of the values
--- whose type is unknown. p_old: the stored value or, for a new element, another stored element of
--- the same collection.
+-- whose type is unknown. p_path: the value's attribute path, such as ingress[0].port. p_old: the
+-- stored value or, for a new element, another stored element of the same collection.
 create or replace function kl_internal.check_value(
     p_path text,
     p_old  jsonb,
@@ -104,8 +104,8 @@ language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    -- Pick any stored element, to infer the type of new elements from it. All elements of a list,
-    -- set or map have the same type.
+    -- Pick any non-null stored element, to infer the type of new elements from it. All elements of
+    -- a list, set or map have the same type.
     v_sibling   constant jsonb := (
         select stored.value
         from kl_internal.members(p_old) as stored
@@ -153,7 +153,8 @@ $$;
 
 -- Infer the outermost level of a Terraform type from a stored value. A JSON object is normally a
 -- map, which accepts new keys. It is an object with fixed attributes if its fields have different
--- JSON types, or if it is a list element (p_is_element), as nested blocks are.
+-- JSON types, or if it is a list element (p_is_element), as nested blocks are. Outside a list,
+-- {"value": ..., "type": ...} has the type "dynamic".
 create or replace function kl_internal.inferred_type(p_value jsonb, p_is_element boolean)
 returns jsonb
 language sql stable
@@ -201,7 +202,8 @@ as $$
     from coalesce(p_type #>> '{0}', p_type #>> '{}') as type (name);
 $$;
 
--- The type of a resource's attributes, or null if no refresh has cached its schema.
+-- Return the Terraform type of a resource's attributes. It is null for a data source, or if no
+-- refresh has cached the schema. The built-in terraform_data needs no cached schema.
 create or replace function kl_internal.resource_type(
     p_state_id uuid,
     p_mode     text,
@@ -221,8 +223,9 @@ as $$
     end;
 $$;
 
--- Convert a block of a provider's schema to a Terraform type. The nesting modes SINGLE and GROUP
--- give ["object", {...}]. The other modes wrap that type, as in ["list", ["object", {...}]].
+-- Convert the provider's schema of a resource or nested block to a Terraform type. The nesting
+-- modes SINGLE and GROUP give ["object", {...}]. The other modes wrap that type, as in ["list",
+-- ["object", {...}]].
 create or replace function kl_internal.block_type(p_block jsonb, p_nesting text)
 returns jsonb
 language plpgsql stable strict

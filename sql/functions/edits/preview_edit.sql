@@ -1,7 +1,7 @@
--- The rule: an edit is a delta (commit_delta.sql) that a user has written by hand. It may change
--- the attribute values of existing instances, and nothing else. No provider has seen those values,
--- so an edit is not recorded as an apply: its version has the source "edit", and write_version gets
--- an empty p_scopes (the paths that an apply covers).
+-- The rule: an edit is a delta (a write of single objects, see commit_delta.sql) that a user has
+-- written by hand. It may change the attribute values of existing instances, and nothing else. No
+-- provider has seen those values, so an edit is not recorded as an apply: its version has the
+-- source "edit", and write_version gets an empty p_scopes (the paths that an apply covers).
 --
 -- Example: {"size": 1} may become {"size": 2} or {"size": null}, but neither {"size": "2"} nor
 -- {"sise": 2} (edited_values.sql). What was masked stays masked (edited_masks.sql), and open drift
@@ -29,7 +29,7 @@ begin
     v_unchecked := kl_internal.check_edit(v_state.id, v_closed);
 
     -- Write the version and roll it back, because only a written version is fully masked. For
-    -- example, the secrets of other states are not masked before that.
+    -- example, the secrets of other states are not masked in the rows of staged_objects.
     begin
         v_version := kl_internal.write_edit(v_state.id, v_closed);
         select kl_internal.value_changes(
@@ -61,13 +61,16 @@ comment on function kl.preview_edit(text, text, uuid) is
 'Check an edit of one instance''s attributes, and show its changes with secrets masked.
 
 Nothing is written, and the permission state:read is enough. First stage the edited instance with
-its deposed objects, in the same transaction. Over HTTP, it is in the field "resources", as in a
-state document. p_version_id: the version that was edited. changes: [{"path", "old", "new"}].
+its deposed objects, in the same transaction. Over HTTP, the instance is in the field "resources",
+as in a state document. p_version_id: the version that was edited. changes: [{"path", "old",
+"new"}].
 unchecked: the paths of new values whose type is not known. conflicts: locks on the instance.
-Locks: state row. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL202, KL206, KL302, KL402.';
+Locks: state row. Raises: KL001, KL002, KL003, KL004, KL101, KL102, KL201, KL202, KL206, KL302,
+KL402.';
 
--- Check that the staged objects are an edit of the objects p_closed. Returns the paths of the
--- values whose type could not be checked. Raises: KL001, KL003.
+-- Check that the rows in staged_objects change only the attributes of the stored objects whose row
+-- IDs are p_closed, and change no deposed object. Any edit of a mirrored state is refused. Returns
+-- the paths of the values whose type could not be checked. Raises: KL001, KL003.
 create or replace function kl_internal.check_edit(p_state_id uuid, p_closed bigint[])
 returns text[]
 language plpgsql volatile
@@ -156,9 +159,10 @@ begin
 end;
 $$;
 
--- Write the staged objects as an edit that replaces the rows p_closed, and return the new version.
+-- Write the rows in staged_objects as an edit that replaces the rows of kl_internal.objects with
+-- the IDs p_closed, and return the new version.
 -- The state's terraform_version is left unchanged, because masking depends on which Terraform
--- release wrote the state. p_run_id and p_request are null for a preview.
+-- release wrote the state. p_run_id and p_request are null when kl.preview_edit is the caller.
 create or replace function kl_internal.write_edit(
     p_state_id uuid,
     p_closed   bigint[],
