@@ -60,8 +60,8 @@ end;
 $$;
 
 -- Return p_rest with its check results at p_paths replaced by those in p_new, the top-level fields
--- that a client has sent. If p_paths is null, replace the results of the addresses that p_new
--- lists.
+-- that a client has sent. If p_paths is null, replace only the results for the addresses that have
+-- a result in p_new.
 create or replace function kl_internal.merge_check_results(
     p_rest  json,
     p_new   json,

@@ -9,6 +9,7 @@ select gap.* from kl_internal.hidden_gaps as gap
 union all
 select gap.* from kl_internal.past_gaps as gap;
 
+-- The gaps of states whose current version the client has encrypted.
 create or replace view kl_internal.encrypted_gaps as
 select
     state.id as state_id, state.name as state_name, state.environment_id,
@@ -21,6 +22,9 @@ join kl_internal.state_versions as version
     on version.state_id = state.id and version.version_no = state.version_no
 where version.encrypted;
 
+-- The gaps that affect only the history: versions that are encrypted, pruned or were never
+-- imported, and past objects whose strings are masked because Kilolock cannot tell whether they are
+-- secret.
 create or replace view kl_internal.past_gaps as
 select
     state.id as state_id, state.name as state_name, state.environment_id,
@@ -155,9 +159,10 @@ values
     ('unknown history', 'unreadable');
 
 -- The past revisions of objects that have hidden strings, in the states that the caller may read.
--- Some current revisions are included, too. The first branch reads the cached index of changes. The
--- second covers the versions that are still queued for that index. It reads their objects directly,
--- because kl_internal.unindexed_changes would also compare the versions, which is not needed here.
+-- Some current revisions are included, too. The first branch reads the cache table change_index.
+-- The second covers the versions that are still queued for that table. It reads their objects
+-- directly, because kl_internal.unindexed_changes would also compare the versions, which is not
+-- needed here.
 create or replace view kl_internal.hidden_contents as
 select
     indexed.state_id, indexed.new_id as id, indexed.type, indexed.hidden_cause,

@@ -20,8 +20,8 @@ comment on function kl.delete_state(text) is
 Locks: state row. Raises: KL001, KL101, KL102, KL201, KL206, KL303.';
 
 -- The deleted states whose versions kl.prune_state has all pruned. They were removed on purpose and
--- permanently, so they do not count as gaps in the history. Views still list their events and
--- versions, but nothing else.
+-- permanently, so kl.incomplete_states does not report their history as missing. Views still list
+-- their events and versions, but nothing else.
 create or replace view kl_internal.purged_states as
 select state.id
 from kl_internal.states as state

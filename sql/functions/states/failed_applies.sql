@@ -24,4 +24,4 @@ comment on view kl.failed_applies is
 'One row for each state whose last apply failed, or ended early after it had changed the state.
 
 The columns are those of kl.apply_runs. A later apply removes the row. The server cannot tell
-whether an apply failed if Terraform ran without kl.';
+whether an apply failed if Terraform ran without kl, so those applies are never listed.';

@@ -1,7 +1,14 @@
--- Compare an uploaded document with the state, or with a slice of it, and return the changes. The
--- document's new and changed objects are in the staging tables. Those that the slice may not write
--- are removed from there, unless Terraform has just created them. p_digests has the digests of all
--- the document's objects, or is null if the client encrypted it.
+-- Compare an uploaded state document with the stored state, or with a slice of it, and return the
+-- changes (see new_document_changes below). The client has staged the document's new and changed
+-- objects in the table staged_objects. This function deletes from that table the objects that the
+-- slice may not write, unless Terraform has just created them.
+--
+-- p_digests has the digests of all the document's objects, or is null if the client encrypted it.
+-- p_slice has four sets of address ranges:
+-- - writes: what the slice may change. '{(,)}' is the whole state.
+-- - reads: the dependencies of writes.
+-- - seen: what only the slice's outputs depend on.
+-- - taken: what other permanent slices own. (A temporary slice belongs to a scoped plan.)
 -- Raises: KL001, KL307, KL308.
 create or replace function kl_internal.find_changes(
     p_state_id   uuid,
@@ -69,10 +76,12 @@ begin
         );
         -- Decide whether the document's outputs may be outdated, in which case withhold_outputs
         -- leaves them out of the write. So far, "stale" means that the document differs from the
-        -- state in an object that only outputs read. After kl.narrow_slice (narrower is null), that
-        -- does not prove the outputs wrong: the plan stores the drift that its outputs read, and
-        -- drops other drift. Only another client's write can then outdate the outputs, so check
-        -- whether the stored objects have changed since the plan.
+        -- state in an object that only outputs read.
+        --
+        -- For a temporary slice after kl.narrow_slice (its column narrower is null), check instead
+        -- whether another client has changed the objects that only outputs read since the plan. A
+        -- difference alone does not prove the outputs wrong there, because the plan stores the
+        -- drift that its outputs read, and drops other drift.
         if v_outside.stale and not v_row.permanent and v_row.narrower is null then
             v_outside.stale := kl_internal.changed_seen(v_row) <> '{}';
         end if;
@@ -88,8 +97,9 @@ begin
 end;
 $$;
 
--- Compare the current objects in p_paths with a document's digests. gone has the IDs of the objects
--- that the document lacks, and missing has the digests that only the document has.
+-- Compare the current objects in the address ranges p_paths with a document's digests. gone has the
+-- row IDs of the stored objects that the document changes or removes. missing has the digests that
+-- only the document has.
 create or replace function kl_internal.compare_objects(
     p_state_id  uuid,
     p_paths     kl_internal.paths,
@@ -119,12 +129,12 @@ create or replace function kl_internal.changes_outside(
     p_slice     kl_internal.slice_paths,
     p_gone      bigint[],
     out kept    uuid[],    -- digests of staged objects to write
-    out closed  bigint[],  -- IDs of the stored objects that "kept" replaces
+    out closed  bigint[],  -- row IDs of the stored objects that "kept" replaces
     out made    text[],    -- addresses of the objects in "kept", without instance keys
     out refused text[],    -- addresses of all other changed managed objects
     out taken   text[],    -- addresses of new objects that belong to another slice
     out skipped text[],    -- names of outputs that belong to another slice
-    out stale   boolean    -- whether a managed object differs that only outputs read
+    out stale   boolean    -- whether a managed object in p_slice.seen differs
 )
 language sql stable
 set search_path = pg_catalog, pg_temp

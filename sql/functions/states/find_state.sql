@@ -1,7 +1,8 @@
--- Find a state by its name, and check that the caller has p_permission for it. A function may pass
--- state:view only if its result contains no secret. p_slice is the slice that the caller wants to
--- use, or '' for the whole state. A state that has no version yet is found only if it has the slice
--- p_slice, or any slice if p_slice is null.
+-- Return the row of the state named p_state, and check that the caller has p_permission for it.
+-- state:view gives no access to secrets, so a calling function may pass it only if its own result
+-- contains none. p_slice is the slice that the caller wants to use, or '' for the whole state. A
+-- state that has no version yet is found only if it has the slice p_slice, or any slice if p_slice
+-- is null.
 create or replace function kl_internal.find_state(
     p_state      text,
     p_permission text,
@@ -92,9 +93,13 @@ end;
 $$;
 
 -- Resolve NAME or ws_.../env_.../NAME to an environment and a name in it, and check that the caller
--- has p_permission there. The state need not exist. slice is null if the permission covers the
--- whole state, and otherwise names a slice that the caller may use.
--- Raises: KL001, KL102, KL206, KL310.
+-- has p_permission there. The state need not exist. Unless the permission is only for reading, also
+-- keep the environment from moving to another database until the transaction ends.
+-- - p_slice: also accept a grant that is limited to this slice.
+-- - p_any_slice: also accept a grant that is limited to any slice.
+-- - slice: null if the permission covers the whole state, or else a slice that the caller may use.
+-- "finish" is the internal permission that an expired token keeps to complete its apply.
+-- Raises: KL001, KL002, KL101, KL102, KL206, KL310.
 create or replace function kl_internal.find_place(
     p_state            text,
     p_permission       text,
@@ -161,8 +166,9 @@ begin
 end;
 $$;
 
--- Check that one of the grants covers a state. Return null if a grant covers the whole state, or
--- else the name of a slice that a grant covers. Raises: KL102, KL310.
+-- Check that one of p_grants covers the state p_name. Return null if a grant covers the whole
+-- state, or else the name of a slice that a grant covers. p_database is null unless the environment
+-- is in another database. p_permission is used only in the error. Raises: KL102, KL310.
 create or replace function kl_internal.require_grant(
     p_grants         kl_internal.access_grant[],
     p_environment_id uuid,

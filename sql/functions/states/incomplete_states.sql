@@ -13,7 +13,7 @@ from kl_internal.state_gaps as gap
 left join kl_internal.named_environments as environment on environment.id = gap.environment_id;
 
 comment on view kl.incomplete_states is
-'One row for each state that queries cannot fully see, and each cause, with its remedy.';
+'One row for each reason why queries cannot fully see a state, with the remedy.';
 comment on column kl.incomplete_states.state_id is 'The ID of the state, for joins.';
 comment on column kl.incomplete_states.state_name is 'The name of the state in its environment.';
 comment on column kl.incomplete_states.cause is

@@ -35,8 +35,9 @@ begin
         p_lock_id => v_lock_id, p_force => true
     ) as w;
     if v_written.outcome = 'unchanged' and v_before.is_mirror_refresh then
-        -- A refresh of the mirrored state has already stored this content. The history skips the
-        -- versions of such refreshes, so write a version for the import anyway.
+        -- Write a version for the import, although a refresh of the mirrored state has already
+        -- stored the same content. The history skips the versions that a refresh of a mirror
+        -- writes, so it would miss this change.
         select 'written'::text as outcome, w.id as version_id, w.version_no, w.serial::numeric
         into v_written
         from kl_internal.write_version(
@@ -195,7 +196,7 @@ end;
 $$;
 
 comment on function kl.migration_status(text, text) is
-'Show the last revision that was imported into a state from a location.
+'Show the last revision (version ID) that was imported from p_origin, a location in another backend.
 
 There is no row if the state does not exist. refusal: why kl.migrate_version refuses another
 revision, or null. The refusal does not apply if only_refreshed is true, which means that only
@@ -205,7 +206,7 @@ module has locked or planned it in Kilolock, so kl mirror no longer updates it. 
 refreshes of a mirror have written since the import, so the same revision may be imported again to
 overwrite their changes. was_planned and is_restorable can be true only if the import has finished
 (is_latest).
-Raises: KL001, KL101, KL102, KL206.';
+Raises: KL001, KL101, KL102, KL206, KL310.';
 
 create or replace function kl.external_state_reads()
 returns table (
@@ -264,6 +265,7 @@ begin
         -- Also leave out the data sources with a Kilolock URL whose states are in other databases.
         -- kl_internal.current_resources covers only this database.
         and kl_internal.read_state_url(c.config ->> 'address') is null
+        -- Leave out a data source for which kl has recorded a Kilolock URL since it was stored.
         and not kl_internal.is_superseded_read(r.state_id, r.address, r.create_version_no)
     union all
     select

@@ -2,7 +2,8 @@
 -- output keeps Terraform and OpenTofu from reading the whole state, so Kilolock refuses to store
 -- it. Neither tool writes such an output, so this never discards the result of an apply.
 
--- Raise KL001 if Terraform could not load an output that this transaction has staged.
+-- Raise KL001 if Terraform could not load an uploaded output that this transaction has put in the
+-- table staged_objects.
 create or replace function kl_internal.require_readable_outputs()
 returns void
 language plpgsql stable

@@ -73,7 +73,7 @@ comment on function kl.read_outputs(text, text, text) is
 'Read the outputs of a state as terraform output -json prints them, including sensitive values.
 
 p_output: only the value of this output. The permission outputs:read is enough. The server offers
-this at /v1/outputs/STATE, too.
+the result at /v1/outputs/STATE, too.
 Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL203, KL205, KL206.';
 
 -- Return a field of a json value exactly as it was written. The operator -> fails if a NUL or half

@@ -72,7 +72,7 @@ The resources come from kl.read_state_page, and "]}" ends the document. encrypte
 bytes come from kl.read_encrypted_page instead. With the permission outputs:read alone, the document
 has only outputs and the serial 0, and only the current version can be read. A caller that may write
 the state or slice needs state:read.
-Raises: KL001, KL101, KL102, KL201, KL202, KL205, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL202, KL205, KL206, KL310.';
 
 create or replace function kl.read_state_page(
     p_state      text,
@@ -184,6 +184,8 @@ begin
 end;
 $$;
 
+-- Return the JSON text of a state document up to and including '"resources":['. It has only the
+-- outputs and check results that are visible with the address ranges p_paths.
 create or replace function kl_internal.document_start(
     p_version kl_internal.state_versions,
     p_serial  numeric,
@@ -222,8 +224,9 @@ begin
 end;
 $$;
 
--- Return up to p_limit objects of a version as a fragment of the state document. Instances come in
--- the text order of their paths, so [10] precedes [2]. Terraform accepts that.
+-- Return up to p_limit objects of a version, from the address ranges p_paths, as a fragment of the
+-- state document. The next page starts after last_path. Instances come in the text order of their
+-- paths (encoded addresses), so [10] precedes [2]. Terraform accepts that.
 create or replace function kl_internal.resources_page(
     p_state_id   uuid,
     p_version_no bigint,

@@ -22,8 +22,7 @@ declare
         p_state, p_create => true, p_permission => 'finish', p_slice => p_slice
     );
     v_paths kl_internal.paths := (kl_internal.find_slice(v_state.id, p_slice)).writes;
-    -- Record the reads of the slice "rest", which has all that no other slice owns, as reads of the
-    -- whole state ('').
+    -- Record the reads of the slice "rest" under the slice name '', which means the whole state.
     v_slice text := case p_slice when 'rest' then '' else p_slice end;
 begin
     perform kl_internal.require_own_run(v_state.id);
@@ -134,7 +133,7 @@ p_reads: [{"block", "outputs", "instances"}] for terraform_remote_state blocks. 
 null for all. instances: {ADDRESS: STATE}, or null to keep the recorded ones. p_complete: the
 configuration is applied and reads nothing else, so all other reads end. If p_complete is false,
 reads that are not listed stay active. See kl.remote_state_reads. A sensitive output that the
-configuration does not use masks nothing in the objects of this state.
+configuration does not use causes no masking in the objects of this state.
 Locks: state row. Raises: KL001, KL002, KL101, KL102, KL205, KL206, KL309.';
 
 -- The recorded reads of root modules that still exist. This leaves out the reads of deleted slices.

@@ -18,6 +18,7 @@ join kl_internal.refresh_runs as r on r.state_id = s.id
 left join kl_internal.state_versions as f on f.state_id = r.state_id and f.version_no = r.from_no
 left join kl_internal.state_versions as t on t.state_id = r.state_id and t.version_no = r.to_no
 cross join lateral (
+    -- Assume that the client was killed if it has not renewed its run for 15 seconds.
     select r.status = 'running' and r.renewed_at < now() - interval '15 seconds'
 ) as k (was_killed)
 where case

@@ -26,10 +26,11 @@ than "rest". reads_origin is true if the data source still reads the other backe
 kind of run that recorded the outputs (apply or refresh), or null. A refresh may have seen
 configuration that is not applied yet.';
 
--- A state's stored data sources do not tell all that it reads: a scoped apply does not store
--- those that it only reads, and encryption hides all. So kl also records the configuration's reads
--- (kl.record_state_reads), and this view combines both. In a recorded read, "stored" means that the
--- state had the data source at that time, and "ended" that the configuration no longer has it.
+-- This view combines the terraform_remote_state data sources that states store with the reads that
+-- kl has recorded from configurations (kl.record_state_reads). The stored ones are not enough: a
+-- scoped apply does not store the data sources that it only reads, and encryption hides them all.
+-- In a recorded read, "stored" means that the state had the data source at that time, and "ended"
+-- that the configuration no longer has it. A read that has not ended is active.
 --
 -- The planner assumes that "case when ... then true end is not null" keeps nearly all rows, so this
 -- wrapper keeps a condition from lowering the row estimate.
@@ -108,7 +109,7 @@ left join kl_internal.state_versions as version
     on version.state_id = resource.state_id and version.version_no = resource.opened_no;
 
 comment on view kl.remote_state_sources is
-'The rows of kl.remote_state_reads, without the lookup of the state that each one names.';
+'The rows of kl.remote_state_reads, without the lookup of the upstream''s ID (reads_state_id).';
 
 create or replace function kl.output_consumers(p_state text)
 returns table (

@@ -105,12 +105,13 @@ comment on column kl.resource_changes.address is 'The address of the resource in
 comment on column kl.resource_changes.deposed_key is 'The key of a deposed object, or else null.';
 comment on column kl.resource_changes.type is 'The resource type, such as aws_instance.';
 comment on column kl.resource_changes.changed_parts is
-'The fields that differ, such as attributes or status. Null unless change is changed.';
+'The fields that differ, such as attributes or status. Null unless change is "changed".';
 comment on column kl.resource_changes.changes is
 'The attributes that differ, with secrets masked: [{"path", "old", "new"}]. Null for an addition or
 a removal, unless the action is moved or replaced.';
 comment on column kl.resource_changes.other_changes is
-'The differences in fields other than attributes, such as status, in the format of changes.';
+'The differences in fields other than attributes, such as status, formatted like the
+column changes.';
 comment on column kl.resource_changes.path is
 'A sort key for the order of the state document; see kl.address_path.';
 comment on column kl.resource_changes.old_create_version_no is
@@ -132,7 +133,7 @@ comment on column kl.resource_changes.resource_id is
 'The attribute "id" after the change, or before a removal. It is masked if it is secret. Indexed for
 equality.';
 comment on column kl.resource_changes.previous_address is
-'The address from which the object has moved here.';
+'The address that the object had before it was moved.';
 comment on column kl.resource_changes.state_deleted_at is
 'When the state was deleted. Null if it exists.';
 comment on column kl.resource_changes.previous_resource_id is
@@ -159,6 +160,10 @@ from (
     )
 ) as changed
 where changed.change is not null and case
+    -- If a state was deleted and imported again, both copies can have the same version. List its
+    -- changes once, by omitting the deleted copy's version. If the new copy begins with that
+    -- version and the deleted copy began earlier (lacks_history), omit the new copy's version
+    -- instead, because it only seems to add all objects.
     when (changed.state_id, changed.version_no) in (
         select
             case when repeat.lacks_history then repeat.new_id else repeat.deleted_id end,
@@ -222,6 +227,7 @@ begin
     into v_type, v_provider, v_sides
     from (values (1, p_old_id), (2, p_new_id)) as side (number, id)
     cross join lateral kl_internal.content_of(p_state_id, side.id) as content;
+    -- Each side is a pair of [real, masked] attributes. Compare the real ones.
     if v_sides[1] -> 0 = v_sides[2] -> 0 then
         return null;
     end if;

@@ -53,7 +53,7 @@ comment on column kl.resources.schema_version is
 'The version of the provider''s schema for the attributes.';
 comment on column kl.resources.attributes is 'The attributes, with secrets masked.';
 comment on column kl.resources.sensitive_attributes is
-'The paths that Terraform marked as sensitive.';
+'The attribute paths that Terraform marked as sensitive.';
 comment on column kl.resources.create_before_destroy is
 'The lifecycle argument, as Terraform stored it.';
 comment on column kl.resources.create_serial is 'The serial of create_version_no.';
@@ -65,8 +65,8 @@ comment on column kl.resources.first_seen_at is
 'When the object first appeared. An edit, a move and a prune keep this time; a replacement does
 not. See age_known.';
 comment on column kl.resources.age_known is
-'Whether first_seen_at is when the object was added. If false, the object was already in the oldest
-known version of its state, and may be much older.';
+'Whether first_seen_at is when the object was added. If false, the object may be much older: it
+first appears in the oldest known version of its state, or after a gap in the history.';
 
 create or replace view kl.resource_history
 with (security_barrier)
@@ -128,7 +128,7 @@ comment on column kl.resource_history.schema_version is
 'The version of the provider''s schema for the attributes.';
 comment on column kl.resource_history.attributes is 'The attributes, with secrets masked.';
 comment on column kl.resource_history.sensitive_attributes is
-'The paths that Terraform marked as sensitive.';
+'The attribute paths that Terraform marked as sensitive.';
 comment on column kl.resource_history.create_version_no is 'The version that wrote this content.';
 comment on column kl.resource_history.create_serial is 'The serial of create_version_no.';
 comment on column kl.resource_history.created_at is 'When this content was written.';

@@ -16,7 +16,7 @@ comment on view kl.root_modules is
 A successful kl apply records them, and so does an empty kl plan with a token that may write.
 recorded_at is null until then. repository: the git remote "origin", as HOST/PATH. directory:
 relative to the git checkout, if there is one. repository_id: shared by the root modules that
--recursive found together.';
+kl found together with the option -recursive.';
 
 create or replace view kl.module_calls
 with (security_barrier)
@@ -28,8 +28,8 @@ select
     case when gap.is_filled then 'refresh' else i.recorded_by end as recorded_by
 from kl_internal.visible_inventories as i
 left join lateral jsonb_each(i.modules) as m on true
--- A scoped apply records null for a module call outside its scope. Fill that gap from the record of
--- a refresh.
+-- If a module call is recorded as null, use what a refresh has recorded for it in the table
+-- checkouts. A scoped apply records null for the calls outside its scope.
 left join kl_internal.checkouts as seen
     on seen.state_id = i.state_id and seen.slice = coalesce(i.slice, '')
 cross join lateral (select m.value = 'null' and seen.modules ? m.key) as gap (is_filled)

@@ -19,8 +19,8 @@ declare
     -- Search IDs and ARNs, too, if the text looks like one: one word with a digit, ":", "/" or "-".
     v_is_id    boolean := cardinality(v_words) = 1 and v_words[1] ~ '[0-9:/-]';
     v_id       text := lower(v_words[1] collate "C");
-    -- One LIKE pattern for each word. The word is converted to a path first, because paths have
-    -- control characters in place of "[" and ".".
+    -- One LIKE pattern for each word. The search runs on paths, which are addresses with control
+    -- characters in place of "[" and ".", so encode each word in the same way.
     v_patterns text[] := array(
         select '%' || regexp_replace(
             lower(kl_internal.address_path(w.word)), '([\\%_])', '\\\1', 'g'

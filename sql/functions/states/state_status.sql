@@ -19,6 +19,7 @@ begin
     limit 1;
     v_state_id := coalesce(v_state_id, kl.state_id(p_state));
 
+    -- Limit the views below to this database, which stores the state.
     perform set_config('kl.local', 'on', true);
     v_status := json_build_object(
         'name', p_state, 'state_id', v_state_id,
@@ -118,11 +119,11 @@ current_version is null during the first apply. waiting: rejected lock requests,
 queue position until they expire. last_refresh ignores refreshes of a single slice. failed_apply,
 failing_checks: rows of kl.failed_applies and kl.check_results. imported_from is the row of
 kl.state_sources, if the state was imported.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206, KL310.';
 
 -- Return the last refresh of the whole state that wrote a version, as a row of kl.refresh_runs in
--- JSON. If there is no such run, build the row from the last version that was imported with the
--- source "refresh".
+-- JSON. If there is none, build the row from the last version after v1 that has the source
+-- "refresh" but no recorded run, as after an import. Return null if there is neither.
 create or replace function kl_internal.last_refresh(p_state_id uuid)
 returns json
 language sql stable

@@ -13,6 +13,8 @@ select
 from kl_internal.permitted_states as s
 join kl_internal.state_versions as v on v.state_id = s.id
 where case
+    -- If a state was deleted and imported again, omit the deleted copy's version if the new copy
+    -- has the same version with a date that is not later (has_its_date).
     when s.deleted_at is not null and (v.state_id, v.version_no) in (
         select repeat.deleted_id, repeat.deleted_no
         from kl_internal.repeated_versions() as repeat
@@ -105,6 +107,7 @@ The providers'' private data and resource identities are left out. For a pruned 
 is null, with a warning.
 Raises: KL002 (encrypted by the client, or over 256 MB), KL101, KL202.';
 
+-- Return the state document of a version, with secrets masked.
 create or replace function kl_internal.masked_document(p_version kl_internal.state_versions)
 returns jsonb
 language sql stable

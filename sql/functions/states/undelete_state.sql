@@ -22,8 +22,8 @@ begin
             detail = json_build_object('state', p_state, 'state_id', p_state_id);
     end if;
     perform kl_internal.require_contents(v_state, v_state.version_no);
-    -- If the name was locked or planned for since the deletion, but never written, a state without
-    -- a version has it now. Remove that state, unless it is still locked.
+    -- Free the name if a state without a version has taken it, which happens when a client locks or
+    -- plans the name after the deletion, but never writes. Fail if that state is still locked.
     select s.id into v_empty
     from kl_internal.states as s
     where s.environment_id = v_place.environment_id and s.name = v_place.name
@@ -54,7 +54,8 @@ comment on function kl.undelete_state(text, uuid) is
 p_state_id: selects the state if several with this name were deleted (see kl.list_deleted_states).
 The default is the most recently deleted state that kl.prune_state has not emptied. Returns the
 state''s ID.
-Raises: KL001, KL101, KL102, KL201, KL202 (kl prune has removed its contents), KL206, KL303.';
+Raises: KL001, KL002, KL101, KL102, KL201, KL202 (kl prune has removed its contents), KL206, KL303,
+KL310.';
 
 create or replace function kl.list_deleted_states()
 returns table (

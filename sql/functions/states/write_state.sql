@@ -35,6 +35,7 @@ begin
         raise exception using
             errcode = 'KL002', message = 'a slice cannot be encrypted by its client', detail = '{}';
     end if;
+    -- Refuse to replace the whole state with the document of a scoped plan's temporary slice.
     if p_slice = '' and exists (
         select from kl_internal.slices as s
         where s.state_id = v_state.id and s.lineage = p_lineage and not s.permanent
@@ -115,9 +116,11 @@ comment on function kl.write_state(
 The state or slice then has the objects whose digests are in p_digests, and no others. First stage
 those that kl.missing_objects returns, in the same transaction. Without p_lock_id no other client
 may hold a lock. outcome is "written", or "unchanged" if the document changes nothing, as in a
-retry. p_rest: the document''s other top-level fields, such as check_results.
+retry. p_rest: the document''s other top-level fields, such as check_results. p_digests is null if
+the client encrypted the document. p_source: the kind of write, as in kl.state_versions. p_force:
+accept an old serial or, for a whole state, another lineage.
 Locks: state row. Raises: KL001, KL002, KL101, KL102, KL205, KL206, KL302, KL303, KL304, KL307,
-KL308.';
+KL308, KL310.';
 
 create or replace function kl.missing_objects(
     p_state   text,
@@ -155,10 +158,11 @@ comment on function kl.missing_objects(text, uuid[], text) is
 
 Returns their digests. Returns null if the state does not exist yet, so that all objects are
 missing.
-Raises: KL001, KL101, KL102, KL205, KL206.';
+Raises: KL001, KL002, KL101, KL102, KL205, KL206, KL310.';
 
--- Return the lock with the ID that the client gave. Without an ID, check that no client has locked
--- the paths that the write may change. Raises: KL303, KL304.
+-- Return the reservation of the lock p_lock_id, or a row of nulls if p_lock_id is null. Unless the
+-- client has a write lock, check that no other client has reserved the addresses that the write may
+-- change. If kl.actor is not set, set it to the lock's "Who". Raises: KL303, KL304.
 create or replace function kl_internal.find_write_lock(
     p_state   kl_internal.states,
     p_slice   text,
@@ -195,6 +199,8 @@ end;
 $$;
 
 -- Check an uploaded document. Return true if it must be written, and false if it changes nothing.
+-- p_head has its serial, lineage and other top-level fields. p_changes is the result of
+-- find_changes, and p_paths has the slice's address ranges.
 -- Raises: KL302 (the document is stale), KL308.
 create or replace function kl_internal.check_document(
     p_state   kl_internal.states,
@@ -221,10 +227,10 @@ declare
     v_reason    text;
 begin
     if p_slice <> '' and p_lock.holder is not null then
-        -- Compare with the serial stored in the slice's row, not with the one that slice_head
-        -- computes from later changes. The client read the slice under this lock, so since then the
+        -- Compare with the serial stored in the table slices, not with the one that slice_head
+        -- computes from later changes. The client read the slice under this lock. Since then, the
         -- computed serial can only have risen through objects that other slices created and
-        -- removed.
+        -- removed, which must not make the document stale.
         v_seen.serial := (kl_internal.require_slice(p_state.id, p_slice)).serial;
     end if;
     if p_changes.refused <> '{}'
@@ -257,8 +263,9 @@ begin
         when p_lock.holder is null and not v_related and p_source = 'http_backend' then 'no lock'
     end;
     if p_slice <> '' then
-        -- A slice accepts a forced write of its own lineage. An empty slice also accepts the
-        -- document of another state, but not that of the state to which it belongs.
+        -- For a slice, replace the reasons above with these two:
+        -- - The write is forced, and the document has the slice's lineage.
+        -- - The slice is empty, and the document's lineage is not the enclosing state's.
         v_reason := case
             when p_force and v_related then 'force'
             when p_head.lineage is distinct from v_current.lineage
