@@ -66,6 +66,7 @@ begin
     where w.depth > 0 and not f.is_deposed
     order by w.depth, f.path collate "C";
 
+    -- Collect the instances at p_address and their dependents in this state.
     v_changed := array(
         select d.address
         from kl_internal.with_dependents(v_state.state_id, v_sources) as d
@@ -73,6 +74,9 @@ begin
             or kl_internal.paths_below(array[p_address]) @> d.path
     );
     loop
+        -- Each iteration crosses one state boundary, to the data sources that read the states
+        -- v_names. The first one also finds the objects that contain an ID or ARN of v_changed. For
+        -- output.NAME, it skips the data sources that an apply has recorded as not using NAME.
         v_hops := v_hops + 1;
         select array_agg(r.state_id), array_agg(r.config_address), array_agg(r.address)
         into v_ids, v_sources, v_readers

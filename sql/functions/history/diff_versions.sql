@@ -29,7 +29,7 @@ $$;
 comment on function kl.diff_versions(text, text, text) is
 'Compare two versions: one row for each object that was added, removed or changed.
 
-p_from: "previous" shows the last change up to p_to: all saves of its run, and none of other runs.
+p_from: "previous" shows the last change up to p_to: all versions of its run, and no others.
 "@run" shows the same for the run that saved p_to, even if it changed nothing. "v0" is the empty
 state before the first version. p_from may be later than p_to. All other values of p_from and p_to
 are resolved as by kl.version_no. Outputs are objects, too (output.NAME). changes: the attributes

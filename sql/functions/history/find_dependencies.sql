@@ -79,9 +79,9 @@ begin
 end;
 $$;
 
--- Return p_edges without the indirect dependencies: given a -> b and b -> c, drop a -> c. An edge
--- whose reverse also exists is not used to drop others, so the edges of a cycle are kept. Old
--- states can have cycles.
+-- Return p_edges without the indirect dependencies: given a -> b and b -> c, drop a -> c. Old
+-- states can have cycles. To keep the edges of a cycle such as a -> b -> a, an edge whose reverse
+-- also exists is not used to drop others.
 create or replace function kl_internal.direct_dependencies(p_edges kl_internal.dependency[])
 returns kl_internal.dependency[]
 language sql immutable
@@ -103,6 +103,7 @@ as $$
     );
 $$;
 
+-- Return the dependency edges of all current objects, including indirect dependencies.
 create or replace function kl_internal.all_dependencies(p_state_id uuid)
 returns kl_internal.dependency[]
 language sql stable

@@ -22,6 +22,7 @@ begin
         return;
     end if;
     return query
+    -- Combine the run's changes of each object, and omit an object that ends up as it began.
     select c.*
     from (
         select distinct on (c.path)

@@ -117,6 +117,7 @@ as $$
                     and r.renewed_at > now() - interval '15 seconds'
             ),
             (
+                -- Keep the version from which a saved plan started, as its temporary slice records.
                 select min(s.serial_no)
                 from kl_internal.slices as s
                 where s.state_id = p_state.id and not s.permanent
@@ -149,9 +150,10 @@ as $$
                 where t.state_id = o.state_id
                     and t.version_no >= o.opened_no and t.version_no < o.closed_no
             )
-            -- Keep the objects that an unsettled drift finding refers to. An object that belongs to
-            -- no version (opened_no = 0, see drift/unstored_objects.sql) is also kept if its
-            -- finding was settled after p_first_no, and so remains in the history.
+            -- Keep the objects that an unsettled drift finding refers to (its watched_state is
+            -- set). Some objects are stored only for a finding, and belong to no version (opened_no
+            -- = 0, see drift/unstored_objects.sql). Keep one of them also if its finding was
+            -- settled after p_first_no, because that finding remains in the history.
             and o.id not in (
                 select side.id
                 from kl_internal.drift as d
@@ -239,6 +241,7 @@ begin
     update kl_internal.state_versions as v
     set pruned = true
     where v.state_id = p_state_id and v.version_no = any (p_versions);
+    -- Clear the top-level fields (rest) of pruned versions, unless a kept version shares them.
     update kl_internal.state_versions as v
     set rest = null
     where v.state_id = p_state_id and v.pruned and v.rest is not null and not exists (

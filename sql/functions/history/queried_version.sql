@@ -26,8 +26,9 @@ begin
 end;
 $$;
 
--- Like queried_version, for a caller that reads the version's objects. An encrypted version raises
--- KL002. If p_version is a time and kl.exact_versions is off, it gives null and a warning instead.
+-- Like queried_version, but also check that the version is not encrypted. For an encrypted version,
+-- return null with a warning if p_version is a time and kl.exact_versions is off, and raise KL002
+-- in all other cases.
 create or replace function kl_internal.queried_clear_version(
     p_state   kl_internal.states,
     p_version text

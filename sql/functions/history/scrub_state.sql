@@ -67,8 +67,9 @@ language plpgsql immutable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    -- Matches the start of a field that holds only names. It is tested against the field's key, the
-    -- punctuation after the key, and the first string, without quotes, as in status:tainted.
+    -- Matches the start of a JSON field whose value consists of names that must not be scrubbed. It
+    -- is tested against the field's key, the punctuation after the key, and the first string,
+    -- without quotes, as in status:tainted.
     v_structure constant text := '^(sensitive_attributes:\[|status:(tainted|unknown)$'
         '|type:(string|number|dynamic|\[(object|tuple|list|set|map))$'
         '|(object_kind|config_addr|object_addr):)';
@@ -81,6 +82,7 @@ begin
     if p_json is null or strpos(p_json::text, p_forms[1]) = 0 then
         return null;
     end if;
+    -- Split the JSON at its quotes. The even elements are the contents of its strings and keys.
     v_parts := kl_internal.json_parts(p_json);
     for v_no in 2 .. cardinality(v_parts) by 2 loop
         v_is_key := starts_with(v_parts[v_no + 1], ':');
@@ -110,8 +112,8 @@ end;
 $$;
 
 -- Scrub the objects that are not in the current version, and correct the digests of the versions
--- that had them. If the state is deleted, scrub all objects. Do the same if the client encrypted
--- the current version, because an encrypted version has no objects.
+-- that had them. Scrub all objects if the state is deleted, or if the client encrypted the current
+-- version, because an encrypted version has no objects.
 create or replace function kl_internal.scrub_objects(p_state kl_internal.states, p_forms text[])
 returns void
 language sql volatile
@@ -225,8 +227,8 @@ begin
             v_table.name, v_table.columns
         ) using p_state.id, p_forms;
     end loop;
-    -- Unmanaged objects are reported, but never scrubbed. They come from the cloud, so the next
-    -- listing would restore the value.
+    -- Report the cloud objects that no state manages, too. They are never scrubbed, because the
+    -- next listing of the cloud's objects would restore the value.
     return query
     select 'unmanaged', object.resource_id, null::bigint, null::bigint
     from kl_internal.unmatched_objects as object

@@ -39,8 +39,9 @@ declare
 begin
     return query
     with saves as (
-        -- The versions to list, each with the previous listed version (from_no). A refresh that
-        -- found nothing is normally left out, and adds to "versions" of the next listed row.
+        -- The versions to list, each with the previous listed version (from_no). Leave out a
+        -- refresh that found nothing, unless p_every_save is true or its version is current or
+        -- tagged. An omitted version counts in the column "versions" of the next listed one.
         select
             v.version_no, case when not p_every_save then v.run_id end as run_id,
             coalesce(lag(v.version_no) over (order by v.version_no), 0) as from_no

@@ -102,9 +102,9 @@ begin
 end;
 $$;
 
--- The indexes of the elements that only one of two sets has. If each set has exactly one such
--- element, and the two agree in more than half of their fields, they are returned in one row. A
--- diff then shows only the fields that differ.
+-- Return the array indexes of the elements that only one of the sets p_old and p_new has, with null
+-- for the other side. If each set has exactly one unmatched element, and the two agree in more than
+-- half of their fields, return both in one row. A diff then shows only the fields that differ.
 create or replace function kl_internal.set_differences(p_old jsonb, p_new jsonb, p_schema jsonb)
 returns table (old_no integer, new_no integer)
 language sql immutable parallel safe rows 2

@@ -12,8 +12,8 @@ begin
     select d.* from kl_internal.unreadable_resources(v_state.id) as d
     union all
     select d.* from kl_internal.unreadable_outputs(v_state.id) as d;
-    -- Check the cache only if nothing else is wrong. A corrupt object also differs from its cached
-    -- row, and would be reported twice.
+    -- Check the cache of masked objects (resource_cache) only if nothing else is wrong. A corrupt
+    -- object also differs from its cached row, and would be reported twice.
     if not found then
         return query select d.* from kl_internal.damaged_cache(v_state) as d;
     end if;
@@ -29,6 +29,7 @@ Terraform cannot load, and a state that OpenTofu wrote but cannot read. For thes
 the repair command.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
+-- Return one row for each corrupt object, resource block, dependency list or version of a state.
 create or replace function kl_internal.damage(p_state kl_internal.states)
 returns table (version_no bigint, address text, deposed_key text, problem text)
 language sql stable
@@ -41,6 +42,8 @@ as $$
     select d.* from kl_internal.damaged_versions(p_state) as d;
 $$;
 
+-- List the current and past objects whose digest or path (encoded address) is wrong, or whose
+-- resource block or dependency list is missing.
 create or replace function kl_internal.damaged_objects(p_state_id uuid)
 returns table (version_no bigint, address text, deposed_key text, problem text)
 language sql stable
@@ -66,7 +69,8 @@ as $$
     where o.state_id = p_state_id and p.problem is not null;
 $$;
 
--- Check the blocks and the dependency lists that objects share.
+-- List the resource blocks and dependency lists that do not match their digests, each with the
+-- first version in which an object uses it.
 create or replace function kl_internal.damaged_lists(p_state_id uuid)
 returns table (version_no bigint, address text, deposed_key text, problem text)
 language sql stable

@@ -59,7 +59,8 @@ as $$
     left join kl_internal.apply_runs as a on a.state_id = p_version.state_id and a.id = r.id
     where not p_version.imported
     union all
-    -- An imported version has the token and identity of its importer, not its author, so omit them.
+    -- For an imported version, return only the actor. Its token and identity are the importer's,
+    -- not the author's.
     select null, p_version.actor, null, null, '{}', null
     where p_version.imported;
 $$;

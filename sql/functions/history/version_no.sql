@@ -103,6 +103,7 @@ begin
 end;
 $$;
 
+-- Raise KL202 for a version reference that matches no version.
 create or replace function kl_internal.refuse_version(p_state kl_internal.states, p_version text)
 returns void
 language plpgsql stable
