@@ -106,8 +106,9 @@ end;
 $$;
 
 -- Prepare this database to receive an environment from the main database, which keeps the tokens.
--- Delete the leftovers of an earlier attempt, and insert the environment with is_guest set. p_rows
--- is {"environment": ROW, "workspace": ROW}, from the tables environments and workspaces.
+-- Delete the leftovers of an earlier attempt and this database's own environments, and insert the
+-- environment with is_guest set. p_rows is {"environment": ROW, "workspace": ROW}, from the tables
+-- environments and workspaces.
 create or replace function kl_internal.receive_environment(p_rows json)
 returns void
 language plpgsql volatile

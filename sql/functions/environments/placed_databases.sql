@@ -39,7 +39,8 @@ as $$
     select hashtextextended('kl_internal.environments ' || p_environment_id, 0);
 $$;
 
--- Prevent a move of the environment until the transaction ends. Raises: KL002, KL310.
+-- Check that this connection may write to the environment, and prevent a move of the environment
+-- until the transaction ends. Raises: KL002 (the isolation level is too strict), KL310.
 create or replace function kl_internal.keep_environment(p_environment_id uuid)
 returns void
 language plpgsql volatile  -- to see commits made before it acquired the lock
@@ -61,6 +62,9 @@ begin
     if not found then
         perform kl_internal.refuse_here('the environment has just moved; try again');
     elsif v_environment.is_guest and not kl_internal.is_sent_here() then
+        -- Refuse a direct write to an environment that the main database has placed here
+        -- (is_guest). The main database must check the caller first. is_sent_here tests that a
+        -- trusted role has passed on the result of that check in the setting kl.caller.
         perform kl_internal.refuse_here(
             'the environment is read-only over this connection; to write, connect to the main '
                 'database or to a Kilolock server'
@@ -92,6 +96,7 @@ begin
 end;
 $$;
 
+-- Raise KL303 if any state of the environment has an active lock or reservation.
 create or replace function kl_internal.require_unlocked(p_environment_id uuid)
 returns void
 language plpgsql volatile
@@ -119,8 +124,8 @@ begin
 end;
 $$;
 
--- Check that an environment's states are in this database. p_database is the environment's column
--- "database", which is null in that case. Raises: KL310.
+-- Raise KL310 unless an environment's states are in this database. p_database is the column
+-- environments.database, which is null if they are here.
 create or replace function kl_internal.require_here(p_database text)
 returns void
 language plpgsql stable
@@ -136,6 +141,7 @@ begin
 end;
 $$;
 
+-- Raise KL310, which means that this database cannot serve the request for an environment now.
 create or replace function kl_internal.refuse_here(p_message text)
 returns void
 language plpgsql stable
