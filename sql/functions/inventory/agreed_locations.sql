@@ -4,7 +4,8 @@
 
 -- Whether an object may get the agreed account and region. Google's access grants, and objects of a
 -- folder, organization or billing account, may not: a configuration of that provider is not tied to
--- one project, so they can be anywhere. p_id is null in a plan. Inlined.
+-- one project, so they can be anywhere. p_id: the attribute id, or null if a plan does not know it
+-- yet. Inlined.
 create or replace function kl_internal.shares_location(p_type text, p_id text)
 returns boolean
 language sql immutable parallel safe
@@ -43,6 +44,9 @@ order by count(*);  -- a sort materializes the rows, so a nested loop does not r
 -- Example: v1 adds 3 objects in account A, v4 adds 1 in B, and v6 removes the 3. Then A is named in
 -- [1,6) and B in [4,), so the agreement is A in [1,4), none in [4,6), and B in [6,).
 create or replace view kl_internal.past_agreed_locations as
+-- Read by how much each version changed the number of objects in each account and region: from
+-- location_counts, or computed now if the version is not indexed yet. Running totals then give the
+-- versions in which each account and region is named.
 with differences as (
     select counted.*, state.name as state_name
     from kl_internal.location_counts as counted

@@ -2,8 +2,8 @@
 -- set. The history uses it to tell their changes from edits, even if no refresh has cached a schema
 -- (record_bookkeeping.sql). Drift detection always has the plugin's own schema instead.
 
--- The schema block of a resource type, reduced to the attributes that only the provider can set.
--- Null if the catalog has no entry for the type.
+-- Return the field "block" of a resource type's schema (its attributes and nested blocks), reduced
+-- to the attributes that only the provider can set. Null if the catalog has no entry for the type.
 create or replace function kl_internal.computed_block(p_type text, p_provider text)
 returns jsonb
 language plpgsql stable

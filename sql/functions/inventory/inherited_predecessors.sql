@@ -22,9 +22,10 @@ as $$
 $$;
 
 -- If p_version is the first version of an import, and an older state has earlier history of the
--- same source, link this version's objects to the older state's, so that they keep their ages
--- (steps 1 and 2 of predecessors.sql). The older state is deleted, or will be if its file was
--- renamed. The caller must first set p_version.created_at to the version's date in the source.
+-- same state file in another backend, link this version's objects to the older state's, so that
+-- they keep their ages (steps 1 and 2 of predecessors.sql). The older state is deleted, or will be
+-- if its file was renamed. The caller must first set p_version.created_at to the version's date in
+-- that backend.
 create or replace function kl_internal.continue_deleted_import(p_version kl_internal.state_versions)
 returns void
 language plpgsql volatile
@@ -53,7 +54,7 @@ end;
 $$;
 
 -- If p_version is the first version of an import, return the latest earlier version that an older
--- state imported from the same source. Null if there is none, or if its lineage differs.
+-- state imported from the same state file. Null if there is none, or if its lineage differs.
 create or replace function kl_internal.continued_version(p_version kl_internal.state_versions)
 returns kl_internal.state_versions
 language plpgsql stable
@@ -168,6 +169,8 @@ begin
             ) as old
             where link.relation in ('updated', 'bookkeeping', 'identical')
         ),
+        -- A row that is not an update inherits changed_at from its predecessor. Copy that time
+        -- again, because an earlier iteration may have corrected it.
         inherited as (
             update kl_internal.predecessors as link
             set changed_at = pair.changed_at

@@ -27,7 +27,8 @@ left join kl_internal.state_versions as version
     on version.state_id = object.state_id and version.version_no = object.opened_no
 -- Infer the account and region from the other objects of the provider configuration, if
 -- shares_location allows that. The test is here, and not in the join with agreed_locations: as a
--- join condition, it would make every query mask the IDs of uncached objects.
+-- join condition, it would make every query mask the IDs of the objects that are not in
+-- kl_internal.resource_cache.
 cross join lateral (
     select
         case when kl_internal.shares_location(object.type, object.resource_id)
@@ -55,9 +56,9 @@ comment on column kl.inventory.index_key is 'The key of count (a number) or for_
 comment on column kl.inventory.deposed_key is 'Null for the current object of the address.';
 comment on column kl.inventory.provider is 'The provider configuration, with its alias and module.';
 comment on column kl.inventory.config_address is 'The address without instance keys.';
-comment on column kl.inventory.path is 'Sorts in document order; see kl.address_path.';
+comment on column kl.inventory.path is 'A sort key for the address; see kl.address_path.';
 comment on column kl.inventory.resource_id is
-'The attribute id, masked if it is secret. Indexed for equality.';
+'The value of the attribute "id", masked if it is secret. Indexed for equality.';
 comment on column kl.inventory.arn is 'The attribute arn, masked if it is secret.';
 comment on column kl.inventory.attributes is
 'The attributes as Terraform stored them, with secrets masked.';

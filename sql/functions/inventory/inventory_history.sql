@@ -63,9 +63,9 @@ comment on column kl.inventory_history.deposed_key is 'Null for the current obje
 comment on column kl.inventory_history.provider is
 'The provider configuration, with its alias and module.';
 comment on column kl.inventory_history.config_address is 'The address without instance keys.';
-comment on column kl.inventory_history.path is 'Sorts in document order; see kl.address_path.';
+comment on column kl.inventory_history.path is 'A sort key for the address; see kl.address_path.';
 comment on column kl.inventory_history.resource_id is
-'The attribute id, masked if it is secret. Indexed for equality.';
+'The value of the attribute "id", masked if it is secret. Indexed for equality.';
 comment on column kl.inventory_history.arn is 'The attribute arn, masked if it is secret.';
 comment on column kl.inventory_history.attributes is
 'The attributes as Terraform stored them, with secrets masked.';
@@ -98,8 +98,9 @@ comment on column kl.inventory_history.age_known is
 first appears in the oldest known version of its state, or after a gap in the history.';
 
 -- The period in which each stored row of a managed object was current. It is limited to the state's
--- known_periods, and split where the account or region that is inferred from the other objects
--- changes (agreed_locations.sql). least() ignores a null, which here means "no end".
+-- known_periods (which omit, for example, the time when it was deleted), and split where the
+-- account or region that is inferred from the other objects changes (agreed_locations.sql). least()
+-- ignores a null, which here means "no end".
 create or replace view kl_internal.object_periods
 with (security_barrier)
 as

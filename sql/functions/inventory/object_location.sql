@@ -231,8 +231,8 @@ end;
 $$;
 
 -- Whether a Google object that names no region, zone or location is global. The ID of a Compute
--- Engine object already shows that, but those types are listed because a plan has no ID yet.
--- Inlined.
+-- Engine object already shows that, but the global google_compute_* types are included because a
+-- planned object has no ID yet. Inlined.
 create or replace function kl_internal.is_global_in_google(p_type text)
 returns boolean
 language sql immutable parallel safe

@@ -25,6 +25,8 @@ as $$
 declare
     v_tags constant jsonb := kl_internal.tags_or_reason(p_type, p_attributes);
 begin
+    -- Return "unknown" if the usual tag attributes are missing, but another attribute looks like
+    -- tags.
     if v_tags = '"untaggable"' and kl_internal.tag_paths(p_type) <> '{}'
         and kl_internal.may_have_tags(p_attributes)
     then
@@ -34,7 +36,7 @@ begin
 end;
 $$;
 
--- The tags as a JSON object, or a JSON string that says why there is none.
+-- Return the tags as a JSON object, or else the reason: "untaggable", "masked" or "unknown".
 create or replace function kl_internal.tags_or_reason(p_type text, p_attributes jsonb)
 returns jsonb
 language plpgsql immutable parallel safe
@@ -84,8 +86,8 @@ begin
 end;
 $$;
 
--- Whether an object, or one of its blocks, has a map with a name such as custom_tags. A masked
--- value with such a name counts too, because it may be a map. Inlined.
+-- Whether an object, or one of its nested blocks, has a map with a name such as custom_tags. A
+-- masked value with such a name counts too, because it may be a map. Inlined.
 create or replace function kl_internal.may_have_tags(p_attributes jsonb)
 returns boolean
 language sql immutable parallel safe
@@ -100,7 +102,8 @@ as $$
     )';
 $$;
 
--- Where a type may keep its tags, with the most complete attribute first. Inlined.
+-- Return the dotted paths of the attributes in which a type may keep its tags, with the most
+-- complete attribute first. Inlined.
 create or replace function kl_internal.tag_paths(p_type text)
 returns text[]
 language sql immutable parallel safe

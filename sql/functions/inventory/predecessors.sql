@@ -13,8 +13,9 @@
 -- Except for a successor, the content inherits the time at which its object was first seen, and
 -- whether that is its real age (unknown_ages.sql).
 --
--- Example: v1 has a (ID 1) and b (ID 2). v2 has c (ID 1), and v3 adds b (ID 3). Then c has moved
--- from a, and was first seen in v1. The new b is the successor of the old b, first seen in v3.
+-- Example: v1 has a (cloud ID 1) and b (ID 2). v2 has c (ID 1), and v3 adds b (ID 3). Then c has
+-- moved from a, and was first seen in v1. The new b is the successor of the old b, first seen in
+-- v3.
 create or replace function kl_internal.record_predecessors(p_version kl_internal.state_versions)
 returns void
 language plpgsql volatile
@@ -65,6 +66,8 @@ declare
     v_old_ids      bigint[];
     v_new_ids      bigint[];
 begin
+    -- Step 1, which a move between two states skips. It leaves only the unpaired contents in
+    -- p_closed and p_opened, for step 2.
     if v_is_one_state or p_version.source <> 'move' then
         with compared as materialized (
             select
@@ -150,8 +153,8 @@ end;
 $$;
 
 -- Step 2: return a row for kl_internal.predecessors for each object that was closed at one address
--- and opened at another. If several objects have the same ID, they are paired in the order of their
--- attributes. Inlined.
+-- and opened at another. If several objects have the same cloud ID, they are paired in the order of
+-- their attributes. Inlined.
 create or replace function kl_internal.find_moves(
     p_old_state_id uuid,
     p_closed       bigint[],
@@ -189,9 +192,9 @@ as $$
             and (closed.creation_mark <> opened.creation_mark) is not true
             and (closed.arn <> opened.arn and closed.unique_id is null) is not true
     ),
-    -- Find the blocks whose instances only seem to move, and report no moves for them. If count
-    -- runs over a list that loses its first name, the other names shift down by one index, but
-    -- Terraform has replaced those instances. The sign is a move to an address whose previous
+    -- Find the resource blocks whose instances only seem to move, and report no moves for them. If
+    -- count runs over a list that loses its first name, the other names shift down by one index,
+    -- but Terraform has replaced those instances. The sign is a move to an address whose previous
     -- object has not moved away, which Terraform never does.
     shifted as (
         select kl_internal.config_path(candidate.new_address) as config_path
@@ -291,8 +294,9 @@ begin
     select range_agg(int8range(pair.closed_no, pair.closed_no, '[]')) into v_earlier
     from pairs as pair
     where pair.closed_no < p_version.version_no;
-    -- Have the index of changes rebuilt for the earlier versions that removed the previous objects,
-    -- because what it lists as a removal may now be the first half of a replacement.
+    -- Queue the earlier versions that removed the previous objects, so that their rows in
+    -- kl_internal.indexed_changes are recomputed. What was recorded as a removal may now be the
+    -- first half of a replacement.
     perform kl_internal.invalidate_versions(p_version.state_id, v_earlier);
 end;
 $$;

@@ -33,6 +33,7 @@ begin
     if kl_internal.may_repeat(p_types, p_steps, p_column_depth) then
         return kl_internal.all_values_expression(p_steps, p_json_type, p_column, p_column_depth);
     end if;
+    -- If the stored values show no type, assume a number if all known schemas declare one.
     if v_json_type is null then
         select 'number' into v_json_type
         from kl_internal.known_types(p_types, v_path[1]) as release
@@ -49,7 +50,8 @@ end;
 $$;
 
 -- Whether a path, after its first p_depth steps, indexes a list that may have several elements.
--- Every list may, unless all known schemas declare it as a block with at most one element.
+-- Assume that of every list, unless all known schemas declare it as a nested block with at most one
+-- element.
 create or replace function kl_internal.may_repeat(p_types text[], p_steps jsonb, p_depth integer)
 returns boolean
 language plpgsql stable parallel safe

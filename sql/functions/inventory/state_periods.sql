@@ -1,4 +1,5 @@
--- The periods of time in which the history views include each state.
+-- The periods of time in which the history views include each state. In these comments, a "source"
+-- is the state file in another backend from which a state was imported.
 
 -- Return the periods in which the history may show each state's objects. That is all time, except:
 -- - while the state was deleted;
@@ -64,7 +65,7 @@ cross join lateral kl_internal.version_of(series.state_id, lower(series.versions
 left join lateral kl_internal.version_of(series.state_id, upper(series.versions)) as ended on true;
 
 -- The states that had earlier versions than the oldest one in Kilolock. Of two imports of one
--- source, only the one that begins earlier is listed.
+-- source, only the one that begins earlier is included. Purged states are omitted.
 create or replace view kl_internal.unknown_histories as
 select oldest.state_id, oldest.created_at as known_from
 from (
@@ -155,7 +156,8 @@ from kl_internal.repeated_imports() as repeat
 union all
 select repeat.new_id, repeat.own_period from kl_internal.repeated_imports() as repeat;
 
--- For each state of a repeated import, the periods outside its kl_internal.repeated_periods.
+-- For each state of a repeated import, return the periods in which the history shows it instead of
+-- the other state: all time outside its kl_internal.repeated_periods.
 create or replace function kl_internal.unrepeated_periods()
 returns table (state_id uuid, valid_from timestamptz, valid_to timestamptz)
 language sql stable rows 5

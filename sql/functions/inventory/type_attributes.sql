@@ -46,7 +46,8 @@ left join kl_internal.typed_columns as shown
 comment on view kl.type_attributes is
 'One row for each type and attribute path in kl.inventory, with the expression that reads it.
 
-It has no values, and no keys of maps. It reads every object, so filter by type if there are many.';
+It shows no attribute values, and has no rows for map keys, such as tags.Name. It reads every
+object, so filter by type if there are many.';
 comment on column kl.type_attributes.type is 'The resource type, such as aws_instance.';
 comment on column kl.type_attributes.path is
 'The attribute, such as metadata_options[0].http_tokens. The index 0 stands for any element.';
@@ -59,12 +60,13 @@ comment on column kl.type_attributes.objects_set is
 comment on column kl.type_attributes.objects_masked is
 'The number of objects in which the attribute is masked, as a whole or in part.';
 comment on column kl.type_attributes.expression is
-'The SQL that reads it from a row of kl.inventory. A number is numeric, or null if it is masked. A
-field of a block that can repeat is an array of all its values: compare it with VALUE = any (...).';
+'The SQL that reads the attribute from a row of kl.inventory. A number is numeric, or null if it is
+masked. A field of a block that can repeat is an array of all its values: compare it with VALUE =
+any (...).';
 comment on column kl.type_attributes.typed_view is
 'The typed view of the type, such as types.aws_instance. Null until kld views has created it.';
 comment on column kl.type_attributes.typed_column is
-'The attribute''s column in that view. Null if it has none, as in a block that can repeat.';
+'The attribute''s column in that view. Null if it has none, as in a nested block that can repeat.';
 comment on column kl.type_attributes.sql_type is 'The SQL type of typed_column.';
 
 -- The JSON type of a value, whether it is non-empty, and whether any part is masked. Inlined.

@@ -35,6 +35,8 @@ declare
         select version from kl_internal.version_of(p_state_id, p_version_no) as version
     );
     v_from_no   constant bigint := kl_internal.compared_version(v_version);
+    -- False if a refresh of a mirrored state wrote this version, or if it cannot be compared with
+    -- v_from_no. Only the written objects are then returned, with a null change and action.
     v_is_listed constant boolean := not v_version.is_mirror_refresh
         and kl_internal.can_compare(p_state_id, v_from_no, p_version_no, '{}');
 begin

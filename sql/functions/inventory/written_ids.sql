@@ -1,7 +1,7 @@
 -- Look up the rows of kl_internal.objects that a version opened (wrote) and closed (replaced or
 -- removed), and the earlier version with which it is compared.
 
--- The resource objects that a version opened.
+-- Return the row IDs of the objects that a version opened, except outputs.
 create or replace function kl_internal.opened_ids(p_version kl_internal.state_versions)
 returns bigint[]
 language plpgsql stable
@@ -21,7 +21,7 @@ begin
 end;
 $$;
 
--- The resource objects of the version p_from_no that p_version no longer has.
+-- Return the IDs of the rows of version p_from_no that p_version no longer has, except outputs.
 create or replace function kl_internal.closed_ids(
     p_version kl_internal.state_versions,
     p_from_no bigint
