@@ -7,7 +7,7 @@
 --     users[0]              ann      aws_iam_user.ann           a reference
 --     function_name         api      aws_lambda_function.api    a reference
 --     dimensions.QueueName  jobs     aws_sqs_queue.jobs         a reference
---     name                  api      aws_lambda_function.api    none: the name only repeats
+--     name                  api      aws_lambda_function.api    none: "name" lacks "function"
 --
 -- If objects of several types match, the types that share the most words with the argument's name
 -- win. A tie is decided by the words shared with the referring object's type. No row is returned
@@ -39,6 +39,8 @@ begin
         from kl.resources as object
         where object.mode = 'managed' and object.deposed_key is null
     ),
+    -- Collect the strings by which each object can be named: its id, unless that is a constant or a
+    -- globally unique ID, and its attribute "name".
     names as (
         select object.*, object.resource_id as value
         from managed as object
@@ -151,8 +153,9 @@ $$;
 
 -- Return the arguments of an object, at any depth, whose value is one of the strings p_names. Tags,
 -- labels, annotations and selectors are skipped: their keys can look like references, but only
--- describe the object. path: the argument's position, such as users[0]. name: the last key in snake
--- case, such as queue_name for QueueName.
+-- describe the object. The id, and attributes that list the object's users or children
+-- (backward_attributes), are skipped too. path: the argument's position, such as users[0]. name:
+-- the last key in snake case, such as queue_name for QueueName.
 create or replace function kl_internal.find_arguments(
     p_type       text,
     p_attributes jsonb,

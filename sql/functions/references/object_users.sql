@@ -103,7 +103,7 @@ comment on function kl.unsearched_states(text) is
 reason: "masked" if some strings are hidden, or else the cause in kl.incomplete_states. A row
 with a null state_name stands for all states that are "not visible to this caller", or "in a
 database that cannot be reached".
-The list can include p_state itself: then its own identifiers are unknown.
+The list can include p_state itself: the identifiers to search for may then be unknown.
 Raises: KL101, KL102.';
 
 -- If the database of another environment is down, return true and turn on kl.local for the
@@ -115,6 +115,7 @@ set search_path = pg_catalog, pg_temp
 as $$
 begin
     if exists (select from kl_internal.placed_environments as e) then
+        -- This query returns nothing. It only makes the view connect to the other databases.
         execute 'select from kl.states as s where s.state_name = ''''';
     end if;
     return false;

@@ -40,6 +40,7 @@ begin
             )
         ) with ordinality as given (used_address, relation, state_name, address, attribute, no)
     ),
+    -- Keep the rows of p_users whose own planned change does not end the conflict.
     remaining_users as (
         select stored.relation, stored.no
         from users as stored
@@ -80,6 +81,7 @@ users, as [{"state_name", "address", "action", "mentions"}]. The action is "dele
 "read" or "update". For an update, "mentions" maps each changed top-level attribute to a list with
 the used_address of each object that its new value still names. p_destroyed and p_imported: the
 objects that the plan destroys, and those that any plan imports, as for kl.same_objects.
-relation: "uses" or "manages" with a position in p_users, or "imports" with the other two positions.
+relation: "uses" or "manages" with user_no, a position in p_users; or "imports" with destroyed_no
+and imported_no, positions in p_destroyed and p_imported.
 Positions start at 1. Nothing is stored.
 Raises: KL001, KL101, KL102, KL201, KL206.';

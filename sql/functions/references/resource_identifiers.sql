@@ -29,9 +29,9 @@ from (
     select c.state_id, c.state_name, c.address, c.mode, c.type, c.deposed, c.attributes
     from kl_internal.uncached_resources as c
 ) as c
--- These objects are not indexed yet, and extracting their identifiers is slow. A view has no
--- parameters, so identifier_occurrences passes the wanted identifiers in the setting kl.searched,
--- and objects that contain none of them are skipped.
+-- Extract the identifiers of the objects that kl_internal.identifier_cache does not cover yet. This
+-- is slow. A view has no parameters, so identifier_occurrences passes the wanted identifiers in the
+-- setting kl.searched, and objects that contain none of them are skipped.
 cross join lateral (
     select f.identifier, f.attribute, f.role
     from kl_internal.find_identifiers(c.mode, c.type, c.deposed, c.attributes) as f
@@ -49,8 +49,9 @@ Masked values, deposed objects and terraform_remote_state are left out.';
 comment on column kl.resource_identifiers.identifier is
 'Indexed for equality. Azure IDs are in lower case, and Google links start at projects/.';
 comment on column kl.resource_identifiers.role is
-'own: it identifies this object. policy: this object is the one policy of the identified object.
-mention: any other occurrence, including the parents with which an Azure object''s ID begins.';
+'own: it identifies this object. policy: this object is the only policy that the identified object
+can have, such as an SNS topic''s policy. mention: any other occurrence, including the parents with
+which an Azure object''s ID begins.';
 
 -- A fast prefilter: return false if the attributes contain none of the strings p_forms, which are
 -- identifiers as kl_internal.searched_forms returns them. Return true if p_forms is null.
@@ -179,7 +180,8 @@ as $$
             'azurerm_storage_container', 'azurerm_storage_queue', 'azurerm_storage_share',
             'azurerm_storage_table'
         ) then array['resource_manager_id']
-        -- Count "name" if it equals the ID, but has the project's number in place of its ID.
+        -- Return "name" if it is the same path as "id", but names the project by number:
+        -- projects/123/secrets/a for projects/shop/secrets/a.
         when starts_with(p_type, 'google_')
             and substring(p_attributes ->> 'name' from '^projects/\d+/(.+)')
                 = substring(p_attributes ->> 'id' from '^projects/[a-z][^/]*/(.+)')
@@ -261,8 +263,8 @@ as $$
 $$;
 
 -- Classify an identifier from a managed object's attribute p_name (id, arn, self_link or
--- object_id). Return 'own' if it identifies this object, 'policy' if this object is the one policy
--- of the identified object, or else 'mention'.
+-- object_id). Return 'own' if it identifies this object, 'policy' if this object is the only policy
+-- that the identified object can have (such as an SNS topic's policy), or else 'mention'.
 create or replace function kl_internal.identifier_role(
     p_type       text,
     p_attributes jsonb,
@@ -282,7 +284,7 @@ declare
         'versionless_id', 'result', nullif(substring(p_type from '[^_]*$'), 'resource') || '_id'
     ];
     -- These types get 'mention': they carry the ID of their parent, or of an object that outlives
-    -- them.
+    -- them. The exception is an object with force_destroy = true.
     v_owns_nothing constant text := '(?x) ^(?:
         aws_(?: default_.* | lambda_invocation | service_discovery_instance
             | servicequotas_service_quota )
@@ -336,8 +338,9 @@ begin
 end;
 $$;
 
--- The attributes in which a provider lists the users or the parts of an object. They do not count
--- as references, because the listed objects depend on this one, and not the reverse. Inlined.
+-- The attributes in which a provider lists the users or the children of an object, such as a disk's
+-- "users". They do not count as references, because the listed objects depend on this one, and not
+-- the reverse. Inlined.
 create or replace function kl_internal.backward_attributes(p_type text)
 returns text[]
 language sql immutable parallel safe

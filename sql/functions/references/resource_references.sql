@@ -80,17 +80,18 @@ begin
             found.attribute, case when adopted.is_default then 'own' else found.role end as role,
             found.kind, found.identifier collate "C", adopted.is_default
         from kl_internal.identifier_occurrences(p_identifiers) as found
-        -- Destroying an aws_default_* resource only removes it from the state. Its users therefore
-        -- appear in kl.resource_references (p_identifiers is null), but not in kl.object_users,
-        -- whose result can stop an apply. It never counts as a duplicate.
+        -- Treat an aws_default_* resource as the owner of its ID only if p_identifiers is null. Its
+        -- users then appear in kl.resource_references, but not in kl.object_users, whose result can
+        -- stop an apply: destroying such a resource only removes it from the state. It never counts
+        -- as a duplicate.
         cross join lateral (
             select p_identifiers is null and found.type ^@ 'aws_default_' and found.mode = 'managed'
                 and found.attribute in ('id', 'arn') and found.role = 'mention'
         ) as adopted (is_default)
     ),
-    -- The id of a managed object does not count as a reference, because an attachment's id only
-    -- repeats one of its arguments. The exception is an Azure child resource whose id is the only
-    -- attribute that names its parent.
+    -- The id of a managed object does not count as a reference, because the id of an attachment (a
+    -- resource that only configures another object) repeats one of its arguments. The exception is
+    -- an Azure child resource whose id is the only attribute that names its parent.
     mentions as (
         select f.identifier, f.state_id, f.state_name, f.address, f.mode, f.type, f.attribute
         from found as f
@@ -115,6 +116,9 @@ begin
         where f.role = 'own'
         group by f.identifier
     ),
+    -- The objects that own each identifier, or are the policy of its object. The final query pairs
+    -- an owner with the objects that mention it ('uses'), and with the owners of the same kind in
+    -- other states ('manages').
     owners as (
         select distinct
             f.identifier, f.state_id, f.state_name, f.address, f.type, f.role, k.is_ambiguous,
@@ -173,6 +177,7 @@ begin
     if p_identifiers is not null and v_project_ids is not null then
         v_searched := p_identifiers || kl_internal.other_google_paths(p_identifiers, v_project_ids);
     end if;
+    -- Pass the identifiers to the view, so that it skips unindexed objects that contain none.
     perform set_config(
         'kl.searched', coalesce(kl_internal.searched_forms(v_searched)::text, ''), true
     );

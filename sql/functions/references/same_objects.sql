@@ -38,7 +38,7 @@ comment on function kl.same_objects(text, jsonb, jsonb, text) is
 Both lists have the form [{"type", "attributes"}], and the result has positions that start at 1.
 Only the attributes id, arn, self_link and name count. Two elements without "attributes" are a pair
 if their types can manage the same object. A type with a constant ID, such as random_password, is in
-no pair. Nothing is stored.
+no pair. p_state and p_slice only serve to check the caller''s permission. Nothing is stored.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 -- Return the keys by which kl.same_objects matches each element of p_objects: its own identifiers,
@@ -75,7 +75,8 @@ as $$
 $$;
 
 -- Whether all objects of a type have the same ID, such as "none" or "-", and no other name. Such an
--- ID identifies nothing. The type decides, because a bucket can also be named "none". Inlined.
+-- ID identifies nothing. Test the type instead of the ID, because a bucket can also be named
+-- "none". Inlined.
 create or replace function kl_internal.has_constant_id(p_type text)
 returns boolean
 language sql immutable parallel safe
