@@ -25,6 +25,8 @@ declare
             and listing.run_id = p_run_id
     );
 begin
+    -- Return true if some types are neither claimed nor skipped by ignore rules, or if a retry is
+    -- due.
     return v_claimed + cardinality(kl_internal.skipped_types(v_state.environment_id))
             < (select count(*) from kl_internal.listed_types)
         or kl_internal.has_mostly_failed(v_state.environment_id, v_account, p_run_id);
@@ -34,9 +36,10 @@ $$;
 comment on function kl.needs_listing(text, text, uuid) is
 'Tell whether a provider configuration of a state may have anything left to list in this run.
 
-False means that the provider need not start: the run has already claimed every type in the
-configuration''s account, and at most half of those lists have failed. That account is known only if
-the configuration''s objects name exactly one. p_run_id: as for kl.begin_listing.
+A list enumerates the cloud objects of one type, account and region. False means that the provider
+need not start: the run has already claimed every type in the configuration''s account, and at most
+half of those lists have failed. That account is known only if the configuration''s objects name
+exactly one. p_run_id: as for kl.begin_listing.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 create or replace function kl.begin_listing(
@@ -78,6 +81,8 @@ begin
     v_retries := kl_internal.has_mostly_failed(v_state.environment_id, p_account, p_run_id);
 
     return query
+    -- Claim each list by writing the run ID to its row. Skip a list that this run has already
+    -- claimed, unless it is to be retried.
     with claimed as (
         insert into kl_internal.listings as listing (
             environment_id, account, region, type, run_id, attempted_at, problem
@@ -107,14 +112,16 @@ $$;
 comment on function kl.begin_listing(text, text, uuid, text, text, text[], text[], boolean) is
 'Claim the lists that a provider should run to find unmanaged objects.
 
-p_state, p_provider: a state, and the address of the provider configuration in it. p_run_id: the
-client''s ID of the whole command; a command gets a list twice only if most lists of the account
-have failed. p_account, p_region: where the provider is configured to work. p_types: the types that
-it can list. p_regions: regions to list in addition to those with managed objects. p_is_confirmed: a
-refresh has just found all objects of the state, so those that name no account or region are in
-p_account and p_region. Returns the region or "global", the type, the field of its identity, the
-start of its ARNs, and the arguments of each list. End with kl.record_listing. Needs state:write and
-state:view for the whole environment.
+A list enumerates the cloud objects of one type, account and region. p_state, p_provider: a state,
+and the address of the provider configuration in it. p_run_id: the client''s ID of the whole
+command; a command gets a list twice only if most lists of the account have failed. p_account,
+p_region: where the provider is configured to work. p_types: the types that it can list. p_regions:
+regions to list in addition to those with managed objects. p_is_confirmed: a refresh has just found
+all objects of the state, so those that name no account or region are in p_account and p_region.
+Returns one row for each claimed list. region: a region or "global". field: the attribute that holds
+an object''s import ID. arn_prefix: the service and the text before that ID in an ARN, such as
+ec2:vpc/. config: the arguments to pass to the provider. End with kl.record_listing. Needs
+state:write and state:view for the whole environment.
 Raises: KL001, KL101, KL102, KL201, KL206, KL309.';
 
 -- Find the state whose provider runs the lists. Raises: KL102 unless the caller has state:write and

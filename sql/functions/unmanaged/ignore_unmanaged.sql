@@ -46,11 +46,13 @@ $$;
 comment on function kl.ignore_unmanaged(text, text, text, text, text) is
 'Add a rule that ignores matching unmanaged objects, including those that are found later.
 
-In each pattern, * stands for any characters. p_name: matches the name or the ID. p_tag: KEY or
-KEY=VALUE. A rule with only a type also stops that type from being listed. p_environment:
-WORKSPACE/ENVIRONMENT, or empty for the default environment. Needs state:write for the whole
-environment. Returns how many more objects are ignored, or null if the caller may not view them.
-Raises: KL001, KL101, KL102, KL206.';
+In each pattern, * stands for any characters. An object must match p_type (its resource type),
+p_name (its name or cloud ID) and p_tag. p_tag: KEY or KEY=VALUE, or empty for any tags. If p_name
+is * and p_tag is empty, kl refresh -unmanaged also stops searching the cloud for the matching
+types. p_environment: WORKSPACE/ENVIRONMENT, or empty for the default environment. Needs state:write
+for the whole environment. Returns the number of rows of kl.unmanaged that become ignored, or null
+if the caller lacks state:view for the whole environment.
+Raises: KL001, KL002, KL101, KL102, KL206, KL310.';
 
 create or replace function kl.remove_unmanaged_rule(
     p_type        text default '*',
@@ -92,8 +94,10 @@ $$;
 comment on function kl.remove_unmanaged_rule(text, text, text, text) is
 'Remove a rule that kl.ignore_unmanaged added.
 
-Returns how many objects are no longer ignored, or null if the caller may not view them.
-Raises: KL101, KL102, KL203, KL206.';
+The arguments must equal those with which the rule was added: * is not a wildcard here. Returns the
+number of rows of kl.unmanaged that are no longer ignored, or null if the caller lacks state:view
+for the whole environment.
+Raises: KL002, KL101, KL102, KL203, KL206, KL310.';
 
 create or replace view kl.unmanaged_rules
 with (security_barrier)
@@ -110,7 +114,7 @@ cross join lateral (
 ) as rule;
 
 comment on view kl.unmanaged_rules is
-'One row for each rule of kl.ignore_unmanaged. The built-in rules have none.';
+'One row for each rule of kl.ignore_unmanaged. The built-in rules are not shown.';
 
 create or replace function kl.list_unmanaged_rules(p_environment text default null)
 returns setof kl.unmanaged_rules

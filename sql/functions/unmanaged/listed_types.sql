@@ -14,8 +14,8 @@ select
     listed.type,
     -- The only field of the type's resource identity. It is also an attribute, and the import ID.
     listed.field,
-    -- The text before the ID in kl_internal.short_arn. Empty for a global type, or an ID that is an
-    -- ARN.
+    -- The text before the ID in the result of kl_internal.short_arn, such as ec2:vpc/. Empty for a
+    -- global type, or an ID that is an ARN.
     coalesce(listed.arn_prefix, '') as arn_prefix,
     -- Objects of a global type have no region, and their tags are not read.
     listed.arn_prefix is null as is_global,
@@ -81,8 +81,9 @@ from (values
 ) as listed (type, field, arn_prefix);
 
 -- The resource types that manage an object of a listed type, with the attribute that names it.
--- is_witness: the list silently skips objects that the AWS role may not read, so a list without any
--- of these managed objects suggests a missing permission.
+-- is_witness: whether managed objects of this type are used to check that a list is complete. Some
+-- lists silently skip objects that the AWS role may not read, so a list that contains no managed
+-- object suggests a missing permission.
 create or replace view kl_internal.owning_types as
 select
     synonym.type, listed.type as listed_type, listed.field, listed.arn_prefix,
@@ -112,7 +113,8 @@ as $$
     end;
 $$;
 
--- The other regions in which a table or a secret has a replica of the same name. Inlined.
+-- Return the other regions in which a DynamoDB table or a Secrets Manager secret has a replica of
+-- the same name. Inlined.
 create or replace function kl_internal.replica_regions(p_attributes jsonb)
 returns setof text
 language sql immutable parallel safe

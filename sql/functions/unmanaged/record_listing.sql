@@ -18,12 +18,13 @@ end;
 $$;
 
 comment on function kl.record_listing(text, uuid, text, jsonb) is
-'Store the listed objects that no state of the environment has.
+'Store the cloud objects that a provider has found, and that no state of the environment has.
 
-p_state, p_run_id, p_account: as for kl.begin_listing. p_lists: some or all of the claimed lists, as
-[{"region", "type", "objects": [{"id", "name", "tags"}]}]. A list without the field "objects" has
-failed, unless it has "problem": "cut" (too many objects). Only a list that has succeeded removes
-stored objects. A list that a later run has claimed is ignored.
+A list enumerates the cloud objects of one type, account and region. p_state, p_run_id, p_account:
+as for kl.begin_listing. p_lists: some or all of the claimed lists, as [{"region", "type",
+"objects": [{"id", "name", "tags"}]}]. A list without the field "objects" has failed, unless it has
+"problem": "cut" (too many objects). Only a list that has succeeded removes rows of kl.unmanaged
+that it no longer contains. A list that a later run has claimed is ignored.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 create or replace function kl.record_failed_listing(p_state text, p_provider text, p_run_id uuid)
@@ -57,12 +58,14 @@ $$;
 comment on function kl.record_failed_listing(text, text, uuid) is
 'Record that a provider has failed before it could claim any list.
 
-The lists of its account count as failed, unless another provider of the run claims them. The
+The successful rows of kl.listings for its account become "failed", if they are global or in a
+region with managed objects. Rows that another provider of this run claims are the exception. The
 arguments are those of kl.begin_listing.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
--- Delete the stored unmanaged objects that have entered a state since the last call, as by an
--- import. Record each state's current version, so that kl.unmanaged only has to check later ones.
+-- Delete from kl_internal.unmatched_objects the objects that have entered a state since the last
+-- call, as by an import. Record each state's current version, so that kl.unmanaged only has to
+-- check later ones.
 create or replace function kl_internal.drop_gained_objects(p_environment_id uuid)
 returns void
 language plpgsql volatile
@@ -155,9 +158,9 @@ begin
             place.state_id, place.provider, place.provider_account, place.provider_region
         from kl_internal.managed_places(p_environment_id) as place
     ),
-    -- The objects that a refresh reported as deleted. They stay in the state if it could not
-    -- confirm the deletion, so "witnesses" below omits them from the objects that a list should
-    -- contain.
+    -- The objects that a refresh reported as deleted in the cloud. They stay in the state if the
+    -- refresh could not confirm the deletion, so "witnesses" below omits them from the objects that
+    -- a list should contain.
     deleted as (
         select finding.state_id, finding.before_id
         from kl_internal.drift as finding

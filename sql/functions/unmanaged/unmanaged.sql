@@ -31,7 +31,8 @@ from kl_internal.unmanaged_objects as object;
 comment on view kl.unmanaged is
 'One row for each object that a provider has listed, and that no state of the environment has.
 
-kl refresh -unmanaged lists some types of AWS, and kl.listing_gaps says what it has not looked at.
+kl refresh -unmanaged searches only some AWS resource types, and kl.listing_gaps says what it has
+not looked at.
 Ignored objects have rows, too. Reading needs state:view for the whole environment.';
 comment on column kl.unmanaged.environment is 'The Kilolock environment, as WORKSPACE/ENVIRONMENT.';
 comment on column kl.unmanaged.account is 'The AWS account.';
@@ -45,7 +46,7 @@ comment on column kl.unmanaged.first_seen_at is
 'When a listing first found the object unmanaged. It may be older.';
 comment on column kl.unmanaged.last_seen_at is 'When a listing last found it.';
 comment on column kl.unmanaged.is_inherited is
-'Whether the object was already in the first list of its type, account and region.';
+'Whether the object was already found by the first search of its type, account and region.';
 comment on column kl.unmanaged.ignored_reason is
 'The reason of an ignore rule that matches the object. Null if the object needs attention.';
 
@@ -113,8 +114,9 @@ $$;
 comment on function kl.count_unmanaged(text) is
 'Count the unmanaged objects that need attention, and the ignored ones.
 
-p_environment: as for kl.list_unmanaged. lists: the rows of kl.listings that have ever succeeded;
-without any, nothing is known. problems: those whose last attempt has not succeeded.
+p_environment: as for kl.list_unmanaged. lists: how many searches (rows of kl.listings) have ever
+succeeded; if none has, a count of 0 objects proves nothing. problems: how many searches have not
+succeeded in their last attempt.
 oldest_listed_at: the time of the oldest results.
 Raises: KL101, KL102, KL206.';
 
@@ -153,8 +155,9 @@ begin
 end;
 $$;
 
--- The objects of listed types that were in a state at any time since p_since, including deposed
--- ones. p_versions is {STATE_ID: VERSION_NO}: objects written up to that version are omitted.
+-- Return the managed objects of the types in kl_internal.listed_types that were in a state at any
+-- time since p_since, including deposed ones. p_versions is {STATE_ID: VERSION_NO}: objects written
+-- up to that version are omitted.
 --
 -- The values are unmasked, and must never be shown. account and region are null if the object does
 -- not name them. is_witness: the object can be used to check that a list is complete. It is true if
@@ -225,6 +228,7 @@ begin
         offset 0  -- parses the body once
     ) as real (attributes)
     cross join lateral (
+        -- Return one row for the object's own region, and one for the region of each replica.
         select kl_internal.object_region('managed', written.type, real.attributes), true
         union all
         select replica.region, false

@@ -23,11 +23,12 @@ comment on column kl.listings.account is 'The AWS account.';
 comment on column kl.listings.region is 'The region, or global.';
 comment on column kl.listings.type is 'The resource type.';
 comment on column kl.listings.listed_at is
-'When the last successful list began. Null if there was none.';
+'When the last successful attempt began. Null if there was none.';
 comment on column kl.listings.attempted_at is 'When the last attempt began.';
 comment on column kl.listings.problem is
-'Null if the last attempt succeeded. Otherwise failed, cut (too many objects), incomplete (it named
-none of the managed objects) or unfinished (it is running, or was stopped).';
+'Null if the last attempt succeeded. Otherwise failed, cut (too many objects), incomplete (the
+result had none of the managed objects, so a permission may be missing) or unfinished (it is
+running, or was stopped).';
 
 create or replace view kl.listing_gaps
 with (security_barrier)
@@ -40,9 +41,10 @@ where environment.database is null;
 comment on view kl.listing_gaps is
 'One row for each thing that the search for unmanaged objects has not looked at.
 
-cause: a problem of kl.listings; "outdated" after 8 days; "never listed" for an account or a region
-with managed objects; "encrypted" for states whose objects are unreadable, and so may be reported as
-unmanaged; or "types" for the resource types and regions that are not searched.
+cause: a value of kl.listings.problem; "outdated" if the last search is over 8 days old; "never
+listed" for an account or a region with managed objects; "encrypted" for states whose objects are
+unreadable, and so may be reported as unmanaged; or "types" for the resource types and regions that
+are not searched.
 Reading needs state:view for the whole environment.';
 
 create or replace function kl.unmanaged_gaps(p_environment text default null)
@@ -115,6 +117,8 @@ begin
         from managed
         group by managed.type, managed.has_list
     )
+    -- Report four kinds of gap: lists with a problem, states whose account is unknown, encrypted
+    -- states, and a summary of the types and regions that are not searched.
     select problem.cause, problem.message
     from kl_internal.list_problems(
         p_environment_id, (select jsonb_agg(wanted) from wanted)

@@ -1,7 +1,7 @@
--- Choose the unmanaged objects to announce to a webhook. The objects that the first listing of a
--- type finds are not new, so the message only reports their number. An object that appears later is
--- announced once it has lasted for an hour. That excludes short-lived build runners, and objects
--- that a running apply has not saved yet.
+-- Choose the unmanaged objects to announce to a webhook. The objects that the first search for a
+-- type in an account and region finds are not new, so the message only reports their number. An
+-- object that appears later is announced once it has lasted for an hour. That excludes short-lived
+-- build runners, and objects that a running apply has not saved yet.
 
 create or replace function kl.unmanaged_news(p_state text)
 returns table (
@@ -39,9 +39,11 @@ $$;
 comment on function kl.unmanaged_news(text) is
 'List the unmanaged objects of a state''s environment that no webhook was told of, oldest first.
 
-is_inherited: the object was in the first list, so a message should only count it. Any other object
-is returned once a listing at least an hour after the first sighting still has it. Needs the
-permissions of kl.begin_listing.
+is_inherited: kl refresh -unmanaged found the object in its first search of that type, account and
+region. Such an object may be old, so a message should count it without naming it. Any other object
+is returned only after two searches, at least an hour apart, have found it. Ignored objects are
+omitted, and so are those whose type, account and region no search has completed yet. Needs
+state:write and state:view for the whole environment.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 create or replace function kl.mark_unmanaged_announced(p_state text, p_objects jsonb)
@@ -64,6 +66,6 @@ end;
 $$;
 
 comment on function kl.mark_unmanaged_announced(text, jsonb) is
-'Record that a webhook has accepted a message with these rows of kl.unmanaged_news.
+'Record that a webhook has accepted a message with p_objects, an array of kl.unmanaged_news rows.
 
 Raises: KL001, KL101, KL102, KL201, KL206.';
