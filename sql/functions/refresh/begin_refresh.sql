@@ -41,8 +41,8 @@ comment on function kl.begin_refresh(text, text, text, boolean) is
 p_folder: the directory in which the providers run, for the history. p_slice: refresh only this
 slice. Read the objects with kl.required_providers and kl.refresh_page. End with kl.commit_refresh
 or kl.finish_refresh. Until then, call kl.renew_refresh every few seconds: after 15 seconds without
-it, the refresh counts as failed. p_dry_run: the result will not change the state''s coverage in
-kl.last_refreshes.
+it, the refresh counts as failed. p_dry_run: kl.last_refreshes ignores this run. Returns the run''s
+ID, and the number and serial of the version to refresh.
 Raises: KL001, KL002 (encrypted by the client), KL003, KL101, KL102, KL201, KL205, KL206, KL309.';
 
 create or replace function kl.renew_refresh(p_state text, p_run_id uuid)
@@ -90,6 +90,7 @@ $$;
 comment on function kl.finish_refresh(text, uuid, text, text, integer, integer) is
 'End a refresh that wrote nothing.
 
-p_status: "failed", "cancelled" or "superseded" (see kl.refresh_source). p_checked, p_failed: how
-many objects had been read or had failed. Nothing happens if the refresh has already ended.
+p_status: "failed", "cancelled" or "superseded" (the old backend of a mirrored state has changed or
+is locked; see kl.refresh_source). p_checked, p_failed: how many objects had been read or had
+failed. Nothing happens if the refresh has already ended.
 Raises: KL001, KL101, KL102, KL201, KL206.';

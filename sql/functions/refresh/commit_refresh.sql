@@ -88,6 +88,8 @@ begin
 
     -- Step 3: end the run.
     v_is_complete := version_no is not null and v_run.slice = '' and p_skipped = '{}';
+    -- If an earlier write could not update the drift findings (drift_failed_no), a complete refresh
+    -- that began after that write clears the failure.
     if v_is_complete and v_state.drift_failed_no <= v_run.from_no then
         perform kl_internal.clear_drift_failure(v_origin);
     end if;
@@ -106,12 +108,14 @@ comment on function kl.commit_refresh(
 ) is
 'Save the results of a refresh as a new version, and end the refresh.
 
-First stage the objects that providers returned, in the same transaction. Over HTTP, they are in the
-field "resources", as in a state document. p_gone, p_upgraded: IDs of objects that no longer exist,
-and of those that only a newer schema changed. p_checked, p_failed: how many objects were read or
-failed. If one failed, or with p_dry_run, no version is written and version_no is null; the other
-columns are the same. p_unread: the objects that failed or were not reached; a failed refresh keeps
-the drift of the others. p_providers: the version of each provider that ran, for the history.
+First stage the objects that providers returned (kl_internal.staged_objects), in the same
+transaction. Over HTTP, they are in the field "resources", as in a state document. All arrays hold
+row IDs from kl.required_providers. p_gone: the objects that no longer exist in the cloud.
+p_upgraded: the objects that only a newer schema changed.
+p_checked, p_failed: how many objects were read or failed. If one failed, or with p_dry_run, no
+version is written and version_no is null; changes and superseded are still returned. p_unread: the
+objects that failed or were not reached; a failed refresh keeps the drift of the others.
+p_providers: the version of each provider that ran, for the history.
 
 p_ignore_changes and p_blocks come from the root module, and null keeps what is recorded.
 p_ignore_changes: {"aws_instance.web": ["tags"]}. p_blocks: the arguments that each resource block
@@ -122,13 +126,16 @@ ATTRIBUTES is null if the configuration has no such instance.
 With the wrong region or account, a provider reports everything as gone. So an object leaves the
 state only if the same refresh found another one of its type under the same provider address and in
 the same slice, or with p_accept_deletions. The providers time and tls have no account, so their
-objects need no such confirmation. All other gone objects stay, and are listed as deleted.
+objects need no such confirmation. All other gone objects stay, and are reported as drift of kind
+"deleted".
 p_doubtful: gone objects that stay even if another object of their type was found; their open drift
-of kind "changed" stays as it is. p_skipped: objects for which the refresh got no result.
+of kind "changed" stays as it is. p_skipped: objects for which the refresh got no result, but which
+do not count as failed.
 
-changes: address, deposed and kind of each changed object; kind "settled" is drift that ended;
-is_kept: the object is gone, but stays in the state. superseded: how many objects another client has
-written since; they are left unchanged.
+Returns the new version''s number and serial, and two more columns. changes: address, deposed and
+kind of each changed object; kind "settled" is drift that ended; is_kept: the object is gone, but
+stays in the state. superseded: how many objects another client has written since the refresh began;
+they are left unchanged.
 Locks: state row. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL204, KL205, KL206, KL301,
 KL303, KL306.';
 
@@ -138,8 +145,8 @@ KL303, KL306.';
 -- - closed: the stored objects to replace or remove.
 -- - superseded: how many results are dropped because another client has written the object.
 -- - read: the objects for which the refresh has a result.
--- p_paths: the paths of the run's slice. p_unread includes the skipped objects. The other
--- parameters are as in kl.commit_refresh.
+-- p_paths: the address ranges of the run's slice. p_unread: all objects without a result, whether
+-- they failed, were not reached or were skipped. The other parameters are as in kl.commit_refresh.
 create or replace function kl_internal.choose_refreshed(
     p_run              kl_internal.refresh_runs,
     p_paths            kl_internal.paths,
@@ -331,6 +338,8 @@ set search_path = pg_catalog, pg_temp
 set enable_seqscan = off
 as $$
 begin
+    -- Drop and count the results whose object was rewritten or removed after version p_from_no.
+    -- Keep the results for p_restored, which have no current row.
     with written_by_others as (
         delete from kl_internal.staged_objects as staged
         where staged.xact = pg_current_xact_id() and not exists (

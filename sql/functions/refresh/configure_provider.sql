@@ -21,6 +21,7 @@ begin
             message = 'a provider configuration needs the full address of the provider, such as '
                 'provider["registry.terraform.io/hashicorp/aws"], and a JSON object';
     end if;
+    -- Find the addresses by which the state's resources name this provider, in either registry.
     v_names := array(
         select distinct coalesce(o.provider, b.provider)
         from kl_internal.blocks as b
@@ -52,8 +53,8 @@ comment on function kl.configure_provider(text, text, jsonb) is
 
 p_provider: the full address. The registries of Terraform and OpenTofu are two names for one
 provider, and the configuration is stored under the name that the state uses, returned in column
-provider. is_used: whether the state has a resource of this provider. {"env": "NAME"} stands for a
-value that each refresh takes from its own environment.
+provider. is_used: whether the state has a resource of this provider. In p_config, {"env": "NAME"}
+stands for the environment variable NAME of the process that runs the refresh.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 -- Return a provider's address with OpenTofu's registry replaced by Terraform's, so that both names
@@ -162,5 +163,5 @@ join kl_internal.provider_configs as c on c.state_id = s.id;
 comment on view kl.provider_configs is
 'One row for each stored provider configuration, with secrets masked.
 
-config shows region, zone, booleans and references to environment variables. All other values are
-masked. The function kl.provider_configs returns them to callers who may write the state.';
+config shows region, zone, nulls, booleans and references to environment variables. All other values
+are masked. The function kl.provider_configs returns them to callers who may write the state.';

@@ -49,7 +49,7 @@ end;
 $$;
 
 comment on function kl.mark_failure_announced(text, text) is
-'Record that a webhook was told of the last failed refresh of a state or slice.
+'Record that a webhook was told of the last failed or cancelled refresh of a state or slice.
 
 Raises: KL001, KL101, KL102, KL201, KL206.';
 

@@ -1,7 +1,7 @@
 -- A state is *covered* if its drift is known. Its last finished refresh of the whole state decides,
 -- and dry runs do not count. A run that was cancelled, timed out or was killed counts as failed.
 -- Example: a refresh succeeds on Monday and fails on Tuesday. The coverage is then "failed", while
--- refreshed_at, the age of the results, is still Monday.
+-- refreshed_at, the time of the results, is still Monday.
 
 create or replace function kl.last_refreshes(p_state text default null)
 returns table (
@@ -29,7 +29,8 @@ as $$
             when result.drift_failed_version_no is not null then 'outdated'
             when state.object_count = 0 then 'covered'  -- nothing can drift
             -- Results that are newer than the last run count as covered. They come from a state
-            -- document that was pushed with the source "refresh", which records no run.
+            -- file that a client uploaded with "refresh" as its kind of operation. Such an upload
+            -- adds no row to kl.refresh_runs.
             when result.refreshed_at > coalesce(last_run.finished_at, '-infinity') then 'covered'
             when last_run.status is null then 'never refreshed'
             when last_run.status = 'succeeded' then 'covered'
@@ -62,9 +63,10 @@ comment on function kl.last_refreshes(text) is
 'Show how recent and complete the results of kl.list_drift are, for one state or for all states.
 
 name: as in kl list. refreshed_at: the last successful refresh of the whole state, or null if there
-was none or its client encrypts it. slices: those that had a refresh of their own. coverage:
+was none or its client encrypts it. slices: the slices that had a refresh of their own. coverage:
 "covered" if the last refresh of the whole state succeeded or the state is empty. Every other value
-means that the drift is unknown: "failed" (also cancelled or killed), "superseded", "never
-refreshed", "encrypted" or "outdated" (a later write could not update the drift). attempted_at: when
-the last refresh of the whole state ended, successful or not. Dry runs do not count.
+means that the drift is unknown: "failed" (also cancelled or killed), "superseded" (the old backend
+of a mirrored state had changed or was locked), "never refreshed", "encrypted" or "outdated" (a
+later write could not update the drift). attempted_at: when the last refresh of the whole state
+ended, successful or not. Dry runs do not count.
 Raises: KL001, KL101, KL102, KL201, KL206.';

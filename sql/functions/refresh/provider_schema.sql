@@ -23,8 +23,9 @@ begin
     )
     from kl_internal.provider_schemas as p
     where p.source = p_source and p.hash = p_hash
-        -- Earlier releases did not cache get_provider_schema_optional. Ignore their rows, so that a
-        -- refresh fetches the schema again.
+        -- With p_state, ignore a row that lacks the plugin's capability flag
+        -- get_provider_schema_optional, so that the refresh fetches the schema again. Earlier
+        -- releases did not cache that flag.
         and (p_state is null or p.provider ? 'get_provider_schema_optional');
     if not found then
         return query
@@ -110,7 +111,9 @@ $$;
 comment on function kl.cache_provider_schema(text, text, jsonb, jsonb, text, text) is
 'Cache the schema of a provider plugin for later refreshes.
 
-p_resources: each resource type with its schema. With p_state, the schemas apply only to that state.
+p_source, p_hash: as for kl.provider_schema. p_provider: the schema of the provider''s own
+configuration. p_resources: each resource type with its schema. With p_state, the schemas apply only
+to that state.
 Without it they apply to all environments, which needs state:write for the whole installation.
 Locks: state row, with p_state. Raises: KL001, KL002, KL101, KL102, KL201, KL206.';
 

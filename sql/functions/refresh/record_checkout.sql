@@ -36,7 +36,8 @@ begin
         recorded_at = excluded.recorded_at;
 
     -- Add the output names to those already recorded, because the deployed configuration may still
-    -- read an output that the checkout no longer reads.
+    -- read an output that the checkout no longer reads. Null means all outputs, so the result is
+    -- null if either side is.
     insert into kl_internal.checkout_reads as earlier (state_id, config_address, outputs)
     select v_state_id, block.key, case
         when block.value <> 'null' then array(select jsonb_array_elements_text(block.value))
@@ -53,5 +54,6 @@ comment on function kl.record_checkout(text, jsonb, jsonb, jsonb, text) is
 'Record the module calls, provider versions and read outputs that a refresh saw in a root module.
 
 p_modules, p_providers: as for kl.record_inventory, whose record takes precedence. p_outputs:
-{BLOCK: NAMES} for terraform_remote_state blocks, with null for all outputs.
+maps the address of each terraform_remote_state block to the names of the outputs that are read from
+it, or to null for all outputs.
 Locks: state row. Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206, KL309.';

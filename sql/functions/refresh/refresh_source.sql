@@ -26,11 +26,11 @@ end;
 $$;
 
 comment on function kl.refresh_source(text, uuid) is
-'Show the source of a mirrored state, and the revision of it that a refresh has read.
+'Show the old backend of a mirrored state, and the revision of its file that a refresh has read.
 
-There is no row for a state that is not mirrored. revision: null if a newer one was imported during
-the refresh. lock_tables: the values of the import''s option -dynamodb-table. has_endpoint: whether
-the import used the option -endpoint.
-If the source has another revision, or a lock that is less than a day old, end the refresh with
-kl.finish_refresh as "superseded".
+There is no row for a state that is not mirrored. origin: the file''s location. revision: null if a
+newer one was imported during the refresh. lock_tables: the values of the import''s option
+-dynamodb-table. has_endpoint: whether the import used the option -endpoint.
+If the old backend now has another revision, or a lock that is less than a day old, end the refresh
+with kl.finish_refresh as "superseded".
 Raises: KL001, KL101, KL102, KL201, KL206.';

@@ -36,10 +36,11 @@ $$;
 comment on function kl.required_providers(text, text, text) is
 'List the providers that a refresh of a state needs, with their stored configuration.
 
-provider: the full address. objects: the IDs for kl.refresh_page, in the order of their addresses.
+provider: the full address. objects: the row IDs to pass to kl.refresh_page, in the order of their
+addresses.
 For a mirrored state, they include the imported objects that refreshes have removed.
 config: null if none is stored. p_slice: only the objects of this slice.
-Raises: KL001, KL101, KL102, KL201, KL202, KL205, KL206.';
+Raises: KL001, KL002, KL101, KL102, KL201, KL202, KL205, KL206.';
 
 create or replace function kl.refresh_page(p_state text, p_objects bigint[])
 returns table (id bigint, address text, deposed text, resource json)
@@ -67,5 +68,6 @@ $$;
 comment on function kl.refresh_page(text, bigint[]) is
 'Read a page of objects for a refresh, each as a state document resource with one instance.
 
-Nothing is masked, so this needs the permission to write the state.
+p_objects: row IDs from kl.required_providers. Nothing is masked, so this needs the permission to
+write the state.
 Raises: KL001, KL101, KL102, KL201, KL206.';
