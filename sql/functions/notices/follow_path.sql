@@ -2,8 +2,10 @@
 -- attributes or, with p_is_shape, a shape (a reduced schema, see kl.import_provider_schemas).
 -- p_path is like {"steps": ["ingress", 0, "from_port"], "is_lax": false}. An index stands for all
 -- elements of its list. With is_lax, a list needs no index, as in a lax jsonpath.
--- depth is the number of steps that succeeded, and block is the last block in which a key was
--- looked up. outcome is one of:
+-- With "is_optional": true, the user's query expects that some objects lack the attribute.
+-- Here, a block is a JSON object with fixed keys: the top-level attributes, or a nested block. The
+-- result has depth (the number of steps that succeeded), block (the last block in which a key was
+-- looked up, or {} inside a map) and outcome, which is one of:
 --
 --   found         the path exists
 --   masked        the path exists, and all or part of its value is masked

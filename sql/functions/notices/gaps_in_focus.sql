@@ -33,7 +33,8 @@ begin
     if p_environment is not null then
         v_environment := (kl_internal.named_environment(p_environment)).public_id;
     end if;
-    -- If some environments are in other databases, read the whole view, which alone includes them.
+    -- If some environments are in other databases, read kl.incomplete_states itself. Its underlying
+    -- views cover only this database.
     if exists (select from kl_internal.placed_environments as placed) then
         return query
         select

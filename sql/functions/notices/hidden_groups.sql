@@ -32,6 +32,7 @@ begin
         return;
     end if;
     v_state_ids := kl_internal.states_in_focus(p_environment, p_states);
+    -- Count the objects if resource_cache is not up to date, or if there are few states or objects.
     v_counts := v_has_backlog or cardinality(v_state_ids) <= 3
         or kl_internal.has_few_objects(p_types);
     v_groups := kl_internal.groups_that_hide(p_types, v_state_ids, p_attributes, v_counts);

@@ -79,10 +79,11 @@ $$;
 --
 --   present  current objects
 --   history  past objects, too
---   moment   only kl.inventory_at, which has already named the states that it cannot read
+--   moment   only kl.inventory_at, which gives its own warning for states that it cannot read
 --   both     kl.inventory_at and current objects
 --   names    outputs, checks or dependencies, which need no schema
---   values   drift, or the result of a function, which itself reports a state that it cannot read
+--   values   attribute values, through drift or a function. Only masked strings are reported here,
+--            because a function itself reports a state that it cannot read.
 --
 -- p_attributes: the only attributes that the result depends on, or null for any.
 -- p_has_ages: the result also depends on when objects or versions were created or changed.
@@ -111,8 +112,9 @@ begin
     with causes as (
         select
             gap.cause, sum(gap.objects) as objects,
-            -- Here, detail says when a state's known history starts. Report the latest start,
-            -- because from then on the history of all these states is known.
+            -- For the cause "unknown history", detail says when a state's known history starts.
+            -- Report the latest start, because from then on the history of all these states is
+            -- known.
             max(gap.detail) filter (where gap.cause = 'unknown history') as period,
             string_agg(gap.detail, ', ') filter (where cause.kind = 'masking') as types,
             array_agg(distinct gap.short_name collate "C") as names,

@@ -1,6 +1,7 @@
--- The warnings of kl.name_notices for statements that read a list in the wrong way. p_path is an
--- attribute path that the statement reads, and p_objects has one example of each group of similar
--- objects. name_notices.sql describes both.
+-- The warnings of kl.name_notices for a user's SQL statement that reads a list attribute in the
+-- wrong way. p_path is an attribute path that the statement reads, such as {"steps": ["ingress",
+-- "from_port"]}. p_objects has one example of each group of objects with the same type, attribute
+-- names and positions of masked values. name_notices.sql has the details.
 
 -- The warning for a path that lacks a list index after its first p_depth steps, such as
 -- ingress.from_port instead of ingress[0].from_port.

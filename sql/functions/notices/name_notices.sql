@@ -9,6 +9,8 @@
 -- - is_clear: it is certain from which FROM item the value comes.
 -- - is_compared: the value decides something, as in a condition, and is not merely selected.
 -- - is_optional: the statement expects that some objects lack the attribute.
+-- - sources: the views or functions from which the value may come.
+-- - reports_masks: false turns off the warning that the value is masked.
 --
 -- Paths are checked against groups (p_objects below), not against every object. A group has one
 -- example for all objects with the same type, attribute names and positions of masked values
@@ -25,6 +27,8 @@ set enable_nestloop = on  -- the user's query may have run with nested loops off
 set jit = off
 as $$
 declare
+    -- Three lists of views and functions: v_past shows past objects, v_typed has a resource type in
+    -- its column "type", and v_with_data shows data sources as well as managed objects.
     v_past    constant text[] := '{
         inventory_at, inventory_history, resources_at, resource_at, resource_history,
         resource_changes, diff_versions
@@ -45,8 +49,8 @@ declare
     v_objects kl_internal.object_group[];
 begin
     p_reads := kl_internal.as_inventory_reads(p_reads);
-    -- Check the type names only if the statement reads a source in v_typed, where the column "type"
-    -- is a resource type. Skip the check if it reads kl.outputs, whose "type" means something else.
+    -- Check the type names only if the statement reads a view or function in v_typed. Skip the
+    -- check if it also reads kl.outputs, whose column "type" is not a resource type.
     if p_reads -> 'types' <> '[]' and p_reads -> 'sources' ?| v_typed
         and not p_reads -> 'sources' ? 'outputs'
     then
@@ -61,6 +65,8 @@ begin
         );
     end if;
 
+    -- Check the attribute paths. Paths that concern the same objects share one lookup of the
+    -- groups.
     for v_scope in
         select
             kl_internal.strings_of(path -> 'types') as types,
@@ -75,9 +81,11 @@ begin
         v_states := kl_internal.states_in_focus(p_environment, v_scope.states, p_visible);
         v_objects := array(
             select alike
-            -- Count the objects only if the statement names types. Their objects are a small part
-            -- of the cache's index, so counting costs no more than finding one example of each
-            -- group.
+            -- The third argument requests exact object counts, which the warnings quote. Request
+            -- them only if the statement is limited to some types: counting then reads little of
+            -- resource_cache's index on type, and costs no more than finding the examples. For a
+            -- statement on all types, describe_path counts later, and only the types that need a
+            -- warning.
             from kl_internal.object_groups(v_scope.types, v_states, v_scope.types is not null)
                 as alike
             where (alike.mode = 'managed' or v_scope.has_data_sources)
@@ -242,9 +250,13 @@ begin
 end;
 $$;
 
--- Whether a mask in a group of objects needs a warning: the statement compares a masked value, or
--- reads a path below one and so gets null. Strings that are hidden for lack of a schema are
--- excluded, because kl.incomplete_notices reports them. Inlined.
+-- Whether to warn that p_path is masked in the group p_objects. p_outcome is the result of
+-- follow_path for the group's example. Inlined. All of these must hold:
+-- - The path has reports_masks.
+-- - The statement compares a masked value ("masked"), or reads a path below a masked value and so
+--   gets null ("masked above").
+-- - The attribute is not among the group's hidden_attributes. Their strings are masked only because
+--   it is unknown whether they are sensitive, which kl.incomplete_notices already reports.
 create or replace function kl_internal.is_blocked_by_mask(
     p_path    jsonb,
     p_objects kl_internal.object_group,
@@ -262,8 +274,8 @@ as $$
         );
 $$;
 
--- The warning for a masked attribute (see is_blocked_by_mask). It does not depend on the value
--- behind the mask.
+-- Return one warning for all groups in which is_blocked_by_mask is true, or no row if there are
+-- none. The warning does not depend on the masked value, and so cannot reveal it.
 create or replace function kl_internal.describe_masked(
     p_path    jsonb,
     p_objects kl_internal.object_group[]

@@ -3,8 +3,8 @@
 -- A condition such as type = 'aws_instance' narrows the focus only on the views listed below, where
 -- each row depends only on the state and type that it names. Any other view or function of schema
 -- kl may read anything.
--- p_has_ages: the statement reads creation or change times. If false, reads of kl.states are
--- ignored.
+-- p_has_ages: the statement reads creation or change times. If false, a read of kl.states does not
+-- widen the focus.
 create or replace function kl_internal.query_focus(
     p_reads    jsonb,
     p_has_ages boolean,
@@ -26,6 +26,8 @@ declare
         root_modules, module_calls, provider_versions, resource_runs
     }';
 begin
+    -- Each element of scans is a FROM item, with the states and types that its conditions allow. If
+    -- no item is limited, return null for both.
     if not p_reads @? '$.scans[*] ? (@.types.type() == "array" || @.states.type() == "array")' then
         return;
     end if;

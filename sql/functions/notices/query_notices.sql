@@ -2,7 +2,7 @@
 -- such as an encrypted state, is reported only if the query has read data that the cause affects,
 -- or if it is unknown what the query has read.
 --
--- There are two sources for what a query has read:
+-- There are two ways to learn what a query has read:
 -- - pg_locks. A transaction keeps a lock on every view that it has read, even through functions or
 --   the user's own views.
 -- - The query's text, from which pyengine/_statement_reads.py collects columns and attributes.
@@ -50,6 +50,9 @@ begin
         select focus.states, focus.types into v_states, v_types
         from kl_internal.query_focus(v_reads, v_has_ages) as focus;
     end if;
+    -- kl.periods_checked is on if the transaction has called kl.inventory_at. Use the subject
+    -- "history" (see describe_gaps) only if the statement may also have read a history view
+    -- directly.
     if current_setting('kl.periods_checked', true) = 'on' then
         if v_is_opaque or v_sources && '{inventory_history, resource_history, resource_changes}'
         then
@@ -72,6 +75,8 @@ begin
             v_has_ages, v_states, v_types
         ) as gap (words);
     end if;
+    -- Warn of outdated mirrors if the query has read current data, unless it reads
+    -- kl.state_sources, which shows them.
     if 'state_sources' <> all (v_sources) and (
         v_subject in ('present', 'both', 'names') or v_read && '{kl.inventory, kl.resources}'
             and v_sources && '{inventory, resources}'
@@ -163,6 +168,8 @@ as $$
 $$;
 
 -- Whether a query has used a view or a function that is neither Kilolock's nor PostgreSQL's.
+-- Functions such as query_to_xml count too, because they can read any relation.
+-- p_read: the result of relations_read. p_sources: the relations and functions in the query's text.
 create or replace function kl_internal.has_own_code(p_read text[], p_sources text[])
 returns boolean
 language plpgsql stable
@@ -188,6 +195,7 @@ end;
 $$;
 
 -- The attributes that a query depends on, or null for any.
+-- p_sources, p_columns: the views, functions and columns that its text names.
 create or replace function kl_internal.attributes_read(
     p_sources text[],
     p_columns text[],
@@ -198,14 +206,14 @@ language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    -- These sources expose attributes only through the columns that this function checks.
+    -- These views and functions expose attributes only through the columns checked below.
     v_showing constant text[] := '{
         inventory, inventory_history, inventory_at, resources, resources_at, resource_at,
         resource_history, resource_changes, diff_versions, drift, drift_history, findings,
         planned_resources
     }';
-    -- These sources expose no attributes. A source of schema kl that is in neither list, such as
-    -- kl.resource_references, may depend on any attribute.
+    -- These views and functions expose no attributes. One of schema kl that is in neither list,
+    -- such as kl.resource_references, may depend on any attribute.
     v_without constant text[] := '{
         inventory_gaps, resource_dependencies, changed_modules, outputs, check_results,
         remote_state_reads, remote_state_sources, output_consumers, unlinked_reads, states,

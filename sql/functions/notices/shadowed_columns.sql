@@ -1,6 +1,7 @@
--- Return a warning for each standard column of a typed view that a statement may have mistaken for
--- the resource's attribute of the same name. For example, the column address is always the
--- Terraform address, and an attribute named address is in the column address_.
+-- Every typed view has the standard columns state_name, address, account, region and tags. Return a
+-- warning for each one that a statement may have mistaken for the resource's attribute of the same
+-- name. For example, the column address is always the Terraform address, and an attribute named
+-- address is in the column address_.
 -- The warning appears only if the attribute has a value that the standard column does not show. So
 -- the region and tags of AWS resources cause none.
 -- p_reads: the names in the statement (see kl.query_notices).

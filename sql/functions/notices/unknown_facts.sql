@@ -57,7 +57,8 @@ begin
 end;
 $$;
 
--- The warnings for mirrored states that are gone from their source, or whose mirror has stopped.
+-- The warnings for mirrored states that are gone from their source (the old backend), or whose
+-- mirror has stopped.
 create or replace function kl_internal.describe_outdated(
     p_environment text,
     p_states      text[],

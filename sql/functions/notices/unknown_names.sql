@@ -83,8 +83,10 @@ $$;
 
 -- The warning for a path that no current object has, or null if the path may be right.
 --
--- The path is followed through the objects, the plan and the schemas, and the deepest match
--- decides. So a path is not reported merely because some other type lacks its first step.
+-- The path is followed through the example objects, any plan that is being checked, and the
+-- schemas. The attempt that matches the most steps decides. So a path is not reported merely
+-- because some other type lacks its first step.
+-- p_has_data_sources, p_has_past: the statement also reads data sources, or past objects.
 create or replace function kl_internal.describe_unknown_path(
     p_path             jsonb,
     p_objects          kl_internal.object_group[],
@@ -156,7 +158,8 @@ end;
 $$;
 
 -- Format the warning for a wrong path. p_depth is the number of valid steps, p_outcome is from
--- follow_path, and p_blocks has the blocks that lack the next step.
+-- follow_path ("single" for a step into a scalar, or "lacking" for a missing key), and p_blocks has
+-- the JSON objects that lack the next step. Their keys are the candidates for a suggestion.
 create or replace function kl_internal.describe_mistake(
     p_path    jsonb,
     p_depth   integer,
