@@ -1,8 +1,9 @@
 -- Put a comment on each column of a typed view whose obvious use gives a wrong result. An ordinary
 -- SQL client shows column comments, but gets none of the warnings of kl query.
 
--- Add the comments that a typed view lacks. COMMENT ON does not wait for queries of the view. An
--- existing comment is replaced only if it is a text that kld views writes, so a user's own stays.
+-- Add the comments that a typed view lacks. This works while the view is in use, because COMMENT ON
+-- does not wait for its queries. An existing comment is replaced only if it is a text that the
+-- command `kld views` writes, so a user's own stays.
 create or replace function kl_internal.describe_typed_view(p_view kl_internal.typed_views)
 returns void
 language plpgsql volatile

@@ -3,7 +3,8 @@
 
 -- Create the view of a type, or add the columns that it lacks. Each call needs its own transaction,
 -- because a replaced view stays locked until the commit.
--- outcome: created, extended, unchanged, "no schema", or skipped. Raises: KL001.
+-- outcome: created, extended, unchanged, "no schema" (no provider schema of the type is known), or
+-- skipped (warnings has the reason). Raises: KL001.
 create or replace function kl_internal.renew_typed_view(
     p_type       text,
     out outcome  text,
@@ -127,8 +128,8 @@ end;
 $$;
 
 -- Build the SELECT statement of p_type's view from the tables typed_views and typed_columns.
--- Returns null if the type is not in typed_views. The statement uses only objects of
--- typed_values.sql.
+-- Returns null if the type is not in typed_views. The statement uses only the view and functions of
+-- typed_values.sql, which every release must keep.
 create or replace function kl_internal.typed_view_query(p_type text)
 returns text
 language plpgsql stable

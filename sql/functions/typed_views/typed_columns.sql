@@ -58,8 +58,8 @@ end;
 $$;
 
 -- The columns that a view needs for all known provider releases: one for each attribute, and one
--- for each field of a block that cannot repeat. Nesting stops at three levels, because some types
--- would exceed PostgreSQL's column limit.
+-- for each field of a nested block that occurs at most once. Nesting stops at three levels, because
+-- some types would exceed PostgreSQL's column limit.
 -- - is_mixed: the releases disagree on the data type, so the column is jsonb.
 -- - keys, steps: the attribute's path without and with list indexes, as in {a,b} and ["a", 0, "b"].
 -- - is_array_of_one: some release stores the value as an array of one block.

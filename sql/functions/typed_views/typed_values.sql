@@ -1,7 +1,7 @@
--- The view and the functions on which the typed views are built. Typed views depend only on the
--- objects in this file, so an upgrade can change kl.inventory, or how a value is converted, without
--- replacing them. In return, no release may remove one of these objects, or change its signature.
--- grants.sql lists the functions.
+-- The view and the functions on which the typed views are built. Typed views depend directly on
+-- nothing else, so an upgrade can change kl.inventory, or how a value is converted, without
+-- replacing them. In return, no release may remove this view or these functions, or change their
+-- signatures. grants.sql grants EXECUTE on each function by name.
 
 -- The rows of kl.inventory, with properties already decompressed. A typed view can have a hundred
 -- columns, each of which would otherwise decompress it again. The expression properties #> '{}'

@@ -31,8 +31,8 @@ end;
 $$;
 
 -- Pairs of resource types that manage the same objects, with the same attributes.
--- kl_internal.object_kind cannot replace this list, because it also treats Azure's Linux and
--- Windows types as one.
+-- kl_internal.object_kind also groups types, but too broadly for typed views: it treats Azure's
+-- Linux and Windows types as one.
 create or replace view kl_internal.type_synonyms (type, synonym) as
 values
     ('aws_lb', 'aws_alb'),
