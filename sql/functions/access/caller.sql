@@ -95,8 +95,9 @@ begin
 end;
 $$;
 
--- Whether another database has already checked the caller (kl.placed_databases), whose grants are
--- then in the setting kl.caller. Only members of kl_server and kl_owner are trusted to set it.
+-- Whether the main database has already authenticated the caller, whose grants are then in the
+-- setting kl.caller. This happens on a replica, and in a separate database that stores an
+-- environment (kl.placed_databases). The setting counts only for members of kl_server and kl_owner.
 -- Inlined.
 create or replace function kl_internal.is_sent_here()
 returns boolean
@@ -121,6 +122,7 @@ as $$
     from kl_internal.caller() as c;
 $$;
 
+-- Add an event to the audit trail. p_state_id is null for an event that belongs to no state.
 create or replace function kl_internal.record_event(p_state_id uuid, p_kind text, p_detail json)
 returns void
 language sql volatile

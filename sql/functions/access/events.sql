@@ -13,5 +13,5 @@ where coalesce(s.name, '') ^@ any (r.prefixes)
 comment on view kl.events is
 'The audit trail: locks, forced writes, deletions, tags, tokens, revealed secrets, and more.
 
-One row for each action that is not a version of a state. Versions are in kl.state_versions.
+One row for each action other than saving a version. Versions are in kl.state_versions.
 state_id is null for events that belong to no state.';

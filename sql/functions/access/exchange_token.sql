@@ -97,8 +97,9 @@ end;
 $$;
 
 comment on function kl.identity_providers() is
-'List each rule''s settings for verifying identity tokens. Only servers can call this function.
+'List each rule''s settings for verifying identity tokens (called by the server).
 
+Clients may not call this function.
 Raises: KL002, KL102.';
 
 -- The name of a required claim that an identity does not have, or null if it has all.
@@ -151,9 +152,9 @@ begin
 end;
 $$;
 
--- Raise an error unless the server calls on its own behalf, which is recognized by an empty list of
--- permissions. With --auth database, every transaction for a client carries that client's token,
--- and every token has a permission.
+-- Raise an error unless the server runs with --auth database and calls on its own behalf. In that
+-- mode, only the server's own calls have no permissions: every transaction for a client carries
+-- that client's token, and every token has a permission.
 create or replace function kl_internal.require_server_itself()
 returns void
 language plpgsql stable

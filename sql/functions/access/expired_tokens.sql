@@ -34,6 +34,7 @@ $$;
 
 -- Whether the caller has an unfinished kl apply in this state. A check of the locks would not be
 -- enough, because kl ends its run after Terraform has released the lock.
+-- apply_runs.slice is set to null when the run ends.
 create or replace function kl_internal.has_own_run(p_state_id uuid)
 returns boolean
 language sql stable

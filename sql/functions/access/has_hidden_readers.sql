@@ -1,6 +1,7 @@
--- A team's token must not destroy a root module that another team reads, nor learn that team's
--- state names. So this function searches with a grant for all states, and returns only yes or no.
--- It reads the same views as kl.output_consumers, so it also covers the other databases.
+-- This function searches for readers with a temporary grant for all states, but returns only yes or
+-- no. A team must know that another team reads its outputs before it destroys a root module, but
+-- must not learn that team's state names. The search uses kl.output_consumers, so it also covers
+-- the environments in other databases.
 create or replace function kl.has_hidden_readers(p_state text)
 returns boolean
 language plpgsql stable security definer

@@ -24,7 +24,8 @@ comment on function kl.limit_analyst(text, text[]) is
 'Restrict an analyst''s role to some environments.
 
 The limit also covers the role''s members that have no limit of their own. A member of several
-limited roles may see the environments of all of them. kl_query inherits no limit.
+limited roles may see the environments of all of them. kl_query, the role that runs policies and
+the queries sent to the server, inherits no limit.
 An empty list removes the limit. The limit belongs to the name of the role: set it again after a
 rename. EXPLAIN ANALYZE still reveals the names, addresses, IDs and ARNs of other environments.
 Raises: KL001, KL101, KL102, KL206.';

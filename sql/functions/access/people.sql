@@ -36,8 +36,8 @@ as $$
     select coalesce(current_setting('kl.default_actor', true), '') = 'on';
 $$;
 
--- The caller's person, if the caller uses the default actor. Null if it has chosen an actor,
--- because a chosen actor takes precedence in deciding whose run it is.
+-- Return the caller's person, which is used to decide whether a run is the caller's own. Null
+-- unless the caller uses the default actor, because an explicitly chosen actor takes precedence.
 create or replace function kl_internal.acting_person()
 returns text
 language sql stable

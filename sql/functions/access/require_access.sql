@@ -14,7 +14,7 @@ comment on function kl.require_access(text, text) is
 The server calls this before reading a request body. p_permission: a token permission, or "finish".
 "finish" is state:write, but also admits a recently expired token that holds a lock, or has an
 unfinished kl apply, in the state. A token for a slice passes if the state has that slice.
-Raises: KL001, KL101, KL102, KL206.';
+Raises: KL001, KL002, KL101, KL102, KL206, KL310.';
 
 create or replace function kl.require_admin()
 returns void

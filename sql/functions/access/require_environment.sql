@@ -81,6 +81,7 @@ begin
 end;
 $$;
 
+-- Raise KL102, saying that the caller needs p_permission for the whole environment.
 create or replace function kl_internal.refuse_part(p_permission text)
 returns void
 language plpgsql stable
