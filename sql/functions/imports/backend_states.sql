@@ -8,12 +8,13 @@
 --    bucket: /tmp/acme/app.tfstate also stands for s3://acme/app.tfstate, among others.
 --    A state in GitLab has two: with the path of its project, and with the ID.
 --
--- A configuration matches a state if its location is one of the state's locations. The outputs that
--- a terraform_remote_state has read are masked by the secrets of every matching state. A lookup
--- prefers a state that was imported from the bucket to one that was imported from a local copy.
+-- A configuration matches a state if its location is one of the state's locations. If a
+-- terraform_remote_state matches several states, the secrets of all of them are masked in the
+-- outputs that it has read. kl.backend_states and kl.imports_at return a state that came from a
+-- local copy only if no matching state came from the backend itself.
 --
 -- Terraform 1.5 stores the S3 key a//b or a/./b as a/b, and other clients may take it literally. So
--- both functions normalize the key with clean_path.
+-- backend_location and origin_locations normalize the key with clean_path.
 
 create or replace function kl.backend_states(p_backend text, p_config jsonb)
 returns table (name text, origin text, workspace text)

@@ -50,15 +50,15 @@ comment on function kl.copied_imports() is
 'List the imported states that copy another one, as terraform init -migrate-state leaves behind.
 
 A state is a copy if both of these hold. First, most of its managed objects have the same address
-and ID in the other state, or it equals a version of the other state. Second, the two share their
+and cloud ID in the other state, or it equals a version of that state. Second, the two share their
 lineage or a globally unique identifier. Equal states are listed in both directions; is_older means
 that state was last written before copy_of. A state that has changed in Kilolock since its import is
 never a copy, but the refreshes of a mirrored state do not count as changes.
 Raises: KL101, KL102.';
 
 -- A JSON map from the ID of each imported state to the time of its last write, in epoch seconds.
--- For a mirrored state, that is the last write in its source. Callers use a map because a join
--- could scan one of the views again for each row.
+-- For a mirrored state, that is the last write in the old backend. Callers use a map because a join
+-- could scan kl.state_sources or kl.states again for each row.
 create or replace function kl_internal.dates_of_imports()
 returns jsonb
 language sql stable
@@ -73,8 +73,9 @@ as $$
     join kl.states as state on state.state_id = source.state_id;
 $$;
 
--- The pairs of states that have managed objects with the same address and ID. Each object is paired
--- only with the most recently written other state, so that N equal states do not give N * N rows.
+-- The pairs of states that have managed objects with the same address, cloud ID and ARN. Each
+-- object is paired only with the most recently written other state, so that N equal states do not
+-- give N * N rows.
 -- p_dates: the result of dates_of_imports. is_majority: the pair shares more than half of the
 -- objects of state_id, not counting the types whose ID is a constant.
 create or replace function kl_internal.overlapping_states(p_state_ids uuid[], p_dates jsonb)

@@ -28,8 +28,9 @@ end;
 $$;
 
 comment on function kl.delete_missing_state(text, text, boolean) is
-'Delete an imported state that has left its source, unless it was written or used in Kilolock.
+'Delete an imported state that has left its old backend, unless it was written or used in Kilolock.
 
+p_origin: the location of the missing file. The state must have been last imported from there.
 Returns null, or the reason why the state stays. Without p_apply, nothing changes. The history is
 kept, as with kl.delete_state. A refresh counts as neither a write nor a use.
 Locks: state row. Raises: KL001, KL101, KL102, KL201, KL206, KL303.';

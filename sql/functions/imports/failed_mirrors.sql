@@ -1,6 +1,7 @@
 -- If a mirror fails several times in a row, only the first failure is announced to the webhook.
--- Refreshes follow the same rule (failed_refreshes.sql). The announcement is recorded with the
--- mirror's states, so a mirror that has no states announces every failure.
+-- Refreshes follow the same rule (failed_refreshes.sql). The announcement is recorded in the
+-- source_comparisons row of each mirrored state, so a mirror that has no states announces every
+-- failure.
 
 create or replace function kl.is_mirror_failure_announced(p_mirror text)
 returns boolean

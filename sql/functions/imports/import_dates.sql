@@ -1,9 +1,10 @@
--- Give the current version, which an import has just written, the time at which the file was
--- written in the old backend (p_written_at).
---
--- Pruning and lookups by time need dates that never decrease. But a mirror's refresh may have run
--- after the source was written, and before this import. The refresh's version was outdated from the
--- start, so it is backdated to the imported date, and keeps its real time in refreshed_at.
+-- Set created_at of the current version, which an import has just written, to p_written_at: the
+-- time at which the state file was written in the old backend. The date is never moved forward.
+-- Also flag the version as imported, with no run and an unknown actor.
+-- If refreshes of the mirrored state have saved versions after that time, backdate them too,
+-- because pruning and lookups by time need dates that never decrease. For example, Terraform writes
+-- the file at 10:00, a refresh saves v5 at 10:05, and the import saves v6 at 10:10. Both versions
+-- get 10:00. v5, which was based on an outdated file, keeps 10:05 in refreshed_at.
 create or replace function kl_internal.date_import(p_state_id uuid, p_written_at timestamptz)
 returns void
 language plpgsql volatile
@@ -11,6 +12,7 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
     v_import  constant kl_internal.state_versions := kl_internal.current_version(p_state_id);
+    -- The latest earlier version that is not a refresh of the mirrored state, or 0.
     v_from_no constant bigint := kl_internal.compared_version(v_import);
     v_date    timestamptz := least(p_written_at, v_import.created_at);
     v_skipped constant int8range := int8range(v_from_no, v_import.version_no, '()');
@@ -33,6 +35,7 @@ begin
     set refreshed_at = version.created_at, created_at = v_date
     where version.state_id = p_state_id and version.version_no > v_from_no
         and version.created_at > v_date;
+    -- Queue the refreshes' versions for rebuilding in change_index, because dates have changed.
     if found then
         perform kl_internal.invalidate_versions(p_state_id, int8multirange(v_skipped));
     end if;

@@ -1,6 +1,6 @@
--- An import finding is a note about one file of the import's source, such as "not imported". It is
+-- An import finding is a note about one file in the old backend, such as "not imported". It is
 -- stored so that a mirror prints it only once, queries can warn of missing data, and kl migrate
--- switch knows of locks without contacting the bucket.
+-- switch knows of the old backend's locks without contacting it.
 
 create or replace function kl.import_findings()
 returns table (state text, origin text, cause text, detail text, source text, revision text)

@@ -1,12 +1,12 @@
--- The rule: if a refresh has removed a deleted object from a mirrored state, a later refresh can
--- restore the object without a new import.
+-- If an object was deleted in the cloud, a refresh removes it from Kilolock's copy of a mirrored
+-- state. These functions let a later refresh restore the object without a new import.
 --
 -- An apply that recreates the object may leave the state file in the old backend unchanged, because
 -- that file never lost the object. There is then nothing to import, so a refresh must notice the
 -- repair:
 --
 -- 1. The refresh also reads the imported objects that earlier refreshes have removed.
--- 2. If one exists again, it returns to the state, and is compared with the import.
+-- 2. If one exists in the cloud again, it is restored, and compared with its imported values.
 
 -- Step 1: the objects of the last import that a version lacks. There are none if the state is not
 -- mirrored, or if that import is newer than the version.
@@ -37,9 +37,10 @@ begin
 end;
 $$;
 
--- Step 2: add the removed objects that exist again (the IDs p_found) to staged_objects, from which
--- the next version is written. Each gets its imported values, unless the provider's values are
--- already staged. Returns their IDs, except for objects that another refresh has already restored.
+-- Step 2: add the removed objects that exist in the cloud again to staged_objects, from which the
+-- next version is written. p_found has their row IDs in kl_internal.objects. Each gets its imported
+-- values, unless the refresh has already staged values from the provider. Returns p_found without
+-- the objects that another refresh has already restored.
 create or replace function kl_internal.stage_restored(p_state_id uuid, p_found bigint[])
 returns bigint[]
 language sql volatile

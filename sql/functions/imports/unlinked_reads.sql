@@ -25,8 +25,8 @@ other backend.';
 create or replace view kl_internal.external_readers as
 select resource.*
 from kl_internal.current_resources as resource
--- The test of the type changes no result. A row that is not in resource_cache yet is computed here,
--- including the masking of its secrets, and the test avoids that work for all other types.
+-- The tests of the type are only for speed. current_resources computes and masks each object that
+-- is not in resource_cache yet, and the tests avoid that work for all other types.
 -- "case ... end is not null" keeps a condition out of the planner's row estimate.
 where resource.reads_location is not null
     and case when resource.type = 'terraform_remote_state' then true end is not null
