@@ -27,8 +27,8 @@ language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
 begin
-    -- Wait for the transactions that write receipts. Each first locks its state's row in this
-    -- table.
+    -- Wait for the transactions that write receipts. Each first locks its state's row in
+    -- receipt_keys.
     perform from kl_internal.receipt_keys as receipt_key order by receipt_key.state_id for update;
     delete from kl_internal.receipts;
     delete from kl_internal.plan_readings;

@@ -60,6 +60,8 @@ status: ok, warning or critical. command: a shell command for the next step. `kl
 these checks and others.
 Raises: KL101, KL102.';
 
+-- Each *_problems function returns the rows of one check of kl.health_checks, or none if it has
+-- nothing to report.
 create or replace function kl_internal.setting_problems()
 returns table (status text, message text, command text)
 language sql stable

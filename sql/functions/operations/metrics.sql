@@ -34,6 +34,7 @@ begin
                 'When the last backup was made; 0 if there is none',
                 (
                     select coalesce(extract(epoch from kl_internal.last_backup_at()), 0)::float8
+                    -- Omit this metric if WAL is archived, or if there is no state to back up.
                     where current_setting('archive_mode') = 'off'
                         and exists (select from kl_internal.states as s where s.version_no > 0)
                 )
