@@ -68,7 +68,8 @@ as $$
     limit p_limit;
 $$;
 
--- The block with this digest. OFFSET 0 forces an index lookup, whatever the row estimates. Inlined.
+-- The row of kl_internal.blocks for p_digest, which is the value of an object's column block.
+-- OFFSET 0 forces an index lookup, whatever the row estimates. Inlined.
 create or replace function kl_internal.block_of(p_state_id uuid, p_digest uuid)
 returns setof kl_internal.blocks
 language sql stable rows 1
@@ -79,7 +80,8 @@ as $$
     offset 0;
 $$;
 
--- The object with this ID. OFFSET 0 forces an index lookup, whatever the row estimates. Inlined.
+-- The object with this row ID. OFFSET 0 forces an index lookup, whatever the row estimates.
+-- Inlined.
 create or replace function kl_internal.object_of(p_state_id uuid, p_id bigint)
 returns setof kl_internal.objects
 language sql stable rows 1

@@ -4,7 +4,8 @@
 --
 -- Values that are too large or too deeply nested are replaced by placeholder strings, and the body
 -- gets the field "(abbreviated)". A placeholder ends in a digest of the value, so different values
--- still compare as different. Like the digest of a masked value, that digest must not be shown.
+-- still compare as different. Callers must not show that digest to users, because the value may be
+-- a secret.
 create or replace function kl_internal.projected(p_value json)
 returns jsonb
 language plpgsql immutable parallel safe
@@ -181,6 +182,8 @@ begin
 end;
 $$;
 
+-- The string that replaces an abbreviated value, such as "(abbreviated array: 5000000
+-- bytes)#DIGEST".
 create or replace function kl_internal.placeholder(p_json text)
 returns jsonb
 language sql immutable parallel safe

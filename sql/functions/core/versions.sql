@@ -52,6 +52,7 @@ $$;
 
 -- Construct the head of a state document for kl_internal.write_version: its top-level fields other
 -- than resources and outputs. Inlined.
+-- p_rest has the fields without a parameter of their own, such as check_results.
 create or replace function kl_internal.new_document_head(
     p_serial            numeric default null,
     p_lineage           text default null,
