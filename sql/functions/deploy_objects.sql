@@ -1,7 +1,8 @@
 -- Create or replace all functions and views, and drop those that have no statement any more. Only
 -- the installer (pyengine/install) calls this.
 -- p_statements: [{kind, name, signature, text}], in dependency order. Users' views on top of ours
--- survive. If one uses an object that must be dropped, nothing is changed, and the error names it.
+-- survive. If one uses a function or view that must be dropped, the deployment fails with an error
+-- that names the user's view.
 create or replace function kl_internal.deploy_objects(p_statements json)
 returns void
 language plpgsql volatile
@@ -46,6 +47,9 @@ begin
     end loop;
     perform kl_internal.inherit_grants();
 
+    -- Drop the functions and views that are not in p_statements, including the renamed ones. They
+    -- may depend on each other, so repeat until a pass makes no progress. A function that is still
+    -- in use becomes a wrapper if possible (keep_function).
     while v_progress loop
         v_progress := false;
         v_dependents := null;

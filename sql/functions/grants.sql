@@ -72,7 +72,8 @@ begin
 
         union
 
-        -- The server fills the staging tables and cannot read them.
+        -- Let the server insert into the staged_* tables, which hold a request's data until a
+        -- function processes it. The server may not read them.
         select format('grant insert on table %s to kl_server', t.oid::regclass)
         from pg_class as t
         where t.relnamespace = 'kl_internal'::regnamespace and t.relkind in ('r', 'p')
