@@ -66,7 +66,6 @@ begin
                     'create or replace view kl.%I with (security_barrier) as'
                         ' select u.* from ((%s) union all'
                         ' (select %s from kl_internal.%I as r'
-                        -- The conditions have the form of those in permitted_states.
                         ' where exists (select from kl_internal.readable_elsewhere(%5$L))'
                         ' and case when %7$s ^@ any ((select p.prefixes'
                         ' from kl_internal.readable_elsewhere(%5$L) as p)::text[])'

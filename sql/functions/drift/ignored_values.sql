@@ -84,8 +84,9 @@ $$;
 
 -- Return p_value without the fields and elements whose attribute paths match p_pattern, or null if
 -- p_path, the path of p_value itself, matches. In these paths, chr(1) precedes each step: tags.a is
--- written as <1>tags<1>a. In a collection of shared_arguments.sql, chr(3) also precedes an
--- element's key, as in <1>ingress<1><3>tcp 22 ::/0.
+-- written as <1>tags<1>a. A collection that other resources can add to (shared_arguments.sql),
+-- such as a security group's ingress, arrives as a map whose elements have the field "(key)".
+-- chr(3) also precedes the key of such an element, as in <1>ingress<1><3>tcp 22 ::/0.
 create or replace function kl_internal.without_ignored(
     p_value   jsonb,
     p_pattern text,
@@ -209,8 +210,8 @@ $$;
 
 -- Convert an ignore rule's attribute to a regular expression for the paths of
 -- kl_internal.without_ignored. tags.a and tags["a"] give the same result. A selector [name="value"]
--- is encoded as chr(2), name, chr(1), value. The collections of shared_arguments.sql have no order,
--- so in them rule[0].days matches the field days of any rule.
+-- is encoded as chr(2), name, chr(1), value. A collection that other resources can add to
+-- (shared_arguments.sql) has no order, so ingress[0].description matches in every element.
 -- p_wildcards: * matches any characters within one step, instead of a literal *.
 create or replace function kl_internal.attribute_pattern(p_attribute text, p_wildcards boolean)
 returns text

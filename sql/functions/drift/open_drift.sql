@@ -23,5 +23,6 @@ comment on function kl.open_drift(text, text) is
 'List the addresses of the objects that kl.list_drift shows, without their values.
 
 p_slice: only the objects that this slice may write.
-is_kept: the object is gone, but stays in the state, because nothing confirms the deletion.
+is_kept: the provider did not find the object, but the refresh kept it in the state. No other object
+of its type and provider configuration was found either, so the account or region may be wrong.
 Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';

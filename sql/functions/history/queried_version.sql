@@ -4,7 +4,8 @@
 -- - If a state's contents at the requested time are unknown, it has no rows, and a warning names
 --   it. This applies to pruned versions, and to history that was not imported from another backend.
 --
--- A caller that cannot show a warning sets kl.exact_versions, and gets an error in both cases.
+-- A caller that cannot show a warning sets kl.exact_versions, and gets an error instead of the
+-- empty state or the warning.
 -- Functions that write or export a version call kl_internal.find_version, which raises that error
 -- regardless of the setting.
 

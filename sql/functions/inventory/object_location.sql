@@ -6,8 +6,8 @@
 -- data source can describe an object in any account, so it gets null unless it describes the
 -- provider's own credentials, as aws_caller_identity does.
 --
--- Every upload runs these functions for each new object, so the usual paths avoid queries and
--- regular expressions.
+-- Every upload runs these functions for each new object, so they avoid queries and regular
+-- expressions where they can.
 
 -- The AWS account, Azure subscription or Google project, or null.
 create or replace function kl_internal.object_account(p_mode text, p_type text, p_attributes jsonb)

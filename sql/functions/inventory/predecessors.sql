@@ -3,9 +3,9 @@
 -- to the real objects. So this function links each content that p_version opened to an earlier one,
 -- its predecessor, in the table kl_internal.predecessors. It takes the first of these that exists:
 --
--- 1. The same object at the same address (object_identity.sql). The relation is "updated" after an
---    edit (record_bookkeeping.sql) or a change of taint, "bookkeeping" after any other difference,
---    or else "identical".
+-- 1. The same object at the same address (object_identity.sql). The relation is "updated" if an
+--    argument or the taint has changed (record_bookkeeping.sql has the exact rule), "bookkeeping"
+--    after any other difference, such as a new dependency, or else "identical".
 -- 2. The same object at another address: "moved". Becoming deposed is "bookkeeping".
 -- 3. The last object that had the address: "restored" if it is the same object, which had only left
 --    the state, or else "successor". A successor within the same run is a replacement.
@@ -217,7 +217,8 @@ as $$
     );
 $$;
 
--- Step 3: link each opened content that has no predecessor yet to the last one at its address.
+-- Step 3: link each opened content that has no predecessor yet to the last one at its address,
+-- unless that object has moved to another address.
 create or replace function kl_internal.record_successors(
     p_version kl_internal.state_versions,
     p_opened  bigint[]
@@ -265,8 +266,9 @@ begin
             cross join kl_internal.identities_of(p_version.state_id, array[opened.id]) as back
             where previous.closed_no < p_version.version_no
                 and kl_internal.relation_in_place(forgotten, back, p_version) is not null
-                -- An equal name does not prove that the same object is back. Require an equal
-                -- unique ID, or an operation that changes only the state, such as state rm.
+                -- An equal cloud ID may be a reused name, as for a bucket, so it does not prove
+                -- that the same object is back. Require an equal unique ID, or an operation that
+                -- changes only the state, such as state rm.
                 and (
                     forgotten.unique_id = back.unique_id
                     or ending.source in ('remove', 'move') or ending.operation = 'state-rm'

@@ -22,8 +22,9 @@ as $$
 $$;
 
 -- Set follows_unknown if a version follows a gap in the history. A backend migration counts at any
--- version, because it may overwrite an existing state. The previous version can be a pruned one
--- only during an upgrade of Kilolock.
+-- version, because it may overwrite an existing state. An encrypted or pruned previous version is a
+-- gap, too. A normal write follows the current version, so this function meets a pruned one only
+-- when an upgrade of Kilolock runs it on stored versions.
 create or replace function kl_internal.record_unknown_past(p_version kl_internal.state_versions)
 returns void
 language plpgsql volatile
@@ -45,7 +46,8 @@ $$;
 -- During an upgrade, set follows_unknown and is_found in the data of releases 0.8 to 0.10. The rows
 -- of predecessors are updated in place, because rebuilding them would lose the dates of pruned
 -- objects. A row's is_found is copied from follows_unknown of the version that was created at the
--- row's first_seen_at: in the same state, or else in the state that the object came from.
+-- row's first_seen_at: in the same state, or else in any state, because the object may have been
+-- moved here.
 create or replace function kl_internal.record_stored_unknown_ages()
 returns void
 language sql volatile

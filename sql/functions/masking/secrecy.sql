@@ -7,8 +7,8 @@
 --   possible    It may be a secret: token_lifetime, creation_token, TOKEN = "$VAR".
 --               It counts as one only inside a value that is known to be sensitive.
 --   probable    Providers use this name for secrets (a "core" name), but the value may be a
---               reference: api_key = "$VAR". It is masked as an attribute, or in an attribute's
---               map.
+--               reference: api_key = "$VAR". It is masked if the name is that of an attribute or of
+--               a key in an attribute's map, but not if the name is inside a string.
 --   secret      A string is masked wherever it occurs: JWT_SECRET = "k3Jd9".
 --   password    A secret that a person chooses, so it need not look random: DB_PASS = "sunshine".
 --
@@ -125,8 +125,9 @@ as $$
         when 'key' then '
             keys?'
         -- "hint" is a short pattern for prefilters, where the full patterns would take ten times as
-        -- long. Every name of level probable or higher has one of these endings. The first
-        -- prefilter, kl_internal.has_stem, must also match each ending.
+        -- long. Every name of level probable or higher has one of these endings, perhaps before a
+        -- suffix such as _2 or _PROD. The first prefilter, kl_internal.has_stem, must also match
+        -- each ending.
         when 'hint' then '
             pass (?:words?|wd|phrase)? | pwd? | secrets? | tokens? | string | binary | credentials?
             | key (?:s|_base|_pem|_openssh|_pem_pkcs8)? | sig (?:nature)? | hook (?:.?ur[il])?

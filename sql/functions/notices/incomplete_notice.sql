@@ -82,8 +82,9 @@ $$;
 --   moment   only kl.inventory_at, which gives its own warning for states that it cannot read
 --   both     kl.inventory_at and current objects
 --   names    outputs, checks or dependencies, which need no schema
---   values   attribute values, through drift or a function. Only masked strings are reported here,
---            because a function itself reports a state that it cannot read.
+--   values   attribute values, through the drift views or a function other than kl.inventory_at.
+--            Only masked strings are reported here, because the function itself reports a state
+--            that it cannot read.
 --
 -- p_attributes: the only attributes that the result depends on, or null for any.
 -- p_has_ages: the result also depends on when objects or versions were created or changed.
