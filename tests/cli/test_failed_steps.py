@@ -117,3 +117,7 @@ def test_drift_is_unknown_until_a_complete_refresh(server, database, kl, tmp_pat
     assert not doctor_warns(server, "app")
     assert kl("drift", "app", "-detailed-exitcode").exit_code == 2
     assert list(app.drift()) == ["widget_thing.moved"]
+
+    kl("drift", "accept", "-state", "app", "widget_thing.moved", "-reason", "renamed")
+    app.refresh()
+    assert kl("drift", "app", "-detailed-exitcode").exit_code == 0
