@@ -26,6 +26,8 @@ from tests.support.terraform import Terraform, programs
 pytestmark = pytest.mark.skipif("terraform" not in programs(), reason="terraform is not on PATH")
 
 WORKSPACES = ("default", "staging", "prod")
+# The tests share a server, so the export must not reach the other states under app/.
+MIGRATED = "app/migrated"
 
 
 def configuration(workspace, release):
@@ -232,7 +234,7 @@ def test_from_s3_through_ci_and_back(server, issuer, api, tmp_path, monkeypatch)
 
     with running_cloud() as url:
         use_cloud(monkeypatch, url)
-        old, new, options = Bucket(url), Bucket(url), (f"-endpoint={url}", "-prefix=app")
+        old, new, options = Bucket(url), Bucket(url), (f"-endpoint={url}", f"-prefix={MIGRATED}")
         on_s3 = Terraform(tmp_path / "s3", programs()["terraform"], aws_variables(url))
         states = _fill(old, on_s3)
 
@@ -248,18 +250,19 @@ def test_from_s3_through_ci_and_back(server, issuer, api, tmp_path, monkeypatch)
             terraform.write(configuration(workspace, 2))
             assert "No changes" in terraform("plan")
 
-        repository = GitHub(tmp_path / "ci", server.url, issuer, "app/0@prod", api)
+        changed = f"{MIGRATED}/0@prod"
+        repository = GitHub(tmp_path / "ci", server.url, issuer, changed, api)
         commit = repository.commit(configuration("prod", 3))
         job = repository.run("push", commit).approve()
         assert job.exit_code == 0, job.log
-        change = kl("history", "app/0@prod")[0]
+        change = kl("history", changed)[0]
         assert (change["git_commit"], change["person"], change["changed"]) == (commit, "ann", 1)
         assert "git_commit" in change["proven"]
 
         kl("migrate", "to", f"{new.url}/live", *options)
         assert len(new.versions()) == 30
         for name, (key, _) in states.items():
-            expected = server.backend(name).get().content if name == "app/0@prod" else old.get(key)
+            expected = server.backend(name).get().content if name == changed else old.get(key)
             assert _parsed(new.get(key)) == _parsed(expected)
         on_s3.write(new.backend_block("live/0/terraform.tfstate"), "backend.tf")
         on_s3.write(configuration("${terraform.workspace}", 3))
@@ -280,7 +283,7 @@ def _fill(bucket, terraform):
         for number in range(10):
             key = f"{prefix}live/{number}/terraform.tfstate"
             bucket.put(key, document | {"lineage": lineages.setdefault(key, str(uuid4()))})
-            states[f"app/{number}@{workspace}".removesuffix("@default")] = key, workspace
+            states[f"{MIGRATED}/{number}@{workspace}".removesuffix("@default")] = key, workspace
     return states
 
 
