@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import axe_playwright_python
-from playwright.sync_api import Browser, Page, Playwright
+from playwright.sync_api import Browser, Error, Page, Playwright
 
 from tests.support.service import Server
 
@@ -27,8 +27,12 @@ def chromium() -> str | None:
 
 def launch(playwright: Playwright, *options: str) -> Browser:
     """Start the browser without a window."""
-    words = ["--in-process-gpu", *options]  # the first one saves a third of the time
-    return playwright.chromium.launch(executable_path=chromium(), args=words)
+    arguments = ["--disable-gpu", *options]  # software rendering is faster than an emulated GPU
+    try:
+        return playwright.chromium.launch(executable_path=chromium(), args=arguments)
+    except Error:
+        # Chromium can crash while it starts. It has loaded no page yet, so a retry hides no fault.
+        return playwright.chromium.launch(executable_path=chromium(), args=arguments)
 
 
 @dataclass
