@@ -73,12 +73,14 @@ begin
 end;
 $$;
 
--- Return p_value reduced to the strings whose attributes p_shape lacks, or null if there are none.
--- For example, {"a": "x", "b": "y"} with the shape {"a": false} gives {"b": "y"}. In a shape, false
--- is a non-sensitive scalar, "*" is any map key, and "any" allows any value. Arrays keep their
--- length, with null in place of an element without such strings. This runs for every nested block,
--- so it uses loops and shortcuts, and inherits its caller's search_path. Starting a query or
--- setting search_path would take longer than the work.
+-- Return the parts of p_value that have strings which p_shape does not allow, or null if there are
+-- none. For example, {"a": "x", "b": "y"} with the shape {"a": false} gives {"b": "y"}. In a shape,
+-- false allows a scalar, true (sensitive) allows no string, "any" allows any value, and "*" is any
+-- map key. Empty and already masked strings are always allowed. A part that the shape does not
+-- describe is returned whole. Arrays keep their length, with null in place of an allowed element.
+--
+-- This runs for every nested block, so it uses loops and shortcuts, and inherits its caller's
+-- search_path. Starting a query or setting search_path would take longer than the work.
 create or replace function kl_internal.unknown_part(p_value jsonb, p_shape jsonb)
 returns jsonb
 language plpgsql immutable parallel safe

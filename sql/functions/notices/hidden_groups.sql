@@ -2,13 +2,16 @@
 -- group is a set of objects with the same type, attribute names and positions of masked values
 -- (cache/object_groups.sql).
 
--- Summarize the current objects of this database that have hidden strings in p_attributes, or in
--- any attribute if that is null. Returns one row for each state and cause. The first row of each
--- cause has the number of objects and their types, for all states together.
+-- Summarize the current objects of this database that have hidden strings in p_attributes.
+-- p_environment, p_states and p_types select the objects. For each argument, null means all.
 --
--- If the types have too many objects (see has_few_objects), the count may be skipped, because it
--- would take longer than a user's query that uses an index. The column objects is then null, and
--- the returned states are only examples.
+-- Returns one row for each state and cause of masking, such as "no schema" (see masking_causes).
+-- The first row of each cause has the number of objects and their types, for all states together.
+-- The other rows have 0 and null.
+--
+-- If the affected types have too many objects (see has_few_objects), the count may be skipped,
+-- because it would take longer than a user's query that uses an index. The column objects is then
+-- null in every row, and the returned states are only examples.
 create or replace function kl_internal.hidden_groups(
     p_environment text,
     p_states      text[],

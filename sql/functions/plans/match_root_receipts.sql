@@ -43,10 +43,10 @@ their current inputs and state.
 
 Returns one boolean for each state, in the given order. All states must be in one environment.
 p_digests: for each state, a hash of the root module''s inputs and of the result of kl.state_heads.
-kl.record_receipts stores these hashes, under an address that begins with "root:". p_refresh:
-whether the plan refreshes. With true, every object must have been refreshed since its last write.
-With false, a receipt whose plan found drift does not count. With null, the receipts of plans with
-and without a refresh both count.
+kl.record_receipts stores these hashes, under an address that begins with "root:".
+p_refresh: whether the caller''s plan refreshes. With true, a receipt counts only if every object of
+the root module has been refreshed since its last write. With false, it counts only if its plan
+found no drift. With null, neither condition is checked.
 Raises: KL001, KL101, KL102, KL206, KL310.';
 
 -- Whether every object of a root module has been refreshed since its last write, by kl refresh or

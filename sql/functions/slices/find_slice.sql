@@ -9,8 +9,8 @@
 -- - seen: what only the slice's outputs depend on.
 -- - taken: for a permanent slice, what the other permanent slices own, apart from "rest".
 --
--- writes includes the blocks that joined the slice automatically (the column made). The instances
--- in the column hidden are left out of writes, reads and seen.
+-- writes includes the blocks that joined the slice automatically (slices.made). The slice of a plan
+-- may omit some instances of its blocks (slices.hidden). They are not in writes, reads or seen.
 --
 -- Raises: KL002, KL205.
 create or replace function kl_internal.find_slice(p_state_id uuid, p_slice text)
@@ -20,6 +20,7 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
     v_slice  kl_internal.slices%rowtype;
+    -- The multirange {(,)} has no bounds, so it covers every path.
     v_paths  kl_internal.slice_paths := kl_internal.new_slice_paths(p_writes => '{(,)}');
     v_hidden kl_internal.paths;
 begin
