@@ -102,7 +102,7 @@ def _explain(state: LastRefresh) -> str:
     if state.coverage == "outdated":
         return (
             f"a write of {state.name} was stored, but the update of its drift failed;"
-            f" run: {kl_command('refresh', state.name)}"
+            f" run this in its root module: {kl_command('refresh', state.name)}"
         )
     if state.attempted_at:
         last = f"the last refresh of {state.name}, {ago(state.attempted_at)},"

@@ -80,6 +80,28 @@ def test_other_steps_and_repairs_still_fail(server, kl, monkeypatch):
     assert backend.versions() == 1
 
 
+@pytest.mark.variant
+@pytest.mark.parametrize("kept", [["a"], []])
+def test_a_scheduled_refresh_repeats_early_after_a_failure(server, kl, monkeypatch, kept):
+    def is_due():
+        due = server.rows("select name from kl.stale_states('24 hours')")
+        return (backend.name,) in due
+
+    monkeypatch.setenv("KL_STATE_URL", server.url)
+    backend = server.backend()
+    backend.post(state(1, resource("a"), resource("b"))).raise_for_status()
+    assert kl("refresh", backend.name).exit_code == 0
+    assert not is_due()
+
+    with failing(server, "settle_drift"):
+        backend.post(state(5, *map(resource, kept))).raise_for_status()
+    assert is_due()
+
+    assert kl("refresh", backend.name).exit_code == 0
+    assert not is_due()
+    assert not doctor_warns(server, backend.name)
+
+
 @pytest.mark.slow
 def test_drift_is_unknown_until_a_complete_refresh(server, database, kl, tmp_path, monkeypatch):
     def begin_refresh(**arguments):
@@ -108,7 +130,7 @@ def test_drift_is_unknown_until_a_complete_refresh(server, database, kl, tmp_pat
     commit_refresh(begin_refresh(slice="part"))
     listed = kl("drift", "app", "-detailed-exitcode")
     assert listed.exit_code == 1
-    assert "the update of its drift failed; run: kl refresh app" in listed.err
+    assert "its drift failed; run this in its root module: kl refresh app" in listed.err
     assert "(a write failed to update the drift): app" in kl("drift").err
     assert "A write failed to update the drift" in server.client.get("/ui/drift").text
     assert doctor_warns(server, "app")

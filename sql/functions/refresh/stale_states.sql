@@ -17,9 +17,17 @@ begin
         from kl.refresh_runs as r
         where r.state_id = s.state_id and r.slice is null
     ) as r
-    where not s.encrypted and s.object_count > 0 and not r.is_running
+    where not s.encrypted and not r.is_running
         and kl_internal.may('state:read', e.id, s.state_name)
-        and (r.refreshed_at > now() - p_older_than) is not true
+        and (
+            (s.object_count > 0 and (r.refreshed_at > now() - p_older_than) is not true)
+            -- After a write failed to update the drift, only a refresh makes it known again.
+            or s.state_id in (
+                select freshness.state_id
+                from kl.freshness as freshness
+                where freshness.drift_failed_version_no is not null
+            )
+        )
     order by r.refreshed_at nulls first, 1;
 end;
 $$;
@@ -28,5 +36,7 @@ comment on function kl.stale_states(interval) is
 'List the states that have not been refreshed for a given time, least recently refreshed first.
 
 Left out: states that are being refreshed, empty ones, and those that their client encrypts.
+If a write failed to update the drift of a state, it is listed even if it is empty or was refreshed
+recently.
 refreshed_at: null if no refresh ever succeeded. Dry runs and refreshes of a slice do not count.
 Raises: KL101, KL102.';
