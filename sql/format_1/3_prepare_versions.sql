@@ -115,8 +115,15 @@ declare
     v_new kl_internal.state_versions;
 begin
     v_new := kl_internal.write_version(
-        v_old.state_id, (v_old.source, v_old.operation, v_old.run_id::text, null), p_closed, '{}',
-        (v_old.serial, v_old.lineage, v_old.terraform_version, p_rest)
+        v_old.state_id,
+        kl_internal.new_origin(
+            p_source => v_old.source, p_operation => v_old.operation, p_run_id => v_old.run_id::text
+        ),
+        p_closed, '{}',
+        kl_internal.new_document_head(
+            p_serial => v_old.serial, p_lineage => v_old.lineage,
+            p_terraform_version => v_old.terraform_version, p_rest => p_rest
+        )
     );
     if v_new.version_no <> v_old.version_no then
         raise exception 'version % is missing', v_new.version_no;
