@@ -38,6 +38,7 @@ settings.register_profile(
 settings.load_profile("unhurried")
 
 _VERSION_PARAMS = ("cluster", "bare_cluster", "version")
+_OLDER_VERSIONS = tuple(version for version in VERSIONS if version != NEWEST)
 # Every CI run tests installations and upgrades on each PostgreSQL.
 _ALWAYS_REPEATED = ("compatibility", "install")
 # A worker takes whole files. These take minutes, so the run would wait for them if they came last.
@@ -59,20 +60,28 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Start with the longest files. A repeat is slow, and the repeat of a slow test is costly."""
+    """Start with the longest files, and keep repeats out of `make test`.
+
+    The repeat of a slow test is also costly, unless that test is marked `quick`.
+    """
     items.sort(key=lambda item: item.path.name not in _FIRST)
     for item in items:
         markers = {marker.name for marker in item.iter_markers()}
-        is_repeat = "repeat" in markers or _uses_older_postgresql(item)
+        is_on_older_postgresql = _uses_older_postgresql(item)
+        is_repeat = "repeat" in markers or is_on_older_postgresql
         is_long = "slow" in markers and "quick" not in markers
         if is_repeat and is_long and not _is_always_repeated(item):
             item.add_marker("costly")
         if is_repeat or "costly" in markers:
             item.add_marker("slow")
+        # Otherwise `make test` would run this repeat, and each worker would start a second cluster.
+        if is_on_older_postgresql and "quick" in markers:
+            item.add_marker("variant")
 
 
 def _uses_older_postgresql(item: pytest.Item) -> bool:
-    return any(_params_of(item).get(name, NEWEST) != NEWEST for name in _VERSION_PARAMS)
+    """Compare the value too, because `version` may also name a release of Terraform."""
+    return any(_params_of(item).get(name) in _OLDER_VERSIONS for name in _VERSION_PARAMS)
 
 
 def _is_always_repeated(item: pytest.Item) -> bool:

@@ -1,0 +1,43 @@
+"""Which tests count as repeats on an older PostgreSQL, and so leave `make test` or `.ci/run`."""
+
+import subprocess
+import sys
+
+import pytest
+
+from tests.support.clusters import NEWEST, VERSIONS
+from tests.support.pages import ROOT
+
+pytestmark = pytest.mark.slow
+
+TESTS = """
+import pytest
+
+pytestmark = pytest.mark.slow
+
+@pytest.mark.quick
+def test_main(cluster):
+    pass
+
+@pytest.mark.parametrize("version", ["1.5.7"])
+def test_old_terraform(version):
+    pass
+"""
+
+
+def selected(directory, *options):
+    (directory / "test_it.py").write_text(TESTS)
+    command = [sys.executable, "-m", "pytest", "-c", "pyproject.toml", "-p", "tests.conftest"]
+    printed = subprocess.check_output(
+        [*command, "--collect-only", "-q", *options, directory], cwd=ROOT, text=True
+    )
+    return {line.partition("::")[2] for line in printed.splitlines() if "::" in line}
+
+
+def test_make_test_uses_only_the_newest_postgresql(tmp_path):
+    assert selected(tmp_path) == {f"test_main[pg{NEWEST}]"}
+
+
+def test_ci_repeats_a_main_test_and_keeps_a_test_of_an_old_terraform(tmp_path):
+    repeats = {f"test_main[pg{version}]" for version in VERSIONS}
+    assert selected(tmp_path, "-m", "not costly") == repeats | {"test_old_terraform[1.5.7]"}
