@@ -61,6 +61,10 @@ def running_channel(tls=None):
     channel = Channel()
 
     class Handler(BaseHTTPRequestHandler):
+        def do_HEAD(self):
+            """Report that no compressed index exists. The client would retry the default, 501."""
+            self.send_error(404)
+
         def do_GET(self):
             channel.requests.append((self.path, self.headers["Authorization"]))
             body = channel.read(self.path)
