@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
+import tests.support.isolation  # noqa: F401 - it must run before the other helpers
 from cli.terminal import Terminal
 from pyengine._workflows.invocation import Invocation
 from tests.support import forking

@@ -29,7 +29,7 @@ from tests.support.writing import put
     "args",
     [
         ("nope",),
-        ("list", "extra"),
+        ("list", "prefix", "extra"),
         ("list", "--nope"),
         ("--format", "xml", "list"),
         ("list", "--format", "csv"),
