@@ -25,7 +25,11 @@ if TYPE_CHECKING:
 _AFTER_SWITCH: Final = """
 Before you merge, stop applies and any scheduled import, and repeat `kl migrate from` for each
 bucket. Then run `kl plan -recursive`, which initializes each root module.
-It must show no changes."""
+It must show no changes.
+
+Tell your colleagues to run `terraform init -reconfigure` after they pull the switch. Terraform
+suggests -migrate-state instead, which uploads the old copy of the state. Once the state has changed
+in Kilolock, that fails with "HTTP error: 409"."""
 # The heading for each field of the report that is printed as a plain list.
 _LISTS: Final = {
     "empty_states": "These states are empty, so their [[root]] tables are commented out:",

@@ -70,6 +70,23 @@ def test_a_local_state_moves_in(backend: Backend, folder: Folders, *, exists: bo
 
 
 @pytest.mark.variant
+def test_an_old_checkout_cannot_migrate_again(backend: Backend, folder: Folders) -> None:
+    ann, bob = folder(), folder()
+    ann.apply(ONE)
+    bob.write(ONE)
+    bob.write((ann.folder / "terraform.tfstate").read_text(), "terraform.tfstate")
+    ann.point_at(backend.address)
+    ann("init", "-migrate-state", "-force-copy")
+    ann.apply(f'{ONE}resource "terraform_data" "mail" {{}}')
+
+    bob.point_at(backend.address)
+    refused = bob.attempt("init", "-migrate-state", "-force-copy")
+    assert refused.exit_code == 1
+    assert "HTTP error: 409" in " ".join(refused.err.split())  # the manual quotes this
+    assert "terraform_data.mail" in ann("state", "list")
+
+
+@pytest.mark.variant
 def test_history_survives_a_forced_push(backend: Backend, terraform: Terraform) -> None:
     terraform.apply(ONE)
     edited = json.loads(terraform("state", "pull")) | {"serial": 0, "resources": []}

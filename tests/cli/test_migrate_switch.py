@@ -281,6 +281,7 @@ def test_a_declared_variable_file_completes_a_reader(repository):
     done = repository.run("switch", ".")
     assert done.exit_code == 0
     assert b"`kl plan -recursive`" in done.out
+    assert b"`terraform init -reconfigure` after they pull" in done.out
     assert f"{repository.url}/net" in read("app/r.tf")
 
 

@@ -28,7 +28,7 @@ from tests.support.service import Backend, Server
 pytestmark = pytest.mark.variant
 
 PLAN = "OperationTypePlan"
-FORCING = ("state-push", "migration destination state")
+FORCING = ("state-push",)  # a migration also depends on the history: see test_old_copies.py
 
 
 @dataclass

@@ -21,7 +21,6 @@ A = lock_info("11111111-2222-3333-4444-555555555555")
 B = lock_info("66666666-7777-8888-9999-000000000000", Who="bob@laptop")
 FIRST = state(3, resource("a"))
 CHANGED = resource("a", instance({"id": "changed"}))
-FORCING = ("state-push", "migration destination state")
 
 
 @pytest.fixture
@@ -175,9 +174,8 @@ def test_without_any_lock_another_lineage_can_only_be_forced(written: Backend) -
     assert written.events()[-1][0] == "forced_write"
 
 
-@pytest.mark.parametrize("operation", FORCING)
-def test_a_forced_write_is_accepted_with_an_event(written: Backend, operation: str) -> None:
-    written.lock(A | {"Operation": operation})
+def test_a_forced_write_is_accepted_with_an_event(written: Backend) -> None:
+    written.lock(A | {"Operation": "state-push"})
     for document in (state(3, CHANGED), state(1), state(1, lineage=OTHER_LINEAGE)):
         assert written.post(document, A["ID"]).json()["outcome"] == "written"
         assert canonical(written.get().content) == canonical(encoded(document))

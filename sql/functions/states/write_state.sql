@@ -68,6 +68,11 @@ begin
         );
     end if;
 
+    if v_lock.info ->> 'Operation' = 'migration destination state' and not p_force
+        and (v_changes.differ or p_digests is null)
+    then
+        perform kl_internal.refuse_old_copy(v_state, p_slice, v_slice.writes, p_lineage, p_digests);
+    end if;
     if kl_internal.check_document(
         v_state, p_slice, v_slice, v_lock, v_head, v_changes, p_force, p_source
     ) then
@@ -118,7 +123,8 @@ those that kl.missing_objects returns, in the same transaction. Without p_lock_i
 may hold a lock. outcome is "written", or "unchanged" if the document changes nothing, as in a
 retry. p_rest: the document''s other top-level fields, such as check_results. p_digests is null if
 the client encrypted the document. p_source: the kind of write, as in kl.state_versions. p_force:
-accept an old serial or, for a whole state, another lineage.
+accept an old serial or, for a whole state, another lineage. Under the lock of terraform init
+-migrate-state, a copy that lacks the state''s own writes is refused.
 Locks: state row. Raises: KL001, KL002, KL101, KL102, KL205, KL206, KL302, KL303, KL304, KL307,
 KL308, KL310.';
 

@@ -1,0 +1,75 @@
+-- A state departs from Kilolock in one of two ways:
+--
+-- 1. terraform init -migrate-state takes it as its source. Only the lock shows that, and Terraform
+--    locks before it asks the user, so a departure is likely but not proven.
+-- 2. kl migrate to writes it to the file that it was imported from. An export to any other place
+--    may be a backup, and does not count.
+--
+-- The state stays in Kilolock either way. It may then be replaced by a migration back
+-- (imports/refuse_old_copy.sql), and may be a mere leftover (references/hidden_object_users.sql).
+
+create or replace view kl.departed_states
+with (security_barrier)
+as
+select
+    state.id as state_id, state.name as state_name,
+    environment.state_prefix || state.name as short_name, departure.departed_at
+from kl_internal.visible_states as state
+join kl_internal.named_environments as environment on environment.id = state.environment_id
+cross join lateral kl_internal.last_departure(state.id, '') as departure (departed_at)
+where departure.departed_at is not null and not exists (
+    select
+    from kl_internal.state_versions as version
+    where version.state_id = state.id and version.created_at > departure.departed_at
+        and version.source <> 'refresh'
+);
+
+comment on view kl.departed_states is
+'One row for each state that was migrated elsewhere, and that only refreshes have written since.
+
+Such a state is probably a leftover. short_name: the name that commands accept. departed_at: when
+terraform init -migrate-state last locked the state as its source, even if the user then declined
+the copy, or when kl migrate to wrote it back to the file that it was imported from.';
+
+create or replace function kl.record_export(p_state text, p_location text, p_serial numeric)
+returns void
+language plpgsql volatile security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_state constant kl_internal.states := kl_internal.find_state(p_state, 'state:write');
+begin
+    perform kl_internal.record_event(v_state.id, 'export', json_build_object(
+        'location', p_location,
+        'serial', p_serial,
+        -- If the serial has changed during the export, the file lacks a write.
+        'is_departure', coalesce(
+            v_state.origin = p_location
+                and (kl_internal.current_version(v_state.id)).serial = p_serial,
+            false
+        )
+    ));
+end;
+$$;
+
+comment on function kl.record_export(text, text, numeric) is
+'Record that kl migrate to has written a state to another backend.
+
+p_location: the file''s URL or path. p_serial: the serial that it has. If the state was imported
+from that file, it then appears in kl.departed_states.
+Raises: KL001, KL101, KL102, KL201, KL206.';
+
+-- When a state, or its slice p_slice, last departed. Null if it never has.
+create or replace function kl_internal.last_departure(p_state_id uuid, p_slice text)
+returns timestamptz
+language sql stable security definer  -- analysts call it through views
+set search_path = pg_catalog, pg_temp
+as $$
+    select max(event.occurred_at)
+    from kl_internal.events as event
+    where event.state_id = p_state_id and case event.kind
+        when 'lock' then event.detail #>> '{lock,Operation}' = 'migration source state'
+            and coalesce(event.detail ->> 'slice', '') in ('', p_slice)
+        when 'export' then (event.detail ->> 'is_departure')::boolean
+    end;
+$$;
