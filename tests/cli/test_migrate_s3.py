@@ -208,8 +208,7 @@ def test_an_export_to_the_whole_bucket_returns_to_the_origin(here, migrate, buck
     app.post(HISTORY[1]).raise_for_status()
     app.server.backend(f"{name}/app@new").post(HISTORY[2]).raise_for_status()
     words = "migrate", "to", bucket.url, f"-endpoint={bucket.endpoint}", f"-prefix={name}"
-    assert "add -force" in here(*words).err
-    assert here(*words, "-force").exit_code == 0
+    assert here(*words).exit_code == 0
     keys = {version["Key"] for version in bucket.versions()}
     found = {key: json.loads(bucket.get(key)) for key in keys}
     assert found == {KEY: HISTORY[1], f"env:/new/{KEY}": HISTORY[2]}

@@ -24,7 +24,7 @@ READS: Final = frozenset(
     list_slices list_states list_tags locate_resources match_root_receipts migration_status
     new_dependents open_drift output_consumers provider_configs provider_schema read_outputs
     drift_origins incomplete_notice object_users pending_moves resources_at unsearched_states
-    dependency_closure later_runs stale_causes has_hidden_readers
+    dependency_closure later_runs stale_causes has_hidden_readers hidden_object_users
     recorded_reads refresh_page require_access require_not_deleted required_providers resource_at
     resource_timeline sibling_roots slice_access stale_states state_heads state_history state_id
     state_outline state_status stored_providers unconfigured_resources unmatched_receipts
@@ -36,7 +36,7 @@ READS: Final = frozenset(
     backend_states count_mirror import_findings imported_revisions imports_at
     incomplete_notices is_failure_announced is_mirror_failure_announced refresh_source
     count_unmanaged list_unmanaged list_unmanaged_rules state_prefix unmanaged_gaps
-    once_configured
+    once_configured supersedes_file
     clean_commits is_locked last_runs mere_reverts outputs_losing_changes unread_objects
     inventory_at moved_away dropped_objects slice_members changed_owners
     """.split()  # noqa: SIM905 - one name per line would hide the rest of the module
@@ -51,7 +51,7 @@ REPEATABLE_WRITES: Final = frozenset(
     create_slice delete_slice drop_receipts finish_refresh finish_scoped_apply narrow_slice
     record_destroyed record_inventory record_receipts record_root record_state_reads renew_refresh
     announce_drift forget_readings lock_state record_comparisons settle_moves unlock_state
-    fill_cache record_checkout record_finding record_switch
+    fill_cache record_checkout record_export record_finding record_switch
     import_provider_schemas mark_findings_announced sort_findings
     record_clean_plans record_readings
     mark_failure_announced mark_mirror_failure record_failed_refresh

@@ -10,6 +10,7 @@ from collections import defaultdict
 from contextlib import suppress
 from dataclasses import replace
 
+from pyengine import statefile
 from pyengine._workflows.client import ServerClient, decode
 from pyengine._workflows.migration.batch import Batch, Files, full_name
 from pyengine._workflows.migration.sources.store import (
@@ -66,16 +67,61 @@ async def _export_state(transfer: Transfer, store: Store, *, force: bool) -> Non
         repaired = await asyncio.to_thread(store.repair, key, replaces, dry_run=transfer.dry_run)
         result.outcome = "repaired" if repaired else "unchanged"
         return
-    if replaces and not force:
-        raise failed("the destination differs; to replace it, add -force")
+    if replaces and not force and not await _is_superseded(transfer, replaces):
+        raise failed(
+            "the destination differs, and may have changes that Kilolock lacks; to replace it,"
+            " add -force"
+        )
 
     if not transfer.dry_run:
         await asyncio.to_thread(store.write, key, document, replaces)
         _, written = await asyncio.to_thread(_read_destination, transfer)
         if written != expected:
             raise failed("verification failed: the destination differs from what was written")
+        await _record_export(transfer, document)
     result.outcome = "exported"
     result.versions = 1
+
+
+async def _is_superseded(transfer: Transfer, revision: Revision) -> bool:
+    """Return whether the server knows the file as an earlier version of a state in use."""
+    try:
+        file = await asyncio.to_thread(transfer.read, revision)
+    except InvalidStateError:
+        return False
+    document = await asyncio.to_thread(statefile.split, file.document)
+    arguments: dict[str, object] = {
+        "state": transfer.result.state,
+        "serial": document.head.serial,
+        "lineage": document.head.lineage,
+    }
+    if document.objects is None:
+        arguments["rest"] = decode(document.head.rest)
+    else:
+        arguments["digests"] = [row.digest for row in document.objects.rows]
+
+    try:
+        return bool(decode(await transfer.client.call("supersedes_file", arguments)))
+    except KilolockError as exc:
+        if exc.code != "server_too_old":
+            raise
+        return False
+
+
+async def _record_export(transfer: Transfer, document: bytes) -> None:
+    """Tell the server where the state went, so that it may later migrate back.
+
+    An export needs only `state:read`. Without the record, the server is merely stricter with that
+    migration.
+    """
+    head = (await asyncio.to_thread(statefile.split, document)).head
+    result = transfer.result
+    arguments = {"state": result.state, "location": result.location, "serial": head.serial}
+    try:
+        await transfer.client.call("record_export", arguments)
+    except KilolockError as exc:
+        if exc.code not in ("forbidden", "server_too_old"):
+            raise
 
 
 def _read_destination(transfer: Transfer) -> tuple[Revision | None, bytes | None]:

@@ -44,12 +44,3 @@ as $$
         coalesce(p_dependencies::text, '') || E'\n' || coalesce(p_depends_on::text, '')
     );
 $$;
-
--- The last 48 bits of an object's digest. A version's digest is the XOR of these bits over all of
--- its objects.
-create or replace function kl_internal.digest_bits(p_digest uuid)
-returns bigint
-language sql immutable parallel safe
-as $$
-    select ('x' || pg_catalog.right(p_digest::text, 12))::bit(48)::bigint;
-$$;

@@ -1,0 +1,99 @@
+"""kl migrate to replaces a state's old file, and that state may later migrate back."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from tests.support.documents import ENCRYPTED, OTHER_LINEAGE, encoded, lock_info, resource, state
+
+WEB, MAIL = resource("web"), resource("mail")
+FILE = Path("old/app.tfstate")
+
+pytestmark = pytest.mark.usefixtures("at")
+variant = pytest.mark.variant
+
+
+def save(document):
+    FILE.parent.mkdir(exist_ok=True)
+    FILE.write_bytes(encoded(document))
+
+
+def migrate_with_terraform(backend, document):
+    lock = lock_info("moving", "migration destination state")
+    backend.lock(lock).raise_for_status()
+    response = backend.post(document, lock["ID"])
+    backend.unlock(lock).raise_for_status()
+    return response.status_code
+
+
+@pytest.fixture
+def app(service, name):
+    return service.backend(f"{name}/app")
+
+
+@pytest.fixture
+def run(kl, name):
+    """Run a command for this test's states, and return its exit status."""
+    return lambda line: kl(*line.split(), f"-prefix={name}").exit_code
+
+
+def test_only_a_file_from_the_history_is_replaced(run, app):
+    save(state(1, WEB))
+    assert run("migrate from old") == 0
+    for document in (state(2, MAIL, WEB), state(3, MAIL)):
+        app.post(document).raise_for_status()
+        assert run("migrate to old") == 0
+        assert json.loads(FILE.read_bytes()) == document
+
+    # A colleague has written the file: with one of our serials, or with earlier content.
+    for theirs in (state(2, WEB, resource("late")), state(4, WEB)):
+        save(theirs)
+        assert run("migrate to old") == 1
+        assert json.loads(FILE.read_bytes()) == theirs
+
+
+@variant
+def test_a_mirror_does_not_undo_a_restore_of_its_source(run):
+    for document in (state(1, WEB), state(2, MAIL)):
+        save(document)
+        assert run("mirror old") == 0
+    save(state(1, WEB))
+    assert run("migrate to old") == 1
+    assert json.loads(FILE.read_bytes()) == state(1, WEB)
+
+
+@variant
+def test_the_file_that_terraform_migrated_is_replaced_after_a_prune(run, app):
+    save(state(10, WEB))
+    assert migrate_with_terraform(app, state(1, WEB, lineage=OTHER_LINEAGE)) == 200
+    app.post(state(2, MAIL, lineage=OTHER_LINEAGE)).raise_for_status()
+    app.server.call("prune_state", state=app.name, keep="0 s", apply=True)
+    assert run("migrate to old") == 0
+    assert json.loads(FILE.read_bytes())["resources"] == [MAIL]
+
+
+@variant
+def test_an_encrypted_file_is_compared_by_its_bytes(run, app):
+    ours = json.loads(ENCRYPTED)
+    save(ours)
+    assert run("migrate from old") == 0
+    app.post(ours | {"serial": 4}).raise_for_status()
+
+    save(ours | {"encrypted_data": "dGhlaXJz"})
+    assert run("migrate to old") == 1
+    save(ours)
+    assert run("migrate to old") == 0
+
+
+@variant
+def test_only_an_export_to_the_origin_lets_the_state_return(run, app):
+    save(state(1, WEB))
+    assert run("migrate from old") == 0
+    app.post(state(2, WEB, MAIL)).raise_for_status()
+
+    assert run("migrate to backup") == 0
+    assert run("migrate to old -dry-run") == 0
+    assert migrate_with_terraform(app, state(4, WEB)) == 409
+    assert run("migrate to old") == 0
+    assert migrate_with_terraform(app, state(4, WEB)) == 200
