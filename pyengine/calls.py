@@ -22,6 +22,7 @@ _EVERYWHERE: Final = ("cache_provider_schema", "import_provider_schemas")
 _IN_MAIN: Final = (
     "blast_radius_across_states",
     "has_hidden_readers",
+    "hidden_object_users",
     "object_users",
     "output_consumers",
     "unsearched_states",

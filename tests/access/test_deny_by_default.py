@@ -34,7 +34,7 @@ VIEW = {
     "state_id", "state_status", "version_author", "version_no", "blast_radius_across_states",
     "locate_resources", "object_users", "unsearched_states", "list_policies", "incomplete_notice",
     "incomplete_notices", "count_unmanaged", "list_unmanaged", "list_unmanaged_rules",
-    "unmanaged_gaps", "has_hidden_readers",
+    "unmanaged_gaps", "has_hidden_readers", "hidden_object_users",
 }  # fmt: skip
 SLICE = {
     "dropped_objects", "once_configured",
@@ -44,7 +44,7 @@ SLICE = {
     "record_inventory", "changes_since_review", "current_version_id", "record_apply_result",
     "overlapping_changes", "plan_conflicts", "same_objects", "drift_origins", "secret_outputs",
     "drift_news", "reverted_drift", "record_checkout", "last_runs", "clean_commits",
-    "moved_away",
+    "moved_away", "hidden_object_users",
 }  # fmt: skip
 PUBLIC = ("/healthz", "/readyz", "/versionz", "/v1/openapi.json", "/v1/token", "/ui/sign-in")
 BY_TYPE = {

@@ -31,7 +31,6 @@ def test_a_hidden_reader_stops_the_destruction_of_a_root(guarded, tmp_path):
     reader.post(state(2, resource())).raise_for_status()
     done = repository.kl("apply -recursive -destroy -auto-approve", **login)
     assert done.results == {"net": "applied"}
-    assert "is incomplete: not visible to this caller" in done.out + done.err
 
 
 @pytest.mark.slow

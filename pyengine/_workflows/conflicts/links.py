@@ -31,6 +31,10 @@ class Relation(Enum):
     UNKNOWN = "destroys objects, and the search for other states that manage them failed: {objects}"
     # These are only reported.
     USES = "destroys objects that {other} uses: {objects}"
+    LEFT_BEHIND = (
+        "destroys objects that {other} also has: {objects}; that state was migrated elsewhere,"
+        " so it may be only a leftover"
+    )
     UNSEARCHED = "destroys objects, and the search for their users is incomplete: {objects}"
 
 
@@ -50,7 +54,7 @@ class Link:
     @property
     def stops_apply(self) -> bool:
         """Return whether an unattended apply needs the override."""
-        return self.relation not in (Relation.USES, Relation.UNSEARCHED)
+        return self.relation not in (Relation.USES, Relation.LEFT_BEHIND, Relation.UNSEARCHED)
 
 
 def describe(links: Iterable[Link], roots: Mapping[str, str] | None = None) -> list[str]:
@@ -64,7 +68,7 @@ def describe(links: Iterable[Link], roots: Mapping[str, str] | None = None) -> l
 
     lines = []
     for (relation, state), group in groups.items():
-        other = f"the state {state}"
+        other = f"the state {state}" if state else "a state hidden from you"
         if roots and state in roots:
             other = f"{roots[state]} (state {state})"
         lines.append("the plan " + relation.value.format(other=other, objects=_name_objects(group)))

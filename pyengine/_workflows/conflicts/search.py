@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 from pyengine._workflows.configuration.addresses import node_of
 from pyengine._workflows.conflicts.links import Link, Relation
@@ -11,22 +11,33 @@ from pyengine.errors import KilolockError
 # Calls a function of the schema `kl` for one state, as `StateClient.call` does.
 StateCall = Callable[..., Any]
 
+# The reason in kl.unsearched_states that stands for all states outside the token's limits.
+_HIDDEN: Final = "not visible to this caller"
+
 
 def search_other_states(
     call: StateCall, slice_name: str, destroyed: list[str], *, may_be_destroy: bool
 ) -> tuple[list[Link], list[Link]]:
     """Query the server for the objects that use or manage the objects at the `destroyed` addresses.
 
-    Return two lists: the USES and MANAGES links, and the UNSEARCHED links for the states that the
-    server could not search. `may_be_destroy` says that the plan may have been made with -destroy.
+    Return two lists: the links that were found, and the UNSEARCHED links for the states that the
+    server could not search. A link to a state that the token may not view has only the plan's own
+    address. `may_be_destroy` says that the plan may have been made with -destroy.
 
     For a slice, the first list also covers the same state, so the caller must leave out the objects
     of its own root module. The caller also decides what a KilolockError means.
     """
     if may_be_destroy:
         destroyed = _with_stored_addresses(call, slice_name, destroyed)
-    # The other slices of a state belong to other root modules.
-    rows = call("object_users", addresses=destroyed, same_state=bool(slice_name))
+    try:
+        # The other slices of a state belong to other root modules.
+        rows = call("object_users", addresses=destroyed, same_state=bool(slice_name))
+    except KilolockError as exc:
+        if exc.code != "forbidden" or not slice_name:
+            raise
+        # A slice's token may view no state. The other slices of its own state stay unsearched.
+        hidden_users, _ = _search_hidden_states(call, destroyed, slice_name)
+        return hidden_users, [Link(Relation.UNSEARCHED, exc.message)]
     users = [
         Link(
             Relation[row["relation"].upper()],
@@ -40,9 +51,31 @@ def search_other_states(
 
     unsearched = []
     for row in call("unsearched_states"):
+        if row["reason"] == _HIDDEN:
+            hidden_users, is_complete = _search_hidden_states(call, destroyed)
+            users += hidden_users
+            if is_complete:
+                continue
         cause = f"{row['state_name']} ({row['reason']})" if row["state_name"] else row["reason"]
         unsearched.append(Link(Relation.UNSEARCHED, cause))
     return users, unsearched
+
+
+def _search_hidden_states(
+    call: StateCall, destroyed: list[str], slice_name: str = ""
+) -> tuple[list[Link], bool]:
+    """Return the links to the states that the token may not view, and whether those are all."""
+    try:
+        rows = call("hidden_object_users", addresses=destroyed, slice=slice_name)
+    except KilolockError as exc:
+        # Only the main database can search, and it does not know the slices of another database.
+        if exc.code not in ("server_too_old", "forbidden", "environment_moved"):
+            raise
+        return [], False
+
+    found = [row for row in rows if row["relation"] != "unsearched"]
+    links = [Link(Relation[row["relation"].upper()], row["used_address"]) for row in found]
+    return links, len(found) == len(rows)
 
 
 def _with_stored_addresses(call: StateCall, slice_name: str, deleted: list[str]) -> list[str]:

@@ -97,8 +97,8 @@ $$;
 
 -- Whether the main database has already authenticated the caller, whose grants are then in the
 -- setting kl.caller. This happens on a replica, and in a separate database that stores an
--- environment (kl.placed_databases). kl.has_hidden_readers also sets kl.caller, to widen the
--- grants for its own search. The setting counts only for members of kl_server and kl_owner.
+-- environment (kl.placed_databases). kl_internal.view_all_states also sets kl.caller, to widen
+-- the grants for one search. The setting counts only for members of kl_server and kl_owner.
 -- Inlined.
 create or replace function kl_internal.is_sent_here()
 returns boolean

@@ -9,19 +9,16 @@ set search_path = pg_catalog, pg_temp
 set jit = off
 as $$
 declare
-    v_sent      constant text := coalesce(current_setting('kl.caller', true), '');
-    v_unlimited kl_internal.access_grant;
-    v_visible   uuid[];
-    v_hidden    uuid[];
-    v_is_read   boolean;
+    v_sent    text;
+    v_visible uuid[];
+    v_hidden  uuid[];
+    v_is_read boolean;
 begin
     perform kl_internal.require_permission('state:view');
     -- This raises an error unless the caller may view the state itself.
     v_visible := array(select reader.state_id from kl.output_consumers(p_state) as reader);
 
-    v_unlimited.principal := (kl_internal.caller()).principal;
-    v_unlimited.permissions := '{state:view}';
-    perform set_config('kl.caller', array[v_unlimited]::text, true);  -- an error undoes this, too
+    v_sent := kl_internal.view_all_states();
     v_hidden := array(
         select reader.state_id
         from kl.output_consumers(p_state) as reader
@@ -47,3 +44,21 @@ comment on function kl.has_hidden_readers(text) is
 kl.output_consumers lists only the reading states that the caller may view. A reading state that has
 neither a managed object nor an output does not count, unless it is encrypted.
 Raises: KL001, KL101, KL102, KL201, KL206.';
+
+-- Let the caller view all states, and return the previous value of the setting kl.caller. The
+-- calling function must restore that value before it returns. An error restores it, too.
+create or replace function kl_internal.view_all_states()
+returns text
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_sent      constant text := coalesce(current_setting('kl.caller', true), '');
+    v_unlimited kl_internal.access_grant;
+begin
+    v_unlimited.principal := (kl_internal.caller()).principal;
+    v_unlimited.permissions := '{state:view}';
+    perform set_config('kl.caller', array[v_unlimited]::text, true);
+    return v_sent;
+end;
+$$;

@@ -1,0 +1,116 @@
+-- A team must not destroy an object that another team's state manages, and must not learn that
+-- team's names. So this function repeats kl.object_users with a temporary grant for all states, as
+-- kl.has_hidden_readers does, and returns only the caller's own addresses.
+create or replace function kl.hidden_object_users(
+    p_state     text,
+    p_addresses text[],
+    p_slice     text default ''
+)
+returns table (used_address text, relation text)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set jit = off
+as $$
+declare
+    v_local     constant text := coalesce(current_setting('kl.local', true), '');
+    v_addresses text[] := coalesce(p_addresses, '{}');
+    v_visible   text[] := '{}';
+    v_sent      text;
+begin
+    perform kl_internal.skip_unreachable_databases();
+    if p_slice = '' then
+        perform kl_internal.require_permission('state:view');
+        -- This raises an error unless the caller may view the state itself.
+        v_visible := array(
+            select link.state_name from kl.object_users(p_state, v_addresses) as link
+            union
+            select gap.state_name
+            from kl.unsearched_states(p_state) as gap
+            where gap.state_name is not null
+        );
+    else
+        v_addresses := kl_internal.addresses_of_slice(p_state, p_slice, v_addresses);
+    end if;
+
+    v_sent := kl_internal.view_all_states();
+    return query
+    with hidden as (
+        select link.state_name, link.relation, array_agg(link.used_address) as addresses
+        from kl.object_users(p_state, v_addresses) as link
+        where link.state_name <> all (v_visible)
+        group by link.state_name, link.relation
+    ),
+    judged as materialized (
+        select
+            hidden.addresses,
+            case
+                -- The caller can neither see nor delete the copy that a migration left behind.
+                when hidden.relation = 'manages' and kl_internal.has_departed(hidden.state_name)
+                    then 'left_behind'
+                else hidden.relation
+            end as relation
+        from hidden
+    )
+    select distinct unnest(judged.addresses), judged.relation from judged order by 1, 2;
+
+    if exists (
+        select
+        from kl.unsearched_states(p_state) as gap
+        where gap.state_name is not null and gap.state_name <> all (v_visible)
+    ) then
+        return query select null, 'unsearched';
+    end if;
+    perform set_config('kl.caller', v_sent, true);
+    perform set_config('kl.local', v_local, true);
+end;
+$$;
+
+comment on function kl.hidden_object_users(text, text[], text) is
+'List which of some objects are used or managed by states that the caller may not view.
+
+p_addresses: instance addresses in p_state. relation: "uses" or "manages" as in kl.object_users, or
+"left_behind" if the managing state is in kl.departed_states. A row with the relation "unsearched"
+and no address says that some hidden state could not be searched. p_slice: for a token that is
+limited to this slice. Only the slice''s addresses then count, and all other states are searched.
+Raises: KL001, KL101, KL102, KL201, KL206, KL310.';
+
+-- Check that the caller may read a slice, and return those of p_addresses that the slice may write.
+create or replace function kl_internal.addresses_of_slice(
+    p_state     text,
+    p_slice     text,
+    p_addresses text[]
+)
+returns text[]
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_state_id constant uuid := (kl_internal.find_state(p_state, 'state:read', p_slice)).id;
+    v_writes   constant kl_internal.paths := (kl_internal.find_slice(v_state_id, p_slice)).writes;
+begin
+    return array(
+        select given.address
+        from unnest(p_addresses) as given (address)
+        where v_writes @> kl_internal.address_path(given.address)
+    );
+end;
+$$;
+
+-- Whether the state of this short name is in kl.departed_states, in whichever database.
+create or replace function kl_internal.has_departed(p_short_name text)
+returns boolean
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+-- Plan each call anew: a cached plan would ignore kl.local, which limits views to this database.
+set plan_cache_mode = force_custom_plan
+as $$
+declare
+    v_name constant text := kl.unqualified_name(p_short_name);
+begin
+    return exists (
+        select
+        from kl.departed_states as departed
+        where departed.state_name = v_name and departed.short_name = p_short_name
+    );
+end;
+$$;
