@@ -30,6 +30,7 @@ class ProviderError(KilolockError):
     | `provider_not_found` | not installed, or not in the lock file |
     | `provider_checksum` | installed, but its hash is not in the lock file |
     | `provider_unconfigured` | no arguments are stored for its provider block |
+    | `provider_wrong_account` | the provider has read an object from another AWS account |
     | `provider_start_failed` | the plugin exited, or printed no valid handshake |
     | `provider_failed` | the provider reported errors |
     | `provider_misbehaved` | the response violates the protocol |

@@ -10,8 +10,10 @@ import msgspec
 from msgspec import Raw, Struct
 
 from pyengine.codec import Codec, CodecError, DynamicValue
+from pyengine.codec.schema import read_schema
 from pyengine.provider.client import Provider, ReadResponse
 from pyengine.provider.errors import Diagnostic, ProviderError
+from pyengine.refresh._accounts import require_same_account, require_same_identity_account
 
 _EMPTY: Final = (b"null", b'""', b"[]")
 # An attribute such as "filename" or "output_path", whose value has no root, drive or scheme.
@@ -51,6 +53,11 @@ class ResourceType:
         identity = msgspec.json.decode(schema, type=dict[str, Raw]).get("identity")
         self.state = Codec(schema)
         self.identity = Codec(bytes(identity)) if identity else None
+        # An `arn` that only the user sets refers to another object, such as an event's target.
+        self.has_own_arn = any(
+            attribute.name == "arn" and attribute.computed
+            for attribute in read_schema(schema).block.attributes
+        )
 
 
 def has_relative_path(stored: StoredObject) -> bool:
@@ -73,6 +80,7 @@ async def read_object(
 
     With `may_upgrade`, the object may get a newer schema version, which older providers reject.
     With `keep_identity`, a changed ID, ARN or identity raises `provider_unconfigured`.
+    An object from another account always raises `provider_wrong_account`.
     """
     name = msgspec.json.decode(stored.resource["type"], type=str)
     [instance] = msgspec.json.decode(stored.resource["instances"], type=list[dict[str, Raw]])
@@ -85,13 +93,19 @@ async def read_object(
     before = type_.state.decode(upgrade.value)
     wire = type_.state.encode(before)
     private, identity = _private(instance), await _identity(provider, type_, name, instance)
-    response = await provider.read_resource(name, wire, private=private, identity=identity)
+    try:
+        response = await provider.read_resource(name, wire, private=private, identity=identity)
+    except ProviderError as exc:
+        require_same_identity_account(exc)
+        raise
     warnings = upgrade.warnings + response.warnings
     if response.new_state is None:
         return CurrentObject(warnings, is_gone=True)
 
     is_same = response.new_state.msgpack == wire
     after = before if is_same else type_.state.decode(response.new_state)
+    if type_.has_own_arn:
+        require_same_account(before, after)
     if keep_identity:
         _require_same(before, after, ("id", "arn"))
         if identity and type_.identity and response.identity is not None:

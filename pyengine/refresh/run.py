@@ -15,6 +15,7 @@ from pyengine.codec import CodecError
 from pyengine.errors import KilolockError
 from pyengine.provider.discovery import SearchPath
 from pyengine.provider.errors import Diagnostic, ProviderError
+from pyengine.refresh._accounts import WRONG_ACCOUNT, has_wrong_account
 from pyengine.refresh._listing import list_unmanaged
 from pyengine.refresh.providers import Providers, ReadyProvider, RequiredProvider, Session
 from pyengine.refresh.reading import StoredObject, has_relative_path, read_object
@@ -27,6 +28,8 @@ SourceCheck = Callable[[Session, Result], Awaitable[str | None]]
 _PAGE: Final = 100
 _RENEW_SECONDS: Final = 3
 _STALL_SECONDS: Final = 60
+# The failures that an empty provider configuration can explain.
+_CAUSED_BY_GUESS: Final = ("provider_failed", "provider_unconfigured", WRONG_ACCOUNT)
 _LOCKED: Final = ("terraform_locked", "reservation_conflict")
 
 
@@ -145,6 +148,8 @@ class _Refresh:
             await self.read_all()
             if check_source and (reason := await check_source(self._session, self._result)):
                 await self.give_up("superseded", reason)
+            elif has_wrong_account(self._result):
+                await self.give_up("failed", self._summarize_failures())
             else:
                 await self.commit()
         except TimeoutError:
@@ -226,7 +231,7 @@ class _Refresh:
                     raise crash[0]
                 await self._read_object(required, provider, stored)
             except (ProviderError, CodecError) as exc:
-                if provider.guess and exc.code in ("provider_failed", "provider_unconfigured"):
+                if provider.guess and exc.code in _CAUSED_BY_GUESS:
                     exc.message += f" ({provider.guess})"
                 self._fail(required, stored, exc)
                 if exc.code == "provider_crashed":
@@ -321,13 +326,7 @@ class _Refresh:
         """Store the drift, and the version if nothing failed. Retry while an object is locked."""
         result, until = self._result, time.monotonic() + self._options.lock_timeout
         if result.failures:
-            result.status = "failed"
-            first = result.failures[0]
-            # Analysts read this, and a provider's message may contain secrets.
-            result.error_summary = (
-                f"{len(result.failures):,} of {count(self._total, 'object')} failed;"
-                f" the first: {first.address}: {first.code}"
-            ).replace("\0", "\\0")
+            result.status, result.error_summary = "failed", self._summarize_failures()
         while True:
             try:
                 written = await _run_shielded(self._write())
@@ -339,6 +338,16 @@ class _Refresh:
         result.to_version_no, result.to_serial = written.version_no, written.serial
         result.changes = written.changes
         result.resources_superseded = written.superseded
+
+    def _summarize_failures(self) -> str:
+        """Return a line for analysts. It omits the messages, which may contain secrets."""
+        failures = self._result.failures
+        # Reports name the first failure, and the wrong account is the likely cause of the others.
+        failures.sort(key=lambda failure: failure.code != WRONG_ACCOUNT)
+        return (
+            f"{len(failures):,} of {count(self._total, 'object')} failed;"
+            f" the first: {failures[0].address}: {failures[0].code}"
+        ).replace("\0", "\\0")
 
     async def _write(self) -> _Written:
         result = self._result

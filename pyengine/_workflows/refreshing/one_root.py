@@ -37,6 +37,7 @@ from pyengine.errors import KilolockError
 from pyengine.provider.discovery import SearchPath
 from pyengine.provider.errors import Diagnostic
 from pyengine.provider.lockfile import read_lock_file
+from pyengine.refresh._accounts import has_wrong_account
 from pyengine.refresh.providers import RequiredProvider, Session
 from pyengine.refresh.result import Message, Options, Progress, ProviderBlock, Result, Root
 from pyengine.refresh.run import refresh
@@ -158,7 +159,7 @@ def _finish(
 ) -> None:
     """Record what the root module says, and plan the findings of a refresh that was stored."""
     record_checkout(reporter, module, target.use, target.state, target.slice)
-    is_stored = result.status in ("succeeded", "failed")
+    is_stored = result.status in ("succeeded", "failed") and not has_wrong_account(result)
     has_blocks = all(warning.code != _UNREADABLE for warning in result.warnings)
     if is_stored and has_blocks:
         sort_findings(reporter, module, flags, target, result)

@@ -19,6 +19,7 @@
 --
 -- 1. Only a reading opens a finding (judge_readings.sql). Readings come from a refresh, even a
 --    failed one, from kl apply (announce_drift.sql), or from a state that is pushed as a refresh.
+--    A refresh that has read another account gives none (refresh/refuse_other_account.sql).
 -- 2. A reading ends a finding if it shows the intended value. Storing the drifted value repairs
 --    nothing, so a write ends an open finding only by giving its part a new value, or by removing
 --    or creating the object (judge_write.sql). An apply that covers the object but does none of

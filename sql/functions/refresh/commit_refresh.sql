@@ -15,7 +15,7 @@
 -- A refresh that finds no change also writes a version, but keeps the serial. A failed refresh
 -- writes none, but keeps the findings of the objects that it has read (drift/about_drift.sql). A
 -- dry run also writes no version: it records the findings, reads the changes, and rolls the
--- findings back.
+-- findings back. A refresh that has read another account is refused (refuse_other_account.sql).
 
 create or replace function kl.commit_refresh(
     p_state            text,
@@ -54,6 +54,7 @@ declare
     v_is_complete boolean;
 begin
     -- Step 1: choose the objects to restore, replace or remove.
+    perform kl_internal.refuse_other_account(v_run);
     v_found := kl_internal.choose_refreshed(
         v_run, v_paths, p_gone, p_doubtful, v_unread, p_accept_deletions
     );
@@ -131,6 +132,9 @@ objects need no such confirmation. All other gone objects stay, and are reported
 p_doubtful: gone objects that stay even if another object of their type was found; their open drift
 of kind "changed" stays as it is. p_skipped: objects for which the refresh got no result, but which
 do not count as failed.
+
+If the attribute "arn" of a staged object names another AWS account than before, this raises KL001,
+unless the cached schema says that the provider does not compute it. Then call kl.finish_refresh.
 
 Returns the new version''s number and serial, and two more columns. changes: address, deposed and
 kind of each changed object; kind "settled" is drift that ended; is_kept: the object is gone, but
