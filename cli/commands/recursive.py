@@ -48,12 +48,14 @@ def _option(*names: str, **settings: Any) -> Callable[[F], F]:  # noqa: ANN401
     return click.option(*names, expose_value=False, callback=_remember, **settings)
 
 
-def selection_options(function: F) -> F:
-    """Add -recursive, -only and -exclude."""
+def selection_options(function: F, *, has_all: bool = False) -> F:
+    """Add -recursive, -only and -exclude. `has_all`: the command's -all takes -only, too."""
     for name, verb in (("-exclude", "skip"), ("-only", "select only")):
         text = f"With -recursive: {verb} the root modules in or below these paths. Can be repeated."
         if name == "-exclude":
             text += " Without -recursive, plan and apply pass it on to OpenTofu."
+        elif has_all:
+            text += " With -all: select states by name in the same way."
         function = _option(name, multiple=True, metavar="PATTERN", help=text)(function)
     text = "Run in every root module below this directory."
     return _option("-recursive", is_flag=True, help=text)(function)
@@ -77,11 +79,20 @@ plan_json_option = _option(
 )
 
 
+def only_patterns(ctx: click.Context) -> tuple[str, ...]:
+    """Return the values of -only."""
+    return tuple(ctx.meta.get(RECURSIVE_OPTIONS, {}).get("only", ()))
+
+
 def is_recursive(ctx: click.Context) -> bool:
     """Return whether -recursive is given. Raises a usage error for its options without it."""
-    given = ctx.meta.get(RECURSIVE_OPTIONS, {})
+    given = set(ctx.meta.get(RECURSIVE_OPTIONS, {}))
+    if ctx.params.get("every"):  # kl refresh -all takes -only, too
+        given.discard("only")
     if given and "recursive" not in given:
-        raise click.UsageError(f"-{min(given).replace('_', '-')} needs -recursive", ctx)
+        name = min(given)
+        modes = "-recursive or -all" if name == "only" and "every" in ctx.params else "-recursive"
+        raise click.UsageError(f"-{name.replace('_', '-')} needs {modes}", ctx)
     return bool(given)
 
 

@@ -17,7 +17,7 @@ import click
 
 from cli.calls import invocation_of, use, use_delegated
 from cli.commands.env import UNSWITCHED, root_option
-from cli.commands.recursive import is_recursive, opened_repository, selection_options
+from cli.commands.recursive import is_recursive, only_patterns, opened_repository, selection_options
 from cli.commands.terraform_options import (
     SELECTED,
     TerraformCommand,
@@ -127,7 +127,7 @@ concurrency_option = click.option(
     help="Wait this long for other clients' locks.",
 )
 @root_option
-@selection_options
+@partial(selection_options, has_all=True)
 @click.option("-all", "every", is_flag=True, help="Refresh all states, for a scheduled job.")
 @click.option(
     "-older-than",
@@ -179,6 +179,7 @@ def refresh(
       kl refresh -root prod                      # one [[root]] of .kl.toml
       kl refresh -recursive                      # all root modules below here
       kl refresh -all -older-than 24h -jobs 4    # all states, on a schedule
+      kl refresh -all -only prod                 # the states prod and prod/...
       kl refresh -recursive -unmanaged           # then see kl unmanaged
     """
     from pyengine._workflows.refreshing.job import Job
@@ -233,7 +234,7 @@ def _refresh_roots(
 def _refresh_all(
     ctx: click.Context, search_path: tuple[Path, ...], options: Options, older_than: str, jobs: int
 ) -> list["RefreshOutcome"]:
-    """Refresh all states without their root modules."""
+    """Refresh all states, or those that -only selects, without their root modules."""
     from pyengine._workflows.refreshing.every_state import refresh_every_state
 
     search = SearchPath.from_environment(search_path)
@@ -243,6 +244,7 @@ def _refresh_all(
         options,
         search,
         older_than=older_than,
+        only=only_patterns(ctx),
         jobs=jobs,
     )
 
