@@ -86,6 +86,8 @@ spec:
           containers:
             - name: refresh
               image: registry.example.com/kilolock:0.15.0
+              # If the states need different credentials, copy this CronJob and its secret for each cloud
+              # account, and select that account's states: add -only, prod to the list.
               command: [kl, refresh, -all, -older-than, 24h, -jobs, "4"]
               env:
                 - {name: KL_STATE_URL, value: "http://kilolock"}

@@ -130,6 +130,7 @@ jobs:
         if: github.event_name == 'schedule'
         env:
           KL_WEBHOOK: ${{ secrets.KL_WEBHOOK }}
+        # If the root modules need different credentials, repeat this step for each cloud account, with -only.
         # To also find the AWS objects that no state manages, add -unmanaged.
         run: exec kl refresh -recursive -lock-timeout=10m
       - name: Verify

@@ -257,6 +257,7 @@ terraform-refresh:
   variables:
     KILOLOCK_RULE: gitlab-nightly
   script:
+    # If the root modules need different credentials, repeat this job for each cloud account, with -only.
     # To also find the AWS objects that no state manages, add -unmanaged.
     - exec kl refresh -recursive -lock-timeout=10m
 
