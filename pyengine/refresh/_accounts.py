@@ -48,8 +48,8 @@ def _require_same(stored: str | None, returned: str | None) -> None:
         raise ProviderError(
             WRONG_ACCOUNT,
             f"the object is in account {stored}, but the provider has read account {returned}, so"
-            f" the refresh recorded no drift; use credentials for {stored}, and with -all or"
-            " -recursive, select each account's states with -only",
+            " the refresh recorded no drift (check the credentials; with -all or -recursive, -only"
+            " selects the states of one account)",
         )
 
 

@@ -336,3 +336,27 @@ resource "terraform_data" "follows" {
     assert (result["resources_checked"], result["changes"], result["warnings"]) == (3, [], [])
     assert backend.get().json() == before
     terraform("plan", "-detailed-exitcode")
+
+
+@pytest.mark.costly
+def test_no_plan_classifies_findings_in_another_account(terraform, backend):
+    def group(account, size):
+        return thing("a", size=size, arn=f"arn:aws:logs:eu:{account * 12}:a")
+
+    def cloud(*read):
+        arn = {"name": "arn", "type": "string", "computed": True}
+        schema = SCHEMA | {"block": {"attributes": [*SCHEMA["block"]["attributes"], arn]}}
+        return {"schema": schema, "reads_by_id": {"a": {"new_state_json": group(*read)}}}
+
+    stored = widget("a", instance(group("1", 1), schema_version=1))
+    at = _prepare(terraform, backend, 'resource "widget_thing" "a" {}', stored, **cloud("1", 2))
+    at.refresh()  # outside the root module, so its finding awaits a plan
+    query = "select * from kl_internal.drift where state_id = kl.state_id(%(name)s) order by id"
+    before = backend.server.rows(query, name=backend.name)
+    assert before
+
+    at.provider(tls=True, provider_schema=ARGUMENTS, **cloud("2", 3))
+    (terraform.folder / ".terraform.lock.hcl").unlink()  # the stub has another checksum now
+    terraform("init")
+    assert [each["code"] for each in _refresh(terraform)["failures"]] == ["provider_wrong_account"]
+    assert backend.server.rows(query, name=backend.name) == before
