@@ -16,7 +16,10 @@ from pathlib import Path
 _KEPT_NAMES = ("PATH", "SHELL", "TERM", "TMPDIR", "TZ", "USER", "LOGNAME", "GOGC", "LOCALE_ARCHIVE")
 _KEPT_PREFIXES = (
     *("KL_TEST_", "KL_BENCH_", "KL_CHAOS_", "PYTEST_", "PYTHON", "LANG", "LC_"),
-    *("LD_", "DYLD_", "SSL_CERT_"),
+    *("LD_", "DYLD_"),
+    # The tests of a release download packages, perhaps through a proxy.
+    *("PIP_", "UV_", "SSL_CERT_", "REQUESTS_CA_", "HTTPS_PROXY", "https_proxy"),
+    *("NO_PROXY", "no_proxy"),
 )
 
 
