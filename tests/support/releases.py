@@ -21,7 +21,7 @@ from tests.support.terraform import environment
 ROOT = Path(__file__).parents[2]
 RECORDS = ROOT / "tests" / "compatibility" / "releases"
 FORMAT_1, FORMAT_2 = "6c6b1b9", "1be1d32"
-LATEST = "dffd939"  # the quick tests upgrade only this release
+LATEST = "0519b36"  # the quick tests upgrade only this release
 RELEASES = sorted(path.name.partition(".")[0] for path in RECORDS.glob("*.json.xz"))
 # Every CI run tests these on each PostgreSQL, with users' views, and from a backup.
 FULLY_TESTED = (FORMAT_1, LATEST)
@@ -37,6 +37,7 @@ FORMATS = (
     "a4c855e",
     "40ca17b",
     "b86680a",
+    "dffd939",
 )
 
 _SECRET = {"name": "password", "type": "string", "optional": True, "sensitive": True}
