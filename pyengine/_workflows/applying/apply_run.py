@@ -28,7 +28,7 @@ from pyengine._workflows.planning.concurrency.reverts.last_runs import is_encryp
 from pyengine._workflows.planning.concurrency.reverts.source import name_branch
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import NATIVE
-from pyengine._workflows.planning.state_client import if_supported
+from pyengine._workflows.planning.state_client import Feature, if_supported
 from pyengine._workflows.terraform.plan import Plan
 from pyengine.errors import KilolockError
 
@@ -64,6 +64,10 @@ def begin(
         git_commit=manifest.commit,
         info={name: value for name, value in info.items() if value is not None},
     )
+    # In the native lane, `manifest.slice` is a temporary slice, which does not tell the team.
+    has_other_slice = manifest.lane == NATIVE and root.state.slice_name
+    if has_other_slice and root.state.supports(Feature.ROOT_SLICE):
+        record = partial(record, root_slice=root.state.slice_name)
     record_with_source = partial(
         record,
         objects=_describe_changes(plan) if plan and not is_encrypted(root) else None,

@@ -32,6 +32,8 @@ class Feature(StrEnum):
     KEYS = "keys"
     # Receipts for single entries of a loop, since 0.14.
     ENTRIES = "entries"
+    # The argument root_slice of kl.begin_scoped_apply, since 0.15.
+    ROOT_SLICE = "root_slice"
 
 
 class StateClient:

@@ -34,7 +34,6 @@ $$;
 
 -- Whether the caller has an unfinished kl apply in this state. A check of the locks would not be
 -- enough, because kl ends its run after Terraform has released the lock.
--- apply_runs.slice is set to null when the run ends.
 create or replace function kl_internal.has_own_run(p_state_id uuid)
 returns boolean
 language sql stable
@@ -43,7 +42,7 @@ as $$
     select exists (
         select
         from kl_internal.apply_runs as a
-        where a.state_id = p_state_id and a.slice is not null
+        where a.state_id = p_state_id and a.awaits_finish
             and a.principal = (kl_internal.caller()).principal
     );
 $$;

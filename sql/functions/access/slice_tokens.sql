@@ -41,6 +41,7 @@ begin
             join kl_internal.reservations as r on r.state_id = s.id
             left join kl_internal.apply_runs as a
                 on a.state_id = r.state_id and a.slice = r.slice and a.lock_id = r.holder
+                    and a.awaits_finish
             where s.environment_id = v_place.environment_id and s.name = v_place.name
                 and s.deleted_at is null and r.slice = p_slice and not r.waits
             order by r.created_at

@@ -188,7 +188,7 @@ begin
             select
             from kl_internal.apply_runs as run
             where run.state_id = v_state_id and run.id = announced.apply_id
-                and run.slice is not null
+                and run.awaits_finish
         )
     );
     if v_readings is null then

@@ -28,6 +28,7 @@ select
         select run.id
         from kl_internal.apply_runs as run
         where run.state_id = held.state_id and run.slice = held.slice and run.lock_id = held.holder
+            and run.awaits_finish
         limit 1
     ) end as apply_id,
     nullif(held.slice, '') as slice,

@@ -65,7 +65,7 @@ set search_path = pg_catalog, pg_temp
 as $$
     select run.*
     from kl_internal.apply_runs as run
-    where run.state_id = p_version.state_id and run.slice is not null
+    where run.state_id = p_version.state_id and run.awaits_finish
         and run.id::text = p_version.run_id
         and (run.lane = 'native-slice' or run.who is not null);
 $$;

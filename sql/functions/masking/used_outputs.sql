@@ -42,7 +42,7 @@ begin
         where run.state_id = p_state_id and run.id = (
             select (array_agg(starting.id))[1]
             from kl_internal.apply_runs as starting
-            where starting.state_id = p_state_id and starting.slice is not null
+            where starting.state_id = p_state_id and starting.awaits_finish
                 and starting.status = 'running'
                 and starting.lock_id is null and not starting.has_reads
                 and starting.principal = (kl_internal.caller()).principal

@@ -13,7 +13,8 @@ create or replace function kl.begin_scoped_apply(
     p_source            json default null,
     p_is_unnamed_job    boolean default false,
     p_block_texts       json default null,
-    p_is_saved_plan     boolean default false
+    p_is_saved_plan     boolean default false,
+    p_root_slice        text default null
 )
 returns void
 language plpgsql volatile security definer
@@ -41,7 +42,8 @@ begin
     insert into kl_internal.apply_runs (
         state_id, id, from_no, actor, principal, source_serial, info, resources_planned, lane,
         slice, who, git_commit, blocks, has_objects, source, is_unnamed_job, block_texts,
-        is_saved_plan, person, has_default_actor, module_reads, unread_keys, key_reads
+        is_saved_plan, person, has_default_actor, module_reads, unread_keys, key_reads,
+        awaits_finish, root_slice
     )
     values (
         v_state.id, p_apply_id, v_state.version_no, p_actor, v_caller.principal,
@@ -54,7 +56,8 @@ begin
             from unnest(v_slice.reads) as dependency (address)
             where strpos(dependency.address, '[') > 0
         ),
-        v_slice.unread_keys, v_slice.key_reads
+        v_slice.unread_keys, v_slice.key_reads,
+        true, case when p_lane = 'full-trunk-fallback' then p_slice else p_root_slice end
     )
     on conflict (state_id, id) do nothing;  -- the client may retry after a lost response
     -- Make a saved plan stale if later runs have invalidated it (stale_causes.sql). This is needed
@@ -71,13 +74,15 @@ $$;
 
 comment on function kl.begin_scoped_apply(
     text, uuid, text, text, text, text, text[], integer, text, json, json, json, boolean, json,
-    boolean
+    boolean, text
 ) is
 'Record that kl apply is about to start Terraform for a scope.
 
 p_lane: native-slice if Terraform runs on a temporary slice, or full-trunk-fallback if it runs in
 the real directory and takes the ordinary lock of the backend address.
 p_slice: the slice in Terraform''s backend address.
+p_root_slice: in the lane native-slice, the permanent slice in the root module''s own backend
+address. A token for that slice may then compare the run''s uncommitted edits; see kl.last_runs.
 p_who: the Who field of Terraform''s lock, or null if Terraform does not lock. That lock and the
 versions saved under it then belong to this run.
 p_blocks: the blocks that the plan changes.
@@ -106,7 +111,7 @@ declare
 begin
     update kl_internal.apply_runs as a
     set slice = p_slice, lock_id = null, is_saved_plan = false
-    where a.state_id = v_run.state_id and a.id = v_run.id and a.slice is not null;
+    where a.state_id = v_run.state_id and a.id = v_run.id and a.awaits_finish;
     perform kl_internal.record_run_objects(v_run.state_id, v_run.id, p_objects);
 end;
 $$;
@@ -141,15 +146,14 @@ begin
     end if;
     select a.* into v_run
     from kl_internal.apply_runs as a
-    where a.state_id = v_state.id and a.id = p_apply_id and a.slice is not null;
+    where a.state_id = v_state.id and a.id = p_apply_id and a.awaits_finish;
     if v_run.principal is distinct from (kl_internal.caller()).principal then
         -- Finishing another principal's run needs state:write. It is allowed because kl recover
         -- calls this function with a new token.
         perform kl_internal.find_place(p_state, 'state:write', coalesce(v_run.slice, v_slice));
     end if;
     update kl_internal.apply_runs as a
-    -- A null slice records that kl has reported the end of the run.
-    set slice = null, finished_at = clock_timestamp(),
+    set awaits_finish = false, finished_at = clock_timestamp(),
         -- If kl abort has marked the run as aborted and Terraform then failed, keep 'aborted'. If
         -- Terraform succeeded, the abort came too late, so store 'committed'.
         status = case when a.status = 'aborted' and p_status = 'failed' then 'aborted'
@@ -256,7 +260,7 @@ begin
     -- that is still alive can finish its expired run as usual.
     update kl_internal.apply_runs as a
     set status = 'expired', finished_at = clock_timestamp()
-    where a.state_id = p_state_id and a.slice is not null and a.status = 'running'
+    where a.state_id = p_state_id and a.awaits_finish and a.status = 'running'
         and a.started_at < now() - case when a.who is null then interval '1 day' else '10 min' end
         and not exists (
             select from kl_internal.reservations as r
@@ -265,7 +269,7 @@ begin
 
     select a.* into v_run
     from kl_internal.apply_runs as a
-    where a.state_id = p_state_id and a.slice = p_slice
+    where a.state_id = p_state_id and a.slice = p_slice and a.awaits_finish
         and p_info ->> 'Operation' = 'OperationTypeApply'
         and coalesce(
             a.lock_id = p_info ->> 'ID',
@@ -300,7 +304,7 @@ begin
     from kl_internal.apply_runs as a
     -- Match by the lock ID. For an upload without a lock, match the run of this temporary slice, or
     -- else an unexpired run of the same caller that takes no lock (who is null).
-    where a.state_id = p_state_id and a.slice = p_slice and case
+    where a.state_id = p_state_id and a.slice = p_slice and a.awaits_finish and case
         when p_lock_id is not null then a.lock_id = p_lock_id
         else a.lane = 'native-slice' or a.who is null and a.status <> 'expired'
             and a.principal = (kl_internal.caller()).principal

@@ -87,9 +87,10 @@ begin
         run.id, kl_internal.author_of_run(run), whose.is_own,
         by_run.is_certain, run.started_at, run.git_commit, (run.info -> 'git_branch')::json,
         -- Hide the hashes of uncommitted files from a caller who is limited to another slice,
-        -- because a short secret could be guessed from the hash of its file.
+        -- because a short secret could be guessed from the hash of its file. If the run's slice is
+        -- unknown, it may be another one.
         case
-            when v_reads_all or run.slice = p_slice or run.source -> 'uncommitted' = '[]'
+            when v_reads_all or run.root_slice = p_slice or run.source -> 'uncommitted' = '[]'
             then run.source
             else run.source - 'uncommitted'
         end::json,
@@ -122,7 +123,8 @@ matches a CI job of the default branch.
 only_warns: reverting the run does not stop an apply, because the run and the caller have the same
 actor or pull request, or are both CI jobs of the default branch.
 is_certain: false if encrypted or pruned versions may hide a later change.
-source: the run''s branch and uncommitted edits (p_source of kl.begin_scoped_apply).
+source: the run''s branch and uncommitted edits (p_source of kl.begin_scoped_apply). A caller who is
+limited to p_slice gets the uncommitted edits only of a run of that slice''s root module.
 Actors are compared without their @host, and all CI jobs without the environment variable KL_ACTOR
 (p_is_unnamed_job) are one actor. If kl runs outside CI and without KL_ACTOR, a signed-in person is
 the actor. Two signed-in persons are compared by their whole names, including any part after an @.

@@ -8,14 +8,14 @@
 -- For example, Ann applies the for_each key a, and then the key b of the same file. A checkout that
 -- has her second run's edits also has the first one's.
 
-create or replace function kl.later_runs(p_state text, p_runs uuid[])
+create or replace function kl.later_runs(p_state text, p_runs uuid[], p_slice text default '')
 returns table (earlier_id uuid, run_id uuid, git_commit text, source json)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 set jit = off
 as $$
 declare
-    v_state_id uuid := (kl_internal.find_state(p_state, 'state:read')).id;
+    v_state_id uuid := (kl_internal.find_state(p_state, 'state:read', p_slice)).id;
 begin
     return query
     select earlier.id, newest.id, newest.git_commit, newest.source::json
@@ -32,6 +32,8 @@ begin
             and later.finished_at < earlier.finished_at + interval '30 days'
             and later.status = 'committed' and later.git_commit is not null
             and whose.is_own
+            -- The source has the hashes of uncommitted files, which other slices must not get.
+            and (p_slice = '' or later.root_slice = p_slice)
             and (
                 later.source ->> 'branch' = earlier.source ->> 'branch'
                 -- Also match by pull request, because a CI job that a GitHub comment triggers knows
@@ -54,10 +56,11 @@ begin
 end;
 $$;
 
-comment on function kl.later_runs(text, uuid[]) is
+comment on function kl.later_runs(text, uuid[], text) is
 'Find, for each given run, the later runs of the same branch that include its edits.
 
 If one of the later runs is merged, the given run (earlier_id) counts as merged too. Returns at most
 three for each run, from the following 30 days. source: the later run''s branch and edits, as in
-kl.last_runs.
+kl.last_runs. p_slice: return only runs of this slice''s root module, which a token for that slice
+may read.
 Raises: KL001, KL101, KL102, KL201, KL206.';

@@ -97,8 +97,8 @@ begin
     select run.block_texts, slice.base_no into v_texts, v_base_no
     from kl_internal.apply_runs as run
     join kl_internal.slices as slice on slice.state_id = run.state_id and slice.name = run.slice
-    where run.state_id = p_state_id and run.slice = p_slice and run.is_saved_plan
-        and not slice.permanent and jsonb_typeof(run.block_texts) = 'object';
+    where run.state_id = p_state_id and run.slice = p_slice and run.awaits_finish
+        and run.is_saved_plan and not slice.permanent and jsonb_typeof(run.block_texts) = 'object';
     if not found then
         return;
     end if;
@@ -113,7 +113,7 @@ begin
         from kl_internal.apply_runs as running
         join kl_internal.reservations as held
             on held.state_id = running.state_id and held.holder = running.lock_id
-        where running.state_id = p_state_id and running.slice is not null and not held.waits
+        where running.state_id = p_state_id and running.awaits_finish and not held.waits
     )
     select block.key, run.id
     from later

@@ -26,7 +26,7 @@ begin
     where coalesce(v_place.slice, '') = '';
     return json_build_object(
         'version_no', coalesce(v_state.version_no, 0),
-        'features', array['instances', 'once_configured', 'keys', 'entries'],
+        'features', array['instances', 'once_configured', 'keys', 'entries', 'root_slice'],
         'may_write', kl_internal.may('state:write', v_place.environment_id, v_place.name, p_slice),
         'has_receipts', exists (
             select from kl_internal.receipts as r
@@ -106,7 +106,7 @@ as $$
     left join kl_internal.slices as slice
         on slice.state_id = run.state_id and slice.name = run.slice
     cross join lateral (select distinct unnest(run.blocks || slice.writes)) as block (address)
-    where run.state_id = p_state_id and run.slice is not null and run.status = 'running'
+    where run.state_id = p_state_id and run.awaits_finish and run.status = 'running'
         and run.lane = 'native-slice'
         and case
             -- Count a run without a lock for its first 2 minutes, because Terraform takes the lock

@@ -59,11 +59,11 @@ as $$
         from kl_internal.reservations as held
         where held.state_id = p_state_id and held.slice is not null and not held.waits
     ),
-    -- Find the runs whose end kl has not reported. Reporting the end sets the column slice to null.
+    -- Find the runs whose end kl has not reported.
     open_runs as (
         select run.id, run.actor, run.slice, run.who, run.lock_id, run.started_at
         from kl_internal.apply_runs as run
-        where run.state_id = p_state_id and run.slice is not null
+        where run.state_id = p_state_id and run.awaits_finish
     )
     select
         coalesce(run.actor, held.info ->> 'Who', held.principal), run.id, held.holder,
