@@ -5,6 +5,7 @@ routes too, to import (?source=) and export (?version=).
 """
 
 import asyncio
+from collections.abc import Mapping
 from difflib import get_close_matches
 from typing import Any, Final
 from urllib.parse import unquote
@@ -176,27 +177,32 @@ def decode(name: str) -> str:
 
 
 def _slice(request: Request) -> str:
-    """Return the slice in the URL. An empty or mistyped parameter must not mean the whole state.
+    """Return the slice in the URL of a request."""
+    # `kl state pull` and `kl state push` send an empty slice for the whole state.
+    is_pull_or_push = {"GET": "version", "POST": "source"}.get(request.method) in request.args
+    return slice_in(request.get_args(keep_blank_values=True), may_be_empty=is_pull_or_push)
+
+
+def slice_in(given: Mapping[str, list[str]], *, may_be_empty: bool = False) -> str:
+    """Return the slice in a URL's parameters. An empty or mistyped one is not the whole state.
 
     Other unknown parameters are accepted: proxies need them, and Terraform keeps them.
     """
-    given = request.get_args(keep_blank_values=True)
     for name in given:
         if name not in _PARAMETERS and _is_typo(name.lower()):
             raise KilolockError(
                 "invalid_request",
                 f"unknown parameter {name!r} in the address; a slice is ?slice=NAME",
             )
-    slices = set(given.getlist("slice"))
-    # `kl state pull` and `kl state push` send an empty slice for the whole state.
-    if {"GET": "version", "POST": "source"}.get(request.method) in request.args:
+    slices = {value for name, values in given.items() if name == "slice" for value in values}
+    if may_be_empty:
         slices.discard("")
     if "" in slices or len(slices) > 1:
         raise KilolockError(
             "invalid_request",
             "?slice= in the address must name one slice; remove it to use the whole state",
         )
-    return str(slices.pop()) if slices else ""
+    return slices.pop() if slices else ""
 
 
 def _is_typo(name: str) -> bool:

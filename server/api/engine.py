@@ -143,7 +143,7 @@ async def commit(request: Request) -> HTTPResponse:
     body = await read_body(request)
     given, head, objects = await asyncio.to_thread(_read_commit, body)
     caller, delta = _caller(request, given), given.delta or types.Delta()
-    state, places = given.name(), request.app.ctx.places
+    state, slice_name, places = given.name(), given.slice_name(), request.app.ctx.places
 
     async def commit_snapshot(conn: db.Connection, digests: str | None) -> Any:  # noqa: ANN401
         return await db.call(
@@ -158,6 +158,7 @@ async def commit(request: Request) -> HTTPResponse:
             digests=digests,
             base_serial=given.base_serial,
             version_id=given.version_id,
+            slice=slice_name,
         )
 
     if given.mode == "snapshot":
@@ -179,6 +180,7 @@ async def commit(request: Request) -> HTTPResponse:
             terraform_version=delta.terraform_version,
             rest=head.rest.decode(),
             edit=bool(given.edit),
+            slice=slice_name,
         )
     return _json(msgspec.json.encode(result))
 

@@ -4,6 +4,7 @@ Fields have the names of the SQL functions' arguments, so most requests are pass
 """
 
 from typing import Annotated, Any, Final, Literal
+from urllib.parse import parse_qs, urlsplit
 from uuid import UUID
 
 import msgspec
@@ -11,7 +12,7 @@ from msgspec import Meta, Raw, Struct, field
 
 from pyengine.errors import KilolockError
 from pyengine.state_url import escaped_name
-from server.api.backend import decode
+from server.api.backend import decode, slice_in
 
 # PostgreSQL cannot store a NUL in a string.
 Text = Annotated[str, Meta(pattern=r"^[^\x00]*$")]
@@ -35,7 +36,10 @@ class RequestBody(Struct, kw_only=True, omit_defaults=True):
 
 
 class StateBody(RequestBody, kw_only=True):
-    """A request about a state, which is named by `state`, by `state_url`, or by its three parts."""
+    """A request about a state, which is named by `state`, by `state_url`, or by its three parts.
+
+    `state_url` can also name a slice, with ?slice=NAME.
+    """
 
     state: Text | None = None
     state_url: Text | None = None
@@ -44,13 +48,16 @@ class StateBody(RequestBody, kw_only=True):
     state_name: Text | None = None
 
     def arguments(self) -> dict[str, Any]:
-        """Return the arguments, with one name for the state. Raises `invalid_request`."""
+        """Return the arguments, with one state and any slice. Raises `invalid_request`."""
         given = super().arguments()
         for name in _NAMES:
             given.pop(name, None)
-        return (
-            given if "state_id" in given and not self._names() else given | {"state": self.name()}
-        )
+        if "state_id" in given and not self._names():
+            return given
+        given["state"] = self.name()
+        if slice_name := self.slice_name():
+            given["slice"] = slice_name
+        return given
 
     def name(self) -> str:
         """Return the name of the state. Raises `invalid_request`."""
@@ -62,6 +69,17 @@ class StateBody(RequestBody, kw_only=True):
                 "/state",
             )
         return names[0]
+
+    def slice_name(self) -> str:
+        """Return the slice in `state_url`, or "". Raises `invalid_request`."""
+        try:
+            query = urlsplit(self.state_url or "").query
+            name = slice_in(parse_qs(query, keep_blank_values=True))
+        except (ValueError, KilolockError) as exc:
+            raise invalid(f"invalid state_url: {exc}", "/state_url") from exc
+        if "\0" in name:
+            raise invalid("invalid state_url: the name of its slice has a NUL", "/state_url")
+        return name
 
     def _names(self) -> list[str]:
         parts = [self.workspace_id, self.env_public_id, self.state_name]

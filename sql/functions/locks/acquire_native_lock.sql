@@ -16,7 +16,8 @@ create or replace function kl.acquire_native_lock(
     p_state         text,
     p_apply_id      uuid,
     p_holder        text default null,
-    p_scope_summary text[] default '{}'
+    p_scope_summary text[] default '{}',
+    p_slice         text default ''
 )
 returns json
 language plpgsql volatile security definer
@@ -24,7 +25,7 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
     v_run       kl_internal.apply_runs%rowtype :=
-        kl_internal.open_run(p_apply_id, p_state, p_holder);
+        kl_internal.open_run(p_apply_id, p_state, p_holder, p_slice);
     v_held      kl_internal.reservations%rowtype;
     v_conflicts kl_internal.conflict[];
 begin
@@ -57,13 +58,14 @@ begin
 end;
 $$;
 
-comment on function kl.acquire_native_lock(text, uuid, text, text[]) is
+comment on function kl.acquire_native_lock(text, uuid, text, text[], text) is
 'Show a state as locked to Terraform during an apply run, with a message for its users.
 
 Write reservations already block Terraform. A run that has none reserves a placeholder address.
 p_holder, p_scope_summary: the texts for the fields Who and Info of Terraform''s lock error.
+p_slice: limit the run to this permanent slice; see kl.acquire_reservations.
 Returns {"ok": true, "lock_id"}.
-Locks: state row. Raises: KL001, KL101, KL102, KL201, KL206, KL301, KL303, KL306.';
+Locks: state row. Raises: KL001, KL101, KL102, KL201, KL205, KL206, KL301, KL303, KL306, KL308.';
 
 create or replace function kl.release_native_lock(
     p_apply_id uuid default null,

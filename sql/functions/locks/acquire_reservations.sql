@@ -13,7 +13,8 @@ create or replace function kl.acquire_reservations(
     p_want          json,
     p_holder        text default null,
     p_lease_seconds numeric default 900,
-    p_queue         boolean default false
+    p_queue         boolean default false,
+    p_slice         text default ''
 )
 returns json
 language plpgsql volatile security definer
@@ -23,9 +24,10 @@ declare
     v_lease     interval := kl_internal.read_lease(p_lease_seconds);
     v_want      record := kl_internal.read_scopes(p_want);
     v_run       kl_internal.apply_runs%rowtype :=
-        kl_internal.open_run(p_apply_id, p_state, p_holder);
+        kl_internal.open_run(p_apply_id, p_state, p_holder, p_slice);
     v_conflicts kl_internal.conflict[];
 begin
+    perform kl_internal.require_inside_slice(v_run, v_want.writes);
     v_conflicts := array(
         select conflict
         from kl_internal.reserve(
@@ -59,7 +61,7 @@ begin
 end;
 $$;
 
-comment on function kl.acquire_reservations(text, uuid, json, text, numeric, boolean) is
+comment on function kl.acquire_reservations(text, uuid, json, text, numeric, boolean, text) is
 'Reserve addresses of a state for an apply run: all of them, or none.
 
 p_want: [{"address_glob": "module.db", "mode": "write"}]; "*" is the whole state. An address may
@@ -67,7 +69,9 @@ have one writer or several readers. Returns {"ok": true, "expires_at"}, or {"err
 "reservation_conflict", "conflicts"}. p_queue: if rejected, keep the queue position for two seconds;
 retry within that time. A run that already has a reservation is not queued.
 p_apply_id: the ID of a run, or a new UUID.
-Locks: state row. Raises: KL001, KL004, KL101, KL102, KL201, KL206, KL306.';
+p_slice: limit the run to this permanent slice, in later calls too. It can then reserve only the
+addresses of that slice for writing, and cannot change the outputs of other slices.
+Locks: state row. Raises: KL001, KL004, KL101, KL102, KL201, KL205, KL206, KL306, KL308.';
 
 -- Return the response to a granted or renewed reservation. The fields widened and note exist only
 -- for older clients. They are constant, because a reservation is never widened beyond the requested

@@ -3,7 +3,8 @@ create or replace function kl.begin_apply_run(
     p_state_id      uuid default null,
     p_source_serial numeric default null,
     p_info          json default '{}',
-    p_apply_id      uuid default null
+    p_apply_id      uuid default null,
+    p_slice         text default ''
 )
 returns json
 language plpgsql volatile security definer
@@ -21,7 +22,7 @@ begin
             detail = json_build_object('pointer', '/state_id');
     end if;
     v_run := kl_internal.open_run(
-        coalesce(p_apply_id, gen_random_uuid()), kl_internal.full_name(v_state.id), null
+        coalesce(p_apply_id, gen_random_uuid()), kl_internal.full_name(v_state.id), null, p_slice
     );
     -- open_run creates each run as implicit, which means not yet begun by this function. Update
     -- only an implicit run, so that a repeated call changes nothing.
@@ -34,14 +35,15 @@ begin
 end;
 $$;
 
-comment on function kl.begin_apply_run(text, uuid, numeric, json, uuid) is
+comment on function kl.begin_apply_run(text, uuid, numeric, json, uuid, text) is
 'Begin an apply run: the record of one apply by a client of the state engine protocol, the API for
 reserving and committing single resources.
 
 Give the state''s name or ID. p_source_serial: the serial that the plan used. p_info: free-form
 details for users. p_apply_id: an ID that the client chose, and may already have used for
 reservations.
-Locks: state row. Raises: KL001, KL101, KL102, KL201, KL206, KL306.';
+p_slice: limit the run to this permanent slice; see kl.acquire_reservations.
+Locks: state row. Raises: KL001, KL101, KL102, KL201, KL205, KL206, KL306, KL308.';
 
 create or replace function kl.apply_run_status(p_apply_id uuid)
 returns json
@@ -69,7 +71,8 @@ Raises: KL101, KL102, KL201, KL204.';
 create or replace function kl.list_apply_runs(
     p_state  text,
     p_limit  integer default 100,
-    p_before uuid default null
+    p_before uuid default null,
+    p_slice  text default ''
 )
 returns json
 language plpgsql stable security definer
@@ -79,6 +82,7 @@ declare
     v_state_id uuid := (kl_internal.find_state(p_state, 'state:read')).id;
     v_before   timestamptz;
 begin
+    perform kl_internal.require_permanent_slice(v_state_id, p_slice);
     if p_before is not null then
         v_before := (kl_internal.find_run(p_before)).started_at;
     end if;
@@ -93,8 +97,9 @@ begin
 end;
 $$;
 
-comment on function kl.list_apply_runs(text, integer, uuid) is
+comment on function kl.list_apply_runs(text, integer, uuid, text) is
 'List the apply runs of a state, newest first.
 
 p_before: the ID of the last run of the previous page.
-Raises: KL001, KL101, KL102, KL201, KL204, KL206.';
+p_slice: a permanent slice that must exist. It does not limit the result.
+Raises: KL001, KL101, KL102, KL201, KL204, KL205, KL206.';

@@ -7,8 +7,14 @@
 -- of the implicit run.
 
 -- Lock the state's row, and return the active run with this ID. If the ID is new, create an
--- implicit run. Raises: KL001, KL102, KL306.
-create or replace function kl_internal.open_run(p_apply_id uuid, p_state text, p_holder text)
+-- implicit run. p_slice: the slice that the request names (slices/runs_in_slices.sql), or ''.
+-- Raises: KL001, KL102, KL205, KL306, KL308.
+create or replace function kl_internal.open_run(
+    p_apply_id uuid,
+    p_state    text,
+    p_holder   text,
+    p_slice    text
+)
 returns kl_internal.apply_runs
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
@@ -47,7 +53,7 @@ begin
     end if;
     v_run := kl_internal.lock_run(p_apply_id, p_state);
     perform kl_internal.require_running(v_run);
-    return v_run;
+    return kl_internal.limit_run_to_slice(v_run, p_slice);
 end;
 $$;
 

@@ -24,7 +24,8 @@ create or replace function kl.expand_scope(
     p_state          text,
     p_selectors      json default '[]',
     p_client_context json default '{}',
-    p_require_safe   boolean default false
+    p_require_safe   boolean default false,
+    p_slice          text default ''
 )
 returns json
 language plpgsql stable security definer
@@ -39,6 +40,7 @@ declare
     v_contract json;
 begin
     perform kl_internal.refuse_encrypted(v_current);
+    perform kl_internal.require_permanent_slice(v_state.id, p_slice);
     perform kl_internal.limit_addresses(
         json_array_length(field.value), '/client_context/' || field.key
     )
@@ -85,14 +87,15 @@ begin
 end;
 $$;
 
-comment on function kl.expand_scope(text, json, json, boolean) is
+comment on function kl.expand_scope(text, json, json, boolean, text) is
 'Compute the scope of a change: the addresses that it writes, reads and must reserve.
 
 p_selectors: [{"kind": "resource_address" or "module_prefix", "value": ADDRESS}]. p_client_context:
 a description of the client''s configuration; docs/reference/http-api.md lists its fields and those
 of the response. confidence: safe, widened (perhaps more than needed), or unsafe (perhaps
 incomplete; the field culprits says why). p_require_safe: raise an error unless confidence is safe.
-Raises: KL001, KL002, KL004, KL101, KL102, KL201, KL206, KL401.';
+p_slice: a permanent slice that must exist. It does not limit the result.
+Raises: KL001, KL002, KL004, KL101, KL102, KL201, KL205, KL206, KL401.';
 
 -- Build the response's field scope_contract: group the rows of scope_rows into lists of addresses,
 -- and rate the confidence.

@@ -1,12 +1,13 @@
 -- In this file, a "slice" is the set of objects that one request reads. It is unrelated to the
--- named slices of kl.create_slice.
+-- named slices of kl.create_slice, which only the parameter p_slice refers to.
 create or replace function kl.fetch_slice(
     p_state       text,
     p_addresses   text[] default '{}',
     p_outputs     text[] default '{}',
     p_base_serial numeric default null,
     p_version_id  uuid default null,
-    p_format      text default 'native'
+    p_format      text default 'native',
+    p_slice       text default ''
 )
 returns json
 language plpgsql stable security definer
@@ -18,6 +19,7 @@ declare
     v_paths   kl_internal.paths;
 begin
     perform kl_internal.refuse_encrypted(v_current);
+    perform kl_internal.require_permanent_slice(v_state.id, p_slice);
     perform kl_internal.require_addresses(p_addresses, '/addresses/%s', false);
     perform kl_internal.limit_addresses(cardinality(p_outputs), '/outputs');
     if p_format not in ('native', 'terraform-state') then
@@ -55,13 +57,14 @@ begin
 end;
 $$;
 
-comment on function kl.fetch_slice(text, text[], text[], numeric, uuid, text) is
+comment on function kl.fetch_slice(text, text[], text[], numeric, uuid, text, text) is
 'Read selected instances and outputs of a state, with all their fields. Nothing is masked.
 
 p_addresses: exact instance addresses, so a.b does not include a.b[0]. p_outputs: names, or "*" for
 all. p_base_serial, p_version_id: the version that the client knows already. It is an error if a
 requested object has changed since. p_format: "native", or "terraform-state" for a state document.
-Raises: KL001, KL002, KL004, KL101, KL102, KL201, KL202, KL206, KL302, KL402.';
+p_slice: a permanent slice that must exist. It does not limit the result.
+Raises: KL001, KL002, KL004, KL101, KL102, KL201, KL202, KL205, KL206, KL302, KL402.';
 
 -- Return the paths of the current objects at exactly these addresses: a.b does not match a.b[0].
 -- Raises: KL402 if an address has no object.

@@ -1,4 +1,4 @@
-create or replace function kl.resolve_state(p_state text)
+create or replace function kl.resolve_state(p_state text, p_slice text default '')
 returns json
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -6,11 +6,13 @@ as $$
 declare
     v_state kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:read');
 begin
+    perform kl_internal.require_permanent_slice(v_state.id, p_slice);
     return (
         select json_build_object(
             'state', kl_internal.full_name(v_state.id), 'state_id', v_state.id,
             'workspace_id', w.public_id, 'env_public_id', e.public_id, 'state_name', v_state.name,
-            'lineage', v.lineage, 'serial', v.serial, 'version_id', v.id, 'creator', f.source
+            'lineage', v.lineage, 'serial', v.serial, 'version_id', v.id, 'creator', f.source,
+            'slice', nullif(p_slice, '')
         )
         from kl_internal.environments as e
         join kl_internal.workspaces as w on w.id = e.workspace_id
@@ -22,11 +24,12 @@ begin
 end;
 $$;
 
-comment on function kl.resolve_state(text) is
+comment on function kl.resolve_state(text, text) is
 'Resolve a state name, and show the state''s current version.
 
 creator: the kind of operation that wrote the state''s first version, such as import.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+p_slice: a permanent slice that must exist. The field slice repeats it.
+Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
 
 create or replace function kl.capabilities()
 returns json

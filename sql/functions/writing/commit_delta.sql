@@ -30,7 +30,8 @@ create or replace function kl.commit_delta(
     p_lineage           text default null,
     p_terraform_version text default null,
     p_rest              json default null,
-    p_edit              boolean default false
+    p_edit              boolean default false,
+    p_slice             text default ''
 )
 returns json
 language plpgsql volatile security definer
@@ -49,7 +50,8 @@ declare
             order by 1
         )
     )::text || case when p_edit then 'edit' else '' end);
-    v_run     kl_internal.apply_runs%rowtype := kl_internal.lock_run(p_apply_id, p_state);
+    v_run     kl_internal.apply_runs%rowtype :=
+        kl_internal.limit_run_to_slice(kl_internal.lock_run(p_apply_id, p_state), p_slice);
     v_answer  json := kl_internal.earlier_commit(
         v_run, v_request, 'delta',
         p_delete_set || array(select 'output.' || unnest(p_output_delete_set)), p_rest
@@ -59,6 +61,7 @@ declare
     v_held    kl_internal.reservations%rowtype;
     v_delta   record;
     v_outputs bigint[];
+    v_claimed text[];
     v_head    kl_internal.document_head;
     v_version kl_internal.state_versions%rowtype;
 begin
@@ -80,6 +83,7 @@ begin
     -- Condition 4: the delta overwrites no output that another client has changed.
     v_outputs := kl_internal.change_outputs(v_base, v_current, v_run.id, p_output_delete_set);
     perform kl_internal.require_readable_outputs();
+    v_claimed := kl_internal.check_slice_outputs(v_run, v_outputs);
 
     v_head.terraform_version := p_terraform_version;
     v_head.rest := kl_internal.merge_check_results(v_current.rest, p_rest);
@@ -100,13 +104,14 @@ begin
             ),
             v_delta.closed || v_outputs, v_held.writes, v_head
         );
+        perform kl_internal.claim_outputs(v_run, v_claimed);
     end if;
     return kl_internal.describe_commit(v_version, 'delta');
 end;
 $$;
 
 comment on function kl.commit_delta(
-    text, uuid, text[], text[], text[], numeric, uuid, text, text, json, boolean
+    text, uuid, text[], text[], text[], numeric, uuid, text, text, json, boolean, text
 ) is
 'Commit the changes of an apply run: write some instances, delete others, and leave the rest
 unchanged.
@@ -122,8 +127,9 @@ of attributes, and must pass the checks of kl.preview_edit. The version then has
 and does not count as an apply, and the run need not reserve dependencies. p_rest: other top-level
 fields of the state document, such as check_results. Returns {"ok", "committed_serial",
 "new_version_id", "commit_mode"}.
-Locks: state row. Raises: KL001, KL002, KL003, KL004, KL101, KL102, KL201, KL202, KL204, KL206,
-KL301, KL302, KL305, KL306.';
+p_slice: limit the run to this permanent slice; see kl.acquire_reservations.
+Locks: state row. Raises: KL001, KL002, KL003, KL004, KL101, KL102, KL201, KL202, KL204, KL205,
+KL206, KL301, KL302, KL305, KL306, KL308.';
 
 -- Check that the delta is complete (condition 1). Returns the addresses of the instances that it
 -- writes or deletes. The result closed has the row IDs of the current objects at those addresses,

@@ -7,7 +7,8 @@ create or replace function kl.commit_snapshot(
     p_rest              json,
     p_digests           uuid[],
     p_base_serial       numeric default null,
-    p_version_id        uuid default null
+    p_version_id        uuid default null,
+    p_slice             text default ''
 )
 returns json
 language plpgsql volatile security definer
@@ -17,7 +18,8 @@ declare
     v_request uuid := kl_internal.text_digest(json_build_array(
         p_serial, p_lineage, p_terraform_version, p_rest, p_digests, p_base_serial, p_version_id
     )::text);
-    v_run     kl_internal.apply_runs%rowtype := kl_internal.lock_run(p_apply_id, p_state);
+    v_run     kl_internal.apply_runs%rowtype :=
+        kl_internal.limit_run_to_slice(kl_internal.lock_run(p_apply_id, p_state), p_slice);
     v_answer  json := kl_internal.earlier_commit(v_run, v_request, 'snapshot');
     v_head    kl_internal.document_head := kl_internal.new_document_head(
         p_serial => p_serial,
@@ -30,6 +32,7 @@ declare
     v_base    kl_internal.state_versions%rowtype;
     v_held    kl_internal.reservations%rowtype;
     v_changes kl_internal.document_changes;
+    v_claimed text[];
 begin
     if v_answer is not null then
         return v_answer;
@@ -53,6 +56,7 @@ begin
         from kl_internal.staged_objects as s
         where s.xact = pg_current_xact_id() and not starts_with(s.address, 'output.')
     ));
+    v_claimed := kl_internal.check_slice_outputs(v_run, v_changes.closed);
 
     if kl_internal.check_document(
         kl_internal.find_state(p_state, 'finish'), '', v_slice, v_held, v_head, v_changes, false
@@ -65,13 +69,14 @@ begin
             ),
             v_changes.closed, v_held.writes, v_head
         );
+        perform kl_internal.claim_outputs(v_run, v_claimed);
     end if;
     return kl_internal.describe_commit(v_current, 'snapshot');
 end;
 $$;
 
 comment on function kl.commit_snapshot(
-    text, uuid, numeric, text, text, json, uuid[], numeric, uuid
+    text, uuid, numeric, text, text, json, uuid[], numeric, uuid, text
 ) is
 'Save a whole state document for an apply run.
 
@@ -81,6 +86,8 @@ same transaction. No other client may have written since the base version (p_ver
 p_base_serial). The run must have reserved every instance that changes; outputs need no reservation.
 A repeated request gets the same response, unless the run has committed since. p_rest: the
 document''s other top-level fields, such as check_results.
+p_slice: limit the run to this permanent slice; see kl.acquire_reservations. The document is still
+that of the whole state.
 Returns {"ok", "committed_serial", "new_version_id", "commit_mode"}.
-Locks: state row. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL202, KL204, KL206, KL301,
-KL302, KL305, KL306, KL307.';
+Locks: state row. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL202, KL204, KL205, KL206,
+KL301, KL302, KL305, KL306, KL307, KL308.';

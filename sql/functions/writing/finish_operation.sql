@@ -8,7 +8,7 @@
 -- p_head: the top-level fields of the state document that change as well.
 -- p_slice: the slice that the command was run on.
 -- p_arrivals: the moved or restored objects that may join a slice (slices/membership.sql), or null.
--- Raises: KL001, KL301, KL303.
+-- Raises: KL001, KL205, KL301, KL303.
 create or replace function kl_internal.finish_operation(
     p_state    kl_internal.states,
     p_source   text,
@@ -34,6 +34,7 @@ declare
     v_grown     kl_internal.paths;
     v_of_slices text[];
 begin
+    perform kl_internal.require_permanent_slice(p_state.id, p_slice);
     begin
         v_grown := kl_internal.claim_for_arrivals(p_state.id, p_arrivals);
         v_conflicts := kl_internal.operation_conflicts(p_state.id, p_closed, v_grown);

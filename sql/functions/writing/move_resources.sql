@@ -133,8 +133,8 @@ p_to_state if it does not exist. See also kl.pending_moves.
 p_slice: the caller''s slice. An object that moves from it stays in that slice, unless another slice
 covers the new address, or has an object in the destination''s block or child module. A warning
 reports when objects pass to another slice.
-Locks: state rows. Raises: KL001, KL002, KL003, KL004, KL101, KL102, KL201, KL203, KL206, KL301,
-KL303.';
+Locks: state rows. Raises: KL001, KL002, KL003, KL004, KL101, KL102, KL201, KL203, KL205, KL206,
+KL301, KL303.';
 
 -- Return a JSON array of warnings about the data that stays in the source state p_state_id when
 -- objects move to another state.
