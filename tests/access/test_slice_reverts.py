@@ -64,17 +64,17 @@ def call_as_team(guarded, token_for):
     return call
 
 
-def finished_run(backend, slice_name, size):
-    """Record an apply of uncommitted edits that changes the object A, and return its ID."""
+def finished_run(backend, slice_name, size, name="a"):
+    """Record an apply of uncommitted edits, and return its ID. The size None removes the object."""
     run = {"state": backend.name, "apply_id": str(uuid.uuid4())}
     backend.server.call(
         "begin_scoped_apply", **run, lane="full-trunk-fallback", slice=slice_name, actor="ann",
-        git_commit=COMMIT, objects=[{"address": A}], source=SOURCE,
+        git_commit=COMMIT, objects=[{"address": f"terraform_data.{name}"}], source=SOURCE,
     )  # fmt: skip
     client = backend.slice(slice_name)
     document = client.get().json()
-    changed = resource("a", instance({"size": size}))
-    document |= {"serial": document["serial"] + 1, "resources": [changed]}
+    resources = [resource(name, instance({"size": size}))] if size else []
+    document |= {"serial": document["serial"] + 1, "resources": resources}
     client.post(document).raise_for_status()
     backend.server.call("finish_scoped_apply", **run, status="committed")
     return run["apply_id"]
@@ -92,6 +92,16 @@ def test_it_reads_only_the_finished_runs_of_its_slice(backend, call_as_team, sli
     assert [each["run_id"] for each in later] == ([last] if is_own else [])
     status = call_as_team("apply_run_status", apply_id=last)
     assert status.status_code == (200 if is_own else 403)
+
+
+@pytest.mark.variant
+@pytest.mark.parametrize(("slice_name", "is_found"), [("team", True), ("rest", False)])
+def test_it_finds_only_the_removals_of_its_slice(backend, call_as_team, slice_name, is_found):
+    objects = [{"address": "terraform_data.claimed"}]
+    finished_run(backend, slice_name, 1, "claimed")
+    finished_run(backend, slice_name, None, "claimed")
+    runs = call_as_team("last_runs", state=backend.name, slice="team", objects=objects, actor="bob")
+    assert len(runs.json()) == int(is_found)
 
 
 @pytest.mark.variant
@@ -136,6 +146,22 @@ def test_an_outdated_checkout_stops_unless_reverts_are_allowed(team_of):
     assert team.has("alice-web")
     assert WARNING in bob.kl(f"{APPLY} -allow-reverts")
     assert team.has("old-web")
+
+
+@pytest.mark.costly
+def test_a_removal_is_protected_after_its_block_has_left_the_slice(team_of):
+    team = team_of("team")
+    alice, bob = team.clone("alice"), team.clone("bob")
+    alice.commit("web.tf", 'R "web" { input = "old-web" }', "")
+    alice.kl(f"{APPLY} -allow-removed")
+    bob.commit("db.tf", "old-db", "bob-db")
+    assert STOP in bob.kl(APPLY, 1)
+    assert not team.has("old-web")
+
+    team.merge(alice, squash=True)
+    bob.shell(PULL)
+    bob.commit("web.tf", "", 'R "web" { input = "bob-web" }')
+    assert "warning" not in bob.kl(APPLY)
 
 
 @pytest.mark.costly

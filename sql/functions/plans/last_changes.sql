@@ -51,11 +51,34 @@ begin
             array_agg(kl_internal.path_address(kl_internal.config_path(spelled.address))) as blocks
         from (values (given.address), (given.moved_from)) as spelled (address)
         where v_visible @> kl_internal.object_path(spelled.address, given.deposed)
+            or kl_internal.was_removed_from_slice(
+                p_state_id, p_slice, kl_internal.object_path(spelled.address, given.deposed)
+            )
     ) as named
     cross join lateral kl_internal.last_change(
         p_state_id, named.paths, named.blocks, p_ignored
     ) as change;
 end;
+$$;
+
+-- Whether p_path has no object now, and its last one belonged to the permanent slice p_slice. The
+-- slice may no longer cover that path, because a claimed block leaves it with its last object
+-- (slices/membership.sql). A plan of the slice that creates the object again is still a revert.
+create or replace function kl_internal.was_removed_from_slice(
+    p_state_id uuid,
+    p_slice    text,
+    p_path     text
+)
+returns boolean
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select coalesce((
+        select object.closed_no is not null and object.former_slice = p_slice
+        from kl_internal.objects_ever_at(p_state_id, array[p_path]) as object
+        order by object.opened_no desc
+        limit 1
+    ), false);
 $$;
 
 -- Return the version and run that last changed the object which is, or was, at one of p_paths, or
