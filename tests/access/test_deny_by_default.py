@@ -44,7 +44,7 @@ SLICE = {
     "record_inventory", "changes_since_review", "current_version_id", "record_apply_result",
     "overlapping_changes", "plan_conflicts", "same_objects", "drift_origins", "secret_outputs",
     "drift_news", "reverted_drift", "record_checkout", "last_runs", "clean_commits",
-    "moved_away", "hidden_object_users",
+    "moved_away", "hidden_object_users", "later_runs",
 }  # fmt: skip
 PUBLIC = ("/healthz", "/readyz", "/versionz", "/v1/openapi.json", "/v1/token", "/ui/sign-in")
 BY_TYPE = {
