@@ -173,3 +173,18 @@ def test_it_stops_at_a_run_on_a_temporary_slice(team_of, token_for):
     assert is_native(alice.kl("apply -f web.tf -auto-approve"))
     assert STOP in bob.kl(APPLY, 1)
     assert team.has("alice-web")
+
+
+@pytest.mark.costly
+def test_a_draft_counts_as_merged_with_a_later_run_of_its_branch(team_of):
+    team = team_of("team")
+    alice, bob = team.clone("alice"), team.clone("bob")
+    alice.edit("web.tf", "old-web", "alice-web")
+    alice.kl(APPLY)
+    alice.commit("web.tf", "", 'R "second" {}')
+    alice.kl(APPLY)
+    team.merge(alice, squash=True)
+    bob.shell(PULL)
+    bob.edit("web.tf", "alice-web", "bob-web")
+    assert "warning" not in bob.kl("plan -f web.tf")
+    assert "warning" not in bob.kl(APPLY)

@@ -131,9 +131,10 @@ def read_later_runs(root: RootModule, runs: Sequence[LastRun]) -> list[tuple[str
     """Return the later runs whose merge also counts for one of some runs, with that one's ID."""
     by_id = {run.run_id: run for run in runs if run.source and run.source.files}
     rows = []
-    if by_id and not root.state.has_slice_token:
-        with if_supported():
-            rows = root.state.call("later_runs", runs=list(by_id))
+    if by_id:
+        limit = {"slice": root.state.slice_name} if root.state.has_slice_token else {}
+        with if_supported():  # a server before 0.15 has no later runs for a slice's token
+            rows = root.state.call("later_runs", runs=list(by_id), **limit)
 
     found = []
     for row in rows:
