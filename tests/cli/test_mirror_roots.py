@@ -229,6 +229,45 @@ def test_one_table_is_refreshed_in_its_own_workspace(mirror, plugins, monkeypatc
     assert regions(plugins) == ["east-prod"]
 
 
+def backend_files(mirror):
+    """Write and import a root module with three backend files, of which two have a table."""
+    root(mirror, "web", '"${var.region}-${terraform.workspace}"', 'variable "region" {}')
+    main = Path("web/main.tf")
+    main.write_text(main.read_text().replace('key = "web.tfstate"', ""))
+    tables = [
+        f'[[root]]\ndirectory = "web"\nname = "{name}"\nvariables = {{ region = "{name}" }}\n'
+        for name in ("dev", "prod")
+    ]
+    write({".kl.toml": "".join(tables)})
+    for name in ("dev", "prod", "trial"):
+        write({f"web/{name}.s3.tfbackend": f'key = "{name}.tfstate"'})
+        mirror.save(f"{mirror.prefix}/{name}.tfstate", state(1, widget("a")))
+    mirror.run("source")
+
+
+def test_a_table_selects_the_backend_file_of_its_name(mirror, plugins):
+    backend_files(mirror)
+    report = refresh_roots(mirror, "-jobs=2")
+    assert sorted(regions(plugins)) == ["dev-default", "prod-default"]
+    assert "(no [[root]] table has the name of this backend file): web:trial\n" in report
+
+
+@pytest.mark.costly
+def test_a_backend_file_counts_only_for_a_selected_table(mirror, plugins, monkeypatch):
+    backend_files(mirror)
+    monkeypatch.chdir("web")
+    monkeypatch.setenv("TF_WORKSPACE", "prod")
+    assert "add a [[root]] table" in mirror.command("refresh", exit_code=2).err
+
+    config = {"bucket": mirror.prefix, "key": "dev.tfstate"}
+    write(
+        {".terraform/terraform.tfstate": json.dumps({"backend": {"type": "s3", "config": config}})}
+    )
+    done = mirror.command("refresh", "-root=prod")
+    assert f"{mirror.prefix}/prod" in done.out.decode()
+    assert regions(plugins) == ["prod-default"]
+
+
 @pytest.mark.usefixtures("plugins")
 def test_a_newer_source_supersedes_the_refresh_of_a_root(mirror):
     root(mirror, "app", '"x"')

@@ -43,9 +43,9 @@ class BackendState(msgspec.Struct, frozen=True):
     origin: str
     # The value of terraform.workspace.
     workspace: str
-    # These two are only for a workspace of HCP Terraform: the other names that select it, and
-    # whether its variables may exist only there.
+    # The other names that select it: those of a workspace of HCP Terraform, or its backend file's.
     aliases: tuple[str, ...] = ()
+    # Whether its variables may exist only in HCP Terraform.
     runs_remotely: bool = False
 
     def is_named(self, workspace: str | None) -> bool:

@@ -53,7 +53,8 @@ def find_own_state(
 
     async def find(client: ServerClient) -> BackendState:
         imports = await read_imports(client, "")
-        states = await mirrored.StateFinder(client, imports).find(checkout, workspace)
+        finder = mirrored.StateFinder(client, imports)
+        states = await finder.find(checkout, workspace, has_table=has_table)
         if named:
             states = [state for state in states if state.name == named]
         else:
@@ -137,7 +138,8 @@ class MirroredRoots:
             certain: dict[str, BackendState] = {}
             matches.append(certain)
             try:
-                states = await finder.find(root.checkout, root.workspace)
+                has_table = bool(root.workspace)
+                states = await finder.find(root.checkout, root.workspace, has_table=has_table)
                 if root.workspace:
                     uncovered |= self._find_undeclared(root, states)
                     states = _of_workspace(states, root.workspace)
@@ -152,7 +154,7 @@ class MirroredRoots:
                 has_own_name = root.workspace or state.is_named("default")
                 name = root.name if has_own_name else f"{root.name}:{state.workspace}"
                 try:
-                    mirrored.require_local_variables(state, has_table=bool(root.workspace))
+                    mirrored.require_local_variables(state, has_table=has_table)
                     await mirrored.require_certain(client, root.checkout, state.name, imports)
                     certain[name] = state
                 except NotCoveredError as exc:
@@ -162,19 +164,27 @@ class MirroredRoots:
     def _find_undeclared(
         self, root: DiscoveredRoot, states: Sequence[BackendState]
     ) -> dict[str, str]:
-        """Return the workspaces of a root's directory that have no table, each with that reason."""
+        """Return a directory's workspaces and backend files without a table, with that reason."""
+        assert root.checkout is not None
         repository = self._repository
         declared = {
             other.workspace for other in repository.unswitched if other.directory == root.directory
         }
+        undeclared = {
+            name: "backend file"
+            for name in mirrored.backend_file_names(root.checkout)
+            if name not in declared
+        }
+        for state in states:
+            if not any(map(state.is_named, declared)):
+                undeclared[state.workspace] = "workspace"
+
         directory = root.directory.relative_to(repository.top).as_posix()
-        names = [
-            f"{directory}:{state.workspace}"
-            for state in states
-            if not any(map(state.is_named, declared))
-        ]
-        reason = "no [[root]] table has the name of this workspace"
-        return dict.fromkeys(filter(repository.selects, names), reason)
+        return {
+            f"{directory}:{name}": f"no [[root]] table has the name of this {kind}"
+            for name, kind in undeclared.items()
+            if repository.selects(f"{directory}:{name}")
+        }
 
 
 def _of_workspace(states: Sequence[BackendState], workspace: str) -> list[BackendState]:

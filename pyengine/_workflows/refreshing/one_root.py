@@ -123,7 +123,7 @@ def refresh_mirrored_module(
         nonlocal module
         binary = find_binary(directory, started_in or directory, settings)
         binary.variables.clear()  # Terraform does not contact Kilolock, so it gets no token
-        binary, locked_in = install_without_backend(reporter, binary, state.workspace, flags)
+        binary, locked_in = install_without_backend(reporter, binary, state.name, flags)
         _limit_plans(binary, options)
         module = MirroredModule(binary, locked_in, state.workspace, lambda: use(pull))
         require_variables(module.configuration, terraform_flags.collect("plan", flags))

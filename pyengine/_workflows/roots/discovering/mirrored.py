@@ -13,6 +13,8 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
+from msgspec.structs import replace
+
 from pyengine._workflows.client import ServerClient, decode
 from pyengine._workflows.configuration.addresses import Node, node_of, show
 from pyengine._workflows.configuration.checkout import Checkout
@@ -29,7 +31,13 @@ from pyengine._workflows.migration.sources.service_locations import (
     recorded_location,
     workspaces_block,
 )
+from pyengine._workflows.migration.switch.imports import Imports
 from pyengine._workflows.migration.switch.sources import SourceState
+from pyengine._workflows.migration.switch.value_files import (
+    ValueFiles,
+    environment_of,
+    is_value_file,
+)
 from pyengine._workflows.roots.discovering.hosted import HostedWorkspaces, Selection
 from pyengine._workflows.terraform.backend import RECORD
 from pyengine.errors import KilolockError
@@ -52,10 +60,13 @@ class StateFinder:
         # The rows of kl.external_state_reads, once a root module needs them.
         self._reads: list[dict[str, Any]] | None = None
 
-    async def find(self, checkout: Checkout, selected: str | None) -> list[BackendState]:
+    async def find(
+        self, checkout: Checkout, selected: str | None, *, has_table: bool
+    ) -> list[BackendState]:
         """Return the import of each Terraform workspace, and at least one.
 
         `selected` is the workspace of a table or of the shell, for a `cloud` block that names none.
+        With `has_table`, it also selects the backend file of that name.
         """
         kind, written = checkout.backend(with_variables=False) or ("local", {})
         if kind in TFE.backends:
@@ -66,14 +77,30 @@ class StateFinder:
             await self._require_upstreams(checkout, found)
             location = f"its workspaces in {selection.source}"
         else:
-            source = _source_of(checkout)
-            found = await read_backend_states(self._client, source.backend, source.values)
+            source, found = await self._find_in_bucket(checkout, selected if has_table else None)
             location = source.location
         if not found:
             raise NotCoveredError(
                 f"the mirror has no state from {location}; it was not imported, or was deleted"
             )
         return found
+
+    async def _find_in_bucket(
+        self, checkout: Checkout, table: str | None
+    ) -> tuple[SourceState, list[BackendState]]:
+        """Return the backend's location for the table of this name, and the imports from there."""
+        kind, written = checkout.backend(with_variables=False) or ("local", {})
+        of_file = _source_of_file(checkout, table) if table else None
+        # A complete block needs no file, so a table first means one of that block's workspaces.
+        if of_file is None or not _as_certain(kind, checkout.directory, written).unknown:
+            source = _source_of(checkout)
+            found = await read_backend_states(self._client, source.backend, source.values)
+            if of_file is None or any(state.is_named(table) for state in found):
+                return source, found
+
+        assert table is not None
+        found = await read_backend_states(self._client, of_file.backend, of_file.values)
+        return of_file, _with_alias(found, table)
 
     async def _require_upstreams(self, checkout: Checkout, states: Sequence[BackendState]) -> None:
         """A refresh may plan a reader, and that plan would create a missing workspace."""
@@ -205,18 +232,64 @@ def _source_of(checkout: Checkout) -> SourceState:
     kind, written = checkout.backend(with_variables=False) or ("local", {})
     block = SourceState.of(kind, checkout.directory, written)
     recorded = _recorded_arguments(checkout.directory, kind)
-    source = block if recorded is None else SourceState.of(kind, checkout.directory, recorded)
-    if kind == "gcs" and recorded is None and "prefix" not in written:
-        source = source.having(prefix=None)  # it is optional, but -backend-config may set it
+    if recorded is None:
+        source = _as_certain(kind, checkout.directory, written)
+    else:
+        source = SourceState.of(kind, checkout.directory, recorded)
     if source.unknown:
         raise NotCoveredError(
-            f"backend {kind} without a constant {source.unknown[0]}; run terraform init with its"
+            f"backend {kind} without a constant {source.unknown[0]}; add a [[root]] table with the"
+            " name of a backend file that completes it, or run terraform init with its"
             " -backend-config"
         )
     for name, value in block.values.items():
         if name in written and value and value != source.values[name]:
             raise NotCoveredError(f"its backend block and its last init differ in {name}")
     return source
+
+
+def _as_certain(kind: str, directory: Path, given: Mapping[str, Any]) -> SourceState:
+    """Return a backend's location, without assuming what -backend-config may still add."""
+    source = SourceState.of(kind, directory, given)
+    if kind == "gcs" and "prefix" not in given:
+        return source.having(prefix=None)  # it is optional, but -backend-config may set it
+    return source
+
+
+def _source_of_file(checkout: Checkout, table: str) -> SourceState | None:
+    """Return the backend's arguments with those of a table's backend file, if that completes them.
+
+    The last `init` adds nothing, because it may have been for another table.
+    """
+    directory = checkout.directory
+    files = _value_files(_top_of(directory))
+    path = files.backend_file_of(directory, table)
+    if path is None:
+        return None
+    kind, written = checkout.backend(with_variables=False) or ("local", {})
+    source = _as_certain(kind, directory, {**written, **files.values(path)})
+    return None if source.unknown else source
+
+
+def _with_alias(states: list[BackendState], table: str) -> list[BackendState]:
+    """Let a table's name mean the default workspace, unless a workspace has that name."""
+    if any(state.is_named(table) for state in states):
+        return states
+    return [
+        replace(state, aliases=(table,)) if state.workspace == "default" else state
+        for state in states
+    ]
+
+
+def backend_file_names(checkout: Checkout) -> list[str]:
+    """Return the names of the backend files in a root module that complete its partial backend."""
+    directory = checkout.directory
+    kind, written = checkout.backend(with_variables=False) or ("local", {})
+    if kind in TFE.backends or not _as_certain(kind, directory, written).unknown:
+        return []
+    own = _value_files(_top_of(directory)).by_module[directory]
+    names = {environment_of(path.relative_to(directory)) for path in filter(is_value_file, own)}
+    return sorted(name for name in names if name and _source_of_file(checkout, name))
 
 
 def _with_recorded(directory: Path, kind: str, written: Mapping[str, Any]) -> dict[str, Any]:
@@ -246,9 +319,8 @@ def _recorded_arguments(directory: Path, kind: str) -> dict[str, Any] | None:
 
 def _files_that_may_set(directory: Path, variable: str) -> list[Path]:
     """Return the variable files that set a variable or are unreadable, except other modules'."""
-    top = repository_of(directory) or Path(os.path.commonpath([directory, Path.cwd()]))
     found = []
-    for path, module in _variable_files(top).items():
+    for path, module in _variable_files(_top_of(directory)).items():
         if module is None or directory.is_relative_to(module):
             names = _names_in(path)
             # The region in a file for -backend-config is not a variable.
@@ -256,6 +328,20 @@ def _files_that_may_set(directory: Path, variable: str) -> list[Path]:
             if names is None or (variable in names and not is_for_backend):
                 found.append(path.resolve())
     return found
+
+
+def _top_of(directory: Path) -> Path:
+    """Return the directory below which a pipeline may keep the files for a root module."""
+    return repository_of(directory) or Path(os.path.commonpath([directory, Path.cwd()]))
+
+
+@cache
+def _value_files(top: Path) -> ValueFiles:
+    """Return the index in which `kl migrate switch` also finds backend files."""
+    listings = dict(configuration_directories(top, lambda _: None))
+    paths = [directory / name for directory, names in listings.items() for name in names]
+    modules = set(filter(configuration_files, listings))
+    return ValueFiles(paths, modules, (), Imports("", {}, ()))
 
 
 @cache

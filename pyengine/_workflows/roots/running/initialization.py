@@ -76,7 +76,7 @@ def initialize(
 
 
 def install_without_backend(
-    reporter: Reporter, binary: TerraformBinary, workspace: str, flags: Sequence[str]
+    reporter: Reporter, binary: TerraformBinary, state: str, flags: Sequence[str]
 ) -> tuple[TerraformBinary, Path]:
     """Install the providers and modules of a root module whose backend kl must not contact.
 
@@ -84,8 +84,8 @@ def install_without_backend(
     links to the checkout, with a data directory of its own. Returns a binary that uses this data
     directory, and the directory that has the lock file.
     """
-    # Workspaces are refreshed in parallel, and the list of modules has absolute paths.
-    key = hashlib.sha256(os.fsencode(binary.directory / workspace)).hexdigest()[:16]
+    # A directory's states are refreshed in parallel, and the list of modules has absolute paths.
+    key = hashlib.sha256(os.fsencode(f"{binary.directory}/{state}")).hexdigest()[:16]
     data = binary.data / "kl" / f"mirror-{key}"
     private = replace(binary, variables=binary.variables | {"TF_DATA_DIR": str(data)})
     (data / MANIFEST).parent.mkdir(parents=True, exist_ok=True)
