@@ -7,7 +7,8 @@ files in this directory serve those commands:
 
 - `compatibility.py` rewrites old spellings of commands.
 - `options.py` and `state_options.py` define the shared options, and select the state.
-  `option_help.py` writes the options in the help.
+  `root_selection.py` finds the [[root]] table of -root, and `option_help.py` writes the options in
+  the help.
 - `calls.py` gives a command its `Invocation`, and calls the server or the database.
 - `terminal.py` is the reporter of the workflows, and `output.py` prints results.
 """

@@ -16,7 +16,6 @@ from typing import Final
 
 import click
 
-from cli.state_options import state_or_all
 from pyengine.state_url import StateUrl
 
 # An address, or the start of one such as a resource type.
@@ -43,7 +42,9 @@ class _Line:
 
     def implies_state(self) -> bool:
         """Return whether a flag, a setting or the root module selects a state."""
-        if self.has("state"):
+        from cli.state_options import state_or_all  # kl starts faster without it
+
+        if self.has("state", "root"):
             return True
         if urls := self.values("state-url"):
             return bool(StateUrl.read(urls[-1]).state)
@@ -79,7 +80,7 @@ def _is_old_tag(line: _Line) -> bool:
 
 def _is_old_graph(line: _Line) -> bool:
     """Return whether the first argument is a state, instead of today's address."""
-    if len(line.arguments) != 1 or line.has("state"):
+    if len(line.arguments) != 1 or line.has("state", "root"):
         return _several_arguments(line)
     return not _ADDRESS.search(line.arguments[0]) or not line.implies_state()
 

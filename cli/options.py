@@ -13,6 +13,7 @@ from typing import Any, Final, TypeVar
 import click
 
 from cli.option_help import write_options
+from cli.root_selection import selected_backend
 from pyengine import times
 from pyengine._variables import trimmed
 from pyengine.settings import Settings, load, split_state_url
@@ -155,7 +156,7 @@ def settings_of(ctx: click.Context) -> Settings:
     flags = {key: value for key, value in given.items() if key not in _NOT_SETTINGS}
     if "state_url" in flags and flags.keys() & {"database_url", "data_dir"}:
         raise click.UsageError("use either -state-url, or -database-url or -data-dir", ctx)
-    settings = load(flags)
+    settings = load(flags, recorded=selected_backend(ctx))
     if settings.state_url is not None and settings.transport == "http":
         split_state_url(settings.state_url)  # raises if it is invalid
     return settings

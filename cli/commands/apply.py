@@ -196,7 +196,7 @@ def _apply_saved(ctx: click.Context, name: str, ignored_policies: tuple[str, ...
     manifest = saved_plan.read_manifest(Path(name))
     root = root_module_of(ctx) if manifest and not manifest.is_plain else find_root_module(ctx)
     if root is None:
-        return pass_through(ctx, "apply", name)
+        return pass_through(ctx, "apply", name, is_saved=True)
     if manifest is None or manifest.is_plain:
         given = [*flags.from_environment("apply"), *flags_of(ctx)]
     else:

@@ -20,7 +20,7 @@ import click
 from cli.calls import call, invocation_of
 from cli.options import TEXT, Command, format_of, settings_of, shared_options
 from cli.output import print_json
-from cli.state_options import slice_of, state_option
+from cli.state_options import has_state_option, refuse_root, slice_of, state_option
 from pyengine import textfile
 from pyengine._policies.messages import Policy
 from pyengine._workflows.checking.given_plans import GivenPlan, compare_with_state, find_state
@@ -143,8 +143,9 @@ def _read_given_plans(ctx: click.Context, arguments: Sequence[str]) -> list[Give
     unnamed = [file for name, file in pairs if not name]
     if len(unnamed) > 1:
         raise click.UsageError("name the state of each plan, as in prod/network=plan.json", ctx)
-    if "state" in ctx.ensure_object(dict) and not unnamed:
-        raise click.UsageError("-state names the state of a plan that has no STATE=", ctx)
+    if has_state_option(ctx) and not unnamed:
+        option = "-state" if "state" in ctx.ensure_object(dict) else "-root"
+        raise click.UsageError(f"{option} names the state of a plan that has no STATE=", ctx)
     return [_read_given_plan(ctx, name, file) for name, file in pairs]
 
 
@@ -156,6 +157,8 @@ def _read_given_plan(ctx: click.Context, name: str, file: str) -> GivenPlan:
         plan = parse_plan(Path(file).expanduser().read_bytes(), file)
 
     name = name or ctx.ensure_object(dict).get("state", "")
+    if "state" in ctx.ensure_object(dict):
+        refuse_root(ctx)
     state, slice_name = find_state(partial(call, ctx), name, plan) if name else slice_of(ctx)
     return compare_with_state(partial(call, ctx), plan, file, state, slice_name)
 

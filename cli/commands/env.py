@@ -23,6 +23,8 @@ from cli.commands.recursive import is_recursive
 from cli.commands.terraform_options import SELECTED, backend_options, flags_of, started_in
 from cli.options import Command, F
 from cli.output import print_notice
+from cli.root_selection import locate, required_name, root_names, selected_name, use_environment
+from cli.state_options import add_root_option
 from pyengine._workflows.roots.running import environment
 from pyengine._workflows.terraform.flags import ADDED
 from pyengine._workflows.text import shorten
@@ -31,26 +33,8 @@ from pyengine.errors import KilolockError
 if TYPE_CHECKING:
     from pyengine._workflows.roots.root import DiscoveredRoot
 
-# In `ctx.meta`, the name of the selected root.
-_NAME_KEY: Final = "kilolock.root"
 # In `ctx.meta`, the root of `kl refresh -root` if it still has its old backend. It is not opened.
 UNSWITCHED: Final = "kilolock.unswitched"
-
-
-def _locate(ctx: click.Context, _: click.Parameter, given: str | None) -> None:
-    """Record the root's name, and change into its directory before other options look for files.
-
-    `given` is NAME, DIRECTORY:NAME or DIRECTORY. A name wins over a directory with the same name.
-    """
-    if given is None or ctx.resilient_parsing:
-        return
-    directory, colon, name = given.rpartition(":")
-    if not colon and given not in _root_names() and Path(given).is_dir():
-        directory, name = given, ""
-    if directory:
-        ctx.ensure_object(dict).setdefault("started_in", Path.cwd())
-        os.chdir(directory)
-    ctx.meta[_NAME_KEY] = name or "."
 
 
 def root_option(function: F) -> F:
@@ -59,16 +43,14 @@ def root_option(function: F) -> F:
     @wraps(function)
     def run(*args: Any, **kwargs: Any) -> Any:  # noqa: ANN401
         ctx = click.get_current_context()
+        is_selected = selected_name(ctx) is not None
+        use_environment(ctx)
         if is_recursive(ctx):
-            if _NAME_KEY in ctx.meta:
+            if is_selected:
                 raise click.UsageError("with -recursive, select root modules with -only", ctx)
             environment.change(environment.leaving())
-        elif _NAME_KEY in ctx.meta:
-            environment.change(environment.leaving())
-            if ctx.command.name == "refresh" and (root := _find_unswitched(ctx)):
-                ctx.meta[UNSWITCHED] = root
-            else:
-                environment.change(_open(ctx, flags_of(ctx)))
+        elif is_selected:
+            enter_root(ctx)
         elif os.environ.get(ADDED):
             # An earlier `kl env` has selected a root in the user's shell.
             environment.require_intact()
@@ -77,10 +59,17 @@ def root_option(function: F) -> F:
         return function(*args, **kwargs)
 
     text = "Use the state and variables of this [[root]] of .kl.toml: NAME or DIRECTORY:NAME."
-    option = click.option(
-        "-root", metavar="NAME", help=text, is_eager=True, expose_value=False, callback=_locate
-    )
-    return option(cast("F", run))
+    return add_root_option(cast("F", run), text)
+
+
+def enter_root(ctx: click.Context) -> None:
+    """Initialize the root that -root selects, and enter its environment in this process."""
+    use_environment(ctx)
+    environment.change(environment.leaving())
+    if ctx.command.name == "refresh" and (root := _find_unswitched(ctx)):
+        ctx.meta[UNSWITCHED] = root
+    else:
+        environment.change(_open(ctx, flags_of(ctx)))
 
 
 @click.command(cls=Command)
@@ -93,7 +82,8 @@ def env(ctx: click.Context, name: str | None) -> None:
     state together with its variables, and replaces an earlier kl env. Without NAME, it only
     removes the earlier one. kl runs terraform init first if that is needed.
 
-    Run the output in a POSIX shell: eval "$(kl env prod)".
+    Run the output in a POSIX subshell, because the environment would follow you into other
+    directories: (eval "$(kl env prod)" && terraform plan).
 
     Examples:
       kl env prod             # a root module of this directory
@@ -105,7 +95,7 @@ def env(ctx: click.Context, name: str | None) -> None:
         if name is None:
             _print_root_names()
         else:
-            _locate(ctx, ctx.command.params[0], name)
+            locate(ctx, ctx.command.params[0], name)
             changes |= _open(ctx, [], for_shell=True)
     finally:  # after a failure, the shell must not keep the earlier root
         for variable, value in changes.items():
@@ -121,12 +111,7 @@ def _open(ctx: click.Context, flags: list[str], *, for_shell: bool = False) -> e
     from pyengine._workflows.roots.discovering.servers import Servers
     from pyengine._workflows.roots.running.opening import open_root, prepare_environment
 
-    name = ctx.meta[_NAME_KEY]
-    choices = _root_names()
-    if name not in choices:
-        known = f"; the names are {shorten(choices, 20)}" if choices else ""
-        raise click.UsageError(f".kl.toml has no root module {name} in {Path.cwd()}{known}", ctx)
-
+    name = required_name(ctx)
     servers = Servers(invocation_of(ctx), backend_options(ctx), runs_terraform=True)
     # The shell evaluates the standard output of `kl env`, so nothing else may be printed there.
     with tempfile.TemporaryDirectory(prefix="kl-") as scratch, redirect_stdout(sys.stderr):
@@ -142,6 +127,8 @@ def _open(ctx: click.Context, flags: list[str], *, for_shell: bool = False) -> e
                 " kl login with its URL",
             )
 
+        if difference := root.describe_difference():
+            print_notice(difference)
         prepare_environment(started_in(ctx))
         os.environ.pop("TF_WORKSPACE", None)
         module = ctx.meta[SELECTED] = open_root(root, repository)
@@ -153,8 +140,8 @@ def _find_unswitched(ctx: click.Context) -> "DiscoveredRoot | None":
     """Return the selected root, if its state may be mirrored."""
     from pyengine._workflows.roots.discovering.discovery import Discovery
 
-    name, here = ctx.meta[_NAME_KEY], Path.cwd()
-    if name not in _root_names():
+    name, here = selected_name(ctx), Path.cwd()
+    if name not in root_names():
         return None
     scratch = ctx.with_resource(tempfile.TemporaryDirectory(prefix="kl-"))
     for root in Discovery(here, flags_of(ctx), Path(scratch)).unswitched:
@@ -163,22 +150,9 @@ def _find_unswitched(ctx: click.Context) -> "DiscoveredRoot | None":
     return None
 
 
-def _root_names() -> list[str]:
-    """Return the names of the current directory's roots. A root without a name is "."."""
-    from pyengine._workflows.configuration.declarations import read_tables
-
-    here = Path.cwd()
-    tables = read_tables(here, [here])
-    names = [table.name or "." for table in tables if table.directory == here]
-    if names:
-        return names
-    is_matched = any(table.matches(here) for table in tables)
-    return ["."] if is_matched else []
-
-
 def _print_root_names() -> None:
     with suppress(KilolockError, OSError):  # without -root, the tables are not used
-        if choices := _root_names():
+        if choices := root_names():
             print_notice(
                 "no [[root]] of .kl.toml is selected; for -root or kl env, the names are"
                 f" {shorten(choices, 20)}"

@@ -30,6 +30,7 @@ from cli.commands.terraform_options import (
     binary_of,
     find_root_module,
     flags_of,
+    has_kilolock_backend,
     refuse_other_state,
     refuse_unknown_flags,
     root_module_of,
@@ -46,7 +47,9 @@ from pyengine._workflows.planning.rounds import CHANGES
 from pyengine._workflows.planning.terragrunt import require_unit_arguments
 from pyengine._workflows.terraform import flags
 from pyengine._workflows.terraform.backend import RECORD
+from pyengine._workflows.terraform.backend_sources import advise_on_backend
 from pyengine.backend_block import written_backend
+from pyengine.errors import EXIT_FAILED
 from pyengine.module_directory import configuration_files
 
 _SWITCHES: Final = {
@@ -249,12 +252,24 @@ def plan(
     return 0 if status == CHANGES and not detailed_exitcode else status
 
 
-def pass_through(ctx: click.Context, name: str, *args: str) -> int:
-    """Run Terraform's own command, for a directory whose backend is not Kilolock."""
+def pass_through(ctx: click.Context, name: str, *args: str, is_saved: bool = False) -> int:
+    """Run Terraform's own command, for a directory that is not initialized for Kilolock.
+
+    With `is_saved`, the command applies a saved plan, which has a backend of its own.
+    """
     binary = binary_of(ctx)
+    unguarded = "no guard or policy applies"
+    if has_kilolock_backend(ctx):
+        print_notice(f"this root module cannot be opened, so {unguarded}; -changed shows why")
+    elif advice := advise_on_backend(Path.cwd(), binary.name):
+        print_notice(advice.message)
+        # Terraform's own error would suggest -migrate-state, which copies an old state.
+        if advice.terraform_fails and not is_saved:
+            return EXIT_FAILED
+        print_notice(unguarded)
     # Terraform refuses to run with a backend block that is not initialized.
-    if (binary.data / RECORD).exists() or written_backend(Path.cwd()) is None:
-        print_notice("the backend of this directory is not Kilolock, so no guard or policy applies")
+    elif (binary.data / RECORD).exists() or written_backend(Path.cwd()) is None:
+        print_notice(f"the backend of this directory is not Kilolock, so {unguarded}")
     print_notice(f"running {binary.name} {name}")
     status = binary.run((name, *flags_of(ctx), *args))
     if status and not configuration_files(Path.cwd()):

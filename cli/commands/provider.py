@@ -15,6 +15,7 @@ import msgspec
 from msgspec.structs import asdict
 
 from cli.calls import call, use
+from cli.commands.env import enter_root
 from cli.commands.refresh import concurrency_option, search_path_option
 from cli.commands.terraform_options import (
     TerraformCommand,
@@ -24,6 +25,7 @@ from cli.commands.terraform_options import (
 )
 from cli.options import TEXT, Group, format_of, shared_options
 from cli.output import kl_command, print_json, print_notice, print_table
+from cli.root_selection import selected_name
 from cli.state_options import state_argument, state_of, state_option
 from pyengine import textfile
 from pyengine._workflows.client import ServerClient
@@ -103,10 +105,12 @@ def configure(
         given = ctx.ensure_object(dict)
         if source or alias or file or allow_literal_secrets or "state" in given:
             raise click.UsageError(
-                "-from takes only -var, -var-file and -provider-search-path", ctx
+                "-from takes only -root, -var, -var-file and -provider-search-path", ctx
             )
         given.setdefault("started_in", Path.cwd())
         os.chdir(directory)
+        if selected_name(ctx) is not None:
+            enter_root(ctx)
         return _configure_all(ctx, search_path)
 
     if source is None or file is None or flags_of(ctx):

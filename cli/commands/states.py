@@ -12,7 +12,16 @@ import click
 
 from cli.calls import call
 from cli.options import TEXT, Command, format_of, shared_options
-from cli.output import operation, print_json, print_list, print_notice, print_pairs, print_table
+from cli.output import (
+    kl_command,
+    operation,
+    print_json,
+    print_list,
+    print_notice,
+    print_pairs,
+    print_table,
+)
+from cli.root_selection import selected_name
 from cli.state_options import state_argument, state_or_all
 from pyengine._workflows.text import cell, name_part
 from pyengine.wording import age, ago, count
@@ -78,7 +87,7 @@ def status(ctx: click.Context, name: str | None) -> None:
     if state is None:
         ctx.invoke(list_)
         return
-    _warn_if_unfinished()
+    _warn_if_unfinished(selected_name(ctx))
     found = call(ctx, "state_status", state=state)
     if format_of(ctx) == "json":
         print_json(found)
@@ -174,7 +183,7 @@ def _comparison(source: dict[str, Any]) -> str:
     return "; ".join(parts)
 
 
-def _warn_if_unfinished() -> None:
+def _warn_if_unfinished(root: str | None) -> None:
     """Print a notice if a `kl plan` or `kl apply` in this directory was interrupted."""
     from pyengine._workflows.planning.runs import ERRORED, is_applying, unfinished_runs
     from pyengine.module_directory import data_directory
@@ -185,7 +194,8 @@ def _warn_if_unfinished() -> None:
         return
     has_unsaved_state = (directory / ERRORED).exists()
     if has_unsaved_state or unfinished_runs(data):
-        print_notice("an apply in this directory did not finish; run: kl recover")
+        recover = kl_command("recover", f"-root={root}") if root else "kl recover"
+        print_notice(f"an apply in this directory did not finish; run: {recover}")
 
 
 COMMANDS: Final[tuple[click.Command, ...]] = (list_, status)

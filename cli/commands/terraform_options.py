@@ -20,6 +20,7 @@ import click
 
 from cli.calls import invocation_of
 from cli.options import Command, F, actor_option, settings_of
+from cli.state_options import check_backend
 from pyengine._workflows.terraform.binary import TerraformBinary, find_binary
 from pyengine._workflows.terraform.flags import from_environment, is_on
 from pyengine.errors import KilolockError
@@ -231,12 +232,18 @@ def find_root_module(ctx: click.Context) -> "RootModule | None":
         return None
 
 
+def has_kilolock_backend(ctx: click.Context) -> bool:
+    """Return whether the directory is initialized, and Terraform would use a Kilolock state."""
+    return _backend_settings(ctx).state_url is not None
+
+
 def refuse_other_state(ctx: click.Context) -> None:
-    """Raise if -state-url or KL_STATE_URL contradicts the backend, which Terraform would use."""
+    """Check the backend, which Terraform would use. -state-url and KL_STATE_URL must agree."""
     settings = settings_of(ctx)
     backend = _backend_settings(ctx).state_url
     if backend is None:
         return
+    check_backend(ctx)
     own = StateUrl.read(backend)
 
     source = settings.sources.get("state_url", "")

@@ -12,7 +12,7 @@ import click
 from cli.calls import call
 from cli.options import Command, format_of, shared_options
 from cli.output import print_json
-from cli.state_options import STATE, slice_of, state_option
+from cli.state_options import STATE, has_state_option, slice_of, state_option
 from pyengine._workflows.text import cell
 
 
@@ -52,7 +52,7 @@ def _state_and_lock_id(ctx: click.Context, args: tuple[str, ...]) -> tuple[str |
     match args:
         case ():
             return None, None
-        case (arg,) if "state" in ctx.ensure_object(dict) or _is_uuid(arg):
+        case (arg,) if has_state_option(ctx) or _is_uuid(arg):
             return None, arg
         case (name,):
             return name, None

@@ -14,13 +14,12 @@ from typing import Any, Final
 import click
 
 from cli.calls import call
-from cli.options import TEXT, ListGroup, exact_option, format_of, shared_options, with_formats
+from cli.options import TEXT, F, ListGroup, exact_option, format_of, shared_options, with_formats
 from cli.output import print_csv, print_json, print_notice, print_table
-from cli.state_options import state_or_all
+from cli.state_options import add_root_option, has_state_option, selected_environment
 from pyengine._workflows.refreshing.coverage import describe_count
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.quoting import quoted
-from pyengine.state_url import environment_of
 from pyengine.wording import ago, count
 
 # A row of a function's result.
@@ -32,12 +31,16 @@ _CSV_COLUMNS: Final = (
     *("first_seen_at", "last_seen_at", "ignored_reason"),
 )
 
-_environment_option = click.option(
-    "-environment",
-    metavar="WORKSPACE/ENVIRONMENT",
-    type=TEXT,
-    help="The Kilolock environment [from the root module's backend].",
-)
+
+def _environment_option(function: F) -> F:
+    """Add -environment, and -root for the environment of a root's state."""
+    text = "Use the environment of this [[root]] of .kl.toml: NAME or DIRECTORY:NAME."
+    return click.option(
+        "-environment",
+        metavar="WORKSPACE/ENVIRONMENT",
+        type=TEXT,
+        help="The Kilolock environment [from the root module's backend].",
+    )(add_root_option(function, text))
 
 
 @click.group(cls=ListGroup, subcommand_metavar="[list] | ignore TYPE NAME")
@@ -116,10 +119,11 @@ def list_(
 
 def _choose_environment(ctx: click.Context, given: str | None) -> str | None:
     """Return the given environment, or the state URL's environment, or None."""
-    if given is not None:
-        return given
-    state = state_or_all(ctx, None)
-    return None if state is None else environment_of(state)
+    if given is None:
+        return selected_environment(ctx)
+    if has_state_option(ctx):
+        raise click.UsageError("give either -root or -environment", ctx)
+    return given
 
 
 def _exit_status(rows: Sequence[Row], gaps: Sequence[Row]) -> int:

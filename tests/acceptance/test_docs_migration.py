@@ -47,7 +47,7 @@ def test_migration_guide(reader, bucket):
         reader.run(f"terraform -chdir=app {command}", must_succeed=True)
     reader.read("docs/move-in/migration.md")
 
-    reader.run("terraform apply -auto-approve", must_succeed=True)
+    reader.run('cd app; eval "$(kl env prod)"; terraform apply -auto-approve', must_succeed=True)
     report = reader.run("kl migrate from s3://acme-states/live", must_succeed=True)
     assert "1 advanced, 1 unchanged" in report
     assert "data.terraform_remote_state" not in report

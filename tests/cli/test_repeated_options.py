@@ -11,9 +11,9 @@ from server.commands import kld
 # Options with room for one value: a setting, a limit, or the one thing that the command works on.
 # They apply to a command and its subcommands. Give any other option multiple=True.
 SCALARS = {
-    "kl": "-actor -chdir -data-dir -database-url -format -state -state-url",
+    "kl": "-actor -chdir -data-dir -database-url -format -root -state -state-url",
     "kl abort": "-reason",
-    "kl apply": "-jobs -plan-spec -root -summary",
+    "kl apply": "-jobs -plan-spec -summary",
     "kl check": "-environment -summary",
     "kl diff": "-from -to",
     "kl drift": "-n -reason",
@@ -22,16 +22,12 @@ SCALARS = {
     "kl migrate": "-endpoint",
     "kl mirror": "-endpoint -webhook",
     "kl output": "-slice",
-    "kl plan": "-jobs -out -plan-json -root -summary",
+    "kl plan": "-jobs -out -plan-json -summary",
     "kl provider": "-alias -concurrency -from -from-json",
     "kl prune": "-keep",
     "kl query": "-f -query-url",
-    "kl recover": "-root",
-    "kl refresh": (
-        "-concurrency -jobs -lock-timeout -older-than -parallelism -root -timeout -webhook"
-    ),
+    "kl refresh": "-concurrency -jobs -lock-timeout -older-than -parallelism -timeout -webhook",
     "kl rollback": "-to -undo",
-    "kl show": "-root",
     "kl slice add": "-name",
     "kl slice create": "-name",
     "kl state edit": "-patch",

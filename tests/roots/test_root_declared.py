@@ -203,6 +203,44 @@ def test_env_sets_the_address_and_the_variables_together(repository, keys):
     assert "repeat-kl-env-here" in done.err
 
 
+@pytest.mark.slow
+def test_the_state_of_kl_env_does_not_follow_into_another_directory(repository):
+    declare(repository, "dev", "prod")
+    repository.write("other/main.tf", EMPTY)
+    script = """
+        kl apply -root prod -auto-approve >&2
+        kl provider configure -from . -root prod
+        eval "$(kl env prod)"
+        kl output -raw env; echo
+        cd ../other
+        for command in output plan apply recover refresh "show x" "provider configure -from ."; do
+            kl $command 2>&1 | grep -c "kl env"
+        done
+        kl output -raw env -root ../app:prod; echo
+        eval "$(kl env)"; echo "[$KL_ENV_ADDRESS]"
+        """
+    assert shell(repository, script).out.split() == ["prod", *["1"] * 7, "prod", "[]"]
+
+
+@pytest.mark.slow
+def test_a_notice_names_the_state_if_init_has_overridden_the_block(repository):
+    repository.root("app")
+    prefix = repository.prefix
+    overrides = [
+        f"-backend-config={kind}address={repository.address('staging')}"
+        for kind in ("", "lock_", "unlock_")
+    ]
+    repository.plain("app", "init", *overrides)
+    notice = f"the state {prefix}/staging from the last init; the backend block names {prefix}/app"
+    for line in ("apply -auto-approve", "plan -changed", "recover", "refresh"):
+        # Terraform itself may refuse the override.
+        done = repository.client().attempt(*f"-chdir={repository.top}/app {line}".split())
+        assert done.err.count(notice) == 1, line
+
+    notice = f"app: using the state {prefix}/app from the backend block; the last init was for"
+    assert notice in repository.kl("plan -recursive -list").err
+
+
 def test_a_plan_of_one_table_is_refused_for_another(repository):
     declare(repository, "dev", "prod")
     done = shell(repository, "kl plan -root dev -out=saved; ! kl apply -root prod saved")

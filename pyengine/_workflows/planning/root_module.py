@@ -24,6 +24,7 @@ from pyengine._workflows.pull_requests import find_pull_request
 from pyengine._workflows.reporter import Reporter
 from pyengine._workflows.terraform import flags
 from pyengine._workflows.terraform.backend import RECORD, BackendRecord
+from pyengine._workflows.terraform.backend_sources import advise_on_backend
 from pyengine._workflows.terraform.binary import TerraformBinary, find_binary
 from pyengine._workflows.text import TERRAGRUNT_HINT, kl_command_in
 from pyengine.errors import KilolockError
@@ -41,12 +42,7 @@ class RootModule:
         if settings.state_url is None and (self.directory / "terragrunt.hcl").exists():
             raise KilolockError("invalid_configuration", TERRAGRUNT_HINT)
         if settings.state_url is None:
-            raise KilolockError(
-                "invalid_configuration",
-                "the backend of this directory is not Kilolock"
-                if (binary.data / RECORD).exists()
-                else f"not in an initialized root module; use -chdir, or run: {binary.name} init",
-            )
+            raise KilolockError("invalid_configuration", _explain_missing_state(binary))
         self.state = StateClient(invocation, settings)
         self.backend = BackendRecord(binary.data)
         self.runs = Runs(binary.data, self.state)
@@ -164,6 +160,14 @@ def variables_to_repeat(
         if not any(parsed.fact(node, "const") for node in parsed.root("var")):
             return []
     return variables
+
+
+def _explain_missing_state(binary: TerraformBinary) -> str:
+    if advice := advise_on_backend(binary.directory, binary.name):
+        return advice.message
+    if (binary.data / RECORD).exists():
+        return "the backend of this directory is not Kilolock"
+    return f"not in an initialized root module; use -chdir, or run: {binary.name} init"
 
 
 def _is_empty_directory(path: Path) -> bool:

@@ -16,6 +16,7 @@ from pyengine._workflows.configuration.checkout import Checkout
 from pyengine._workflows.configuration.evaluation import UNKNOWN
 from pyengine._workflows.configuration.remote_state_urls import StateRead, find_reads
 from pyengine._workflows.terraform.backend import ADDRESSES
+from pyengine._workflows.terraform.backend_sources import show_beside
 from pyengine._workflows.text import shorten
 from pyengine.backend_block import initialized_backend
 from pyengine.state_url import StateUrl
@@ -141,6 +142,18 @@ class DiscoveredRoot:
             if recorded and StateUrl.of_lock(recorded) != StateUrl.parse(self.url):
                 return None
         return record
+
+    def describe_difference(self) -> str | None:
+        """Say which state the root uses, if the last `init` recorded another Kilolock state."""
+        record = initialized_backend(self.directory, {"TF_DATA_DIR": self.data}) or {}
+        recorded = StateUrl.parse(record.get("address"))
+        if recorded is None or self.address is None or recorded == self.address:
+            return None
+        source = "its [[root]] table" if "address" in self.overrides else "the backend block"
+        return (
+            f"using the state {show_beside(self.address, recorded)} from {source}; the last init"
+            f" was for {show_beside(recorded, self.address)}"
+        )
 
     def paths(self) -> list[Path]:
         """Return the paths by which `after` can name the root: its name, directory, or a parent."""

@@ -1,7 +1,8 @@
 """Run the Terraform or OpenTofu binary, and read its files.
 
 - `binary` runs it, `signals` forwards interrupts to it, and `flags` sorts its flags by command.
-- `backend` reads the backend settings that `init` has recorded.
+- `backend` reads the backend settings that `init` has recorded. `backend_sources` compares that
+  record with the backend block and the [[root]] tables.
 - `plan_file` reads a plan into the types of `plan` and `prior_state`, either directly or through
   `shown_plan`. `state_changes` tells whether its apply must write the state.
 - `state_blocks` reads the state documents for `prior_state`.

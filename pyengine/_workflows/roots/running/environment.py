@@ -6,7 +6,8 @@ TF_CLI_ARGS_plan. `-root` sets these in its own process, and `kl env` prints the
 
 A shell keeps its variables after `cd`, so Terraform could apply another directory to the selected
 state. To prevent that, the flags name *anchor files* in the root's data directory by relative
-paths. In any other directory those files are missing, and Terraform fails.
+paths. In any other directory those files are missing, and Terraform fails. A command of kl that
+runs no Terraform compares the address with the directory's tables instead.
 """
 
 import hashlib
@@ -19,8 +20,11 @@ from typing import TYPE_CHECKING, Final
 
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.terraform.backend import ADDRESSES
+from pyengine._workflows.terraform.backend_sources import declared_states, uses_address_variable
 from pyengine._workflows.terraform.flags import ADDED, from_environment
+from pyengine.backend_block import initialized_backend, written_backend
 from pyengine.errors import KilolockError
+from pyengine.state_url import StateUrl
 
 if TYPE_CHECKING:
     from pyengine._workflows.roots.root import DiscoveredRoot
@@ -31,6 +35,8 @@ Changes = dict[str, str | None]  # None removes a variable
 OF_ONE_ROOT: Final = (*ADDRESSES.values(), "TF_DATA_DIR")
 # Terraform prints the name of a missing file, so the name tells the user what to do.
 _ANCHOR_PREFIX: Final = "kl/repeat-kl-env-here-"
+# The TF_HTTP_ADDRESS that kl has set, or "none". Any other address is the user's own.
+_OWN_ADDRESS: Final = "KL_ENV_ADDRESS"
 _COMMANDS: Final = ("init", "plan", "apply", "destroy", "refresh", "import", "console")
 
 
@@ -58,6 +64,7 @@ def entering(root: "DiscoveredRoot", scratch: Path) -> Changes:
 
     changes: Changes = dict.fromkeys((*OF_ONE_ROOT, "TF_WORKSPACE"))
     changes |= {name: f"{added[name]} {os.environ.get(name, '')}".strip() for name in added}
+    changes[_OWN_ADDRESS] = root.environment.get(ADDRESSES["address"], "none")
     return changes | root.environment | {ADDED: json.dumps(added)}
 
 
@@ -65,7 +72,7 @@ def leaving() -> Changes:
     """Return the changes that deselect the current root, if there is one."""
     if not os.environ.get(ADDED):
         return {}
-    changes: Changes = dict.fromkeys((*OF_ONE_ROOT, ADDED))
+    changes: Changes = dict.fromkeys((*OF_ONE_ROOT, ADDED, _OWN_ADDRESS))
     for name, flags in json.loads(os.environ[ADDED], parse_float=str).items():
         changes[name] = os.environ.get(name, "").replace(flags, "", 1).strip() or None
     return changes
@@ -96,6 +103,35 @@ def require_intact() -> None:
         else:
             continue
         raise KilolockError("invalid_configuration", f"{problem}; run kl env again")
+
+
+def find_foreign_state(directory: Path) -> StateUrl | None:
+    """Return the state that a directory's backend would get from a `kl env` for another one."""
+    state = StateUrl.parse(_address_of_kl_env())
+    if state is None or not uses_address_variable(directory):
+        return None
+    return None if state in declared_states(directory) else state
+
+
+def hides_last_init(directory: Path) -> bool:
+    """Return whether the TF_DATA_DIR of `kl env` hides an `init` that has overridden the block."""
+    if not os.environ.get(ADDED) or initialized_backend(directory, os.environ) is not None:
+        return False
+    recorded = StateUrl.parse((initialized_backend(directory, {}) or {}).get("address"))
+    written = StateUrl.parse((written_backend(directory) or {}).get("address"))
+    return recorded is not None and recorded != written
+
+
+def _address_of_kl_env() -> str | None:
+    """Return TF_HTTP_ADDRESS, unless the user has set it."""
+    address = os.environ.get(ADDRESSES["address"])
+    if not os.environ.get(ADDED):
+        return None
+    if _OWN_ADDRESS in os.environ:
+        return address if address == os.environ[_OWN_ADDRESS] else None
+    # Releases before 0.15 left no record of the address, but always set its lock address with it.
+    locked = StateUrl.of_lock(os.environ.get(ADDRESSES["lock_address"]))
+    return address if locked == StateUrl.parse(address) else None
 
 
 def _refuse_inherited_variables(root: "DiscoveredRoot") -> None:

@@ -60,6 +60,9 @@ def open_repository(
                 exclude,
                 with_unswitched=with_unswitched,
             )
+            for root in repository.roots:
+                if difference := root.describe_difference():
+                    repository.reporter.notice(f"{root.name}: {difference}")
             prepare_environment(started_in)
             yield repository
     except KilolockError as exc:
