@@ -34,7 +34,7 @@ create table kl_internal.apply_runs (
     -- A scoped kl apply is an apply run whose locks and writes are Terraform's own. lane: null for
     -- a client of the protocol. slice, who: how Terraform's lock will look; who is null if it takes
     -- none. lock_id: that lock. blocks: the configuration addresses that the plan changes. slice is
-    -- null again once kl has finished the run.
+    -- '' for the whole state, and null if the run ended before release 0.15.
     lane               text,
     slice              text,
     who                text,
@@ -66,6 +66,15 @@ create table kl_internal.apply_runs (
     -- Copies of the slice's columns, which outlast the slice.
     unread_keys        kl_internal.paths,
     key_reads          jsonb,
+    -- Until now, kl.finish_scoped_apply set slice to null to record the end of a run. From now on,
+    -- the slice stays. The runs that have already ended keep a null in both slice columns: it is
+    -- unknown. kl apply has begun the run, and has not reported its end. Such a run may have any
+    -- status: an aborted or expired run can still save, and be recovered. False for a client of the
+    -- protocol.
+    awaits_finish      boolean not null default false,
+    -- The permanent slice in the address of the client's root module. It is '' if kl apply has run
+    -- on the whole state. Null: the client has not said, or the run ended before release 0.15.
+    root_slice         text,
     constraint apply_runs_pkey primary key (state_id, id),
     constraint apply_runs_lane_check check (lane = any (array['native-slice',
         'full-trunk-fallback'])),
@@ -74,10 +83,10 @@ create table kl_internal.apply_runs (
     constraint apply_runs_status_check check (status = any (array['running', 'committed', 'failed',
         'aborted', 'expired']))
 );
+create index apply_runs_awaiting_idx on kl_internal.apply_runs (state_id, slice) where
+        awaits_finish;
 create index apply_runs_finished_idx on kl_internal.apply_runs (state_id, finished_at);
 create index apply_runs_id_idx on kl_internal.apply_runs (id);
-create index apply_runs_unfinished_idx on kl_internal.apply_runs (state_id, slice) where slice is
-        not null;
 
 -- The types of attributes, from the catalog and from kl provider import. They decide the columns of
 -- typed views (functions/typed_views), and never what is masked. Rows are only added.
