@@ -30,6 +30,9 @@ It must show no changes.
 Tell your colleagues to run `terraform init -reconfigure` after they pull the switch. Terraform
 suggests -migrate-state instead, which uploads the old copy of the state. Once the state has changed
 in Kilolock, that fails with "HTTP error: 409"."""
+_AFTER_TABLES: Final = """\
+In a directory with [[root]] tables, they run `kl plan -root NAME` instead.
+Check the variables of each new [[root]] in .kl.toml."""
 # The heading for each field of the report that is printed as a plain list.
 _LISTS: Final = {
     "empty_states": "These states are empty, so their [[root]] tables are commented out:",
@@ -101,7 +104,7 @@ def print_switch(planned: "Switch", report: dict[str, Any]) -> None:
     if planned.roots and not report["dry_run"]:
         lines += _AFTER_SWITCH.split("\n")
         if any(root.needs_tables for root in planned.roots):
-            lines.append("Check the variables of each new [[root]] in .kl.toml.")
+            lines += _AFTER_TABLES.split("\n")
 
     if lines:
         lines.append("")

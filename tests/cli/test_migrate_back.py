@@ -64,6 +64,19 @@ def test_a_mirror_does_not_undo_a_restore_of_its_source(run):
 
 
 @variant
+def test_a_repeated_export_records_the_departure_unless_it_is_a_mirror(run, app):
+    departed = "select state_name from kl.departed_states where state_name = %(name)s"
+    save(state(1, WEB))
+    assert run("mirror old") == run("migrate to old") == 0
+    assert app.rows(departed) == []
+
+    app.post(state(2, MAIL)).raise_for_status()
+    save(state(2, MAIL))
+    assert run("migrate to old") == 0
+    assert app.rows(departed) == [(app.name,)]
+
+
+@variant
 def test_the_file_that_terraform_migrated_is_replaced_after_a_prune(run, app):
     save(state(10, WEB))
     assert migrate_with_terraform(app, state(1, WEB, lineage=OTHER_LINEAGE)) == 200

@@ -28,7 +28,7 @@ from tests.support.service import Backend, Server
 pytestmark = pytest.mark.variant
 
 PLAN = "OperationTypePlan"
-FORCING = ("state-push",)  # a migration also depends on the history: see test_old_copies.py
+PUSH = "state-push"  # a migration also depends on the history: see test_old_copies.py
 
 
 @dataclass
@@ -62,7 +62,7 @@ class Model:
         current = self.document
         # Without any lock, only a forced push sends another lineage.
         forced = (
-            self.holders[lock_id]["Operation"] in FORCING
+            self.holders[lock_id]["Operation"] == PUSH
             if lock_id
             else (current is not None and document["lineage"] != current["lineage"])
         )
@@ -91,7 +91,7 @@ class TwoClients(RuleBasedStateMachine):
     @rule(
         target=locks,
         who=st.sampled_from(["ann@one", "bob@two"]),
-        operation=st.sampled_from(["OperationTypeApply", "OperationTypePlan", *FORCING]),
+        operation=st.sampled_from(["OperationTypeApply", "OperationTypePlan", PUSH]),
     )
     def new_run(self, who: str, operation: str) -> Json:
         """Begin a run: an ID that nobody used before."""

@@ -123,9 +123,19 @@ def test_content_that_a_newer_terraform_only_rewrote_proves_nothing(backend):
 def test_a_departure_allows_a_return_until_the_next_own_write(moved):
     apply(moved, WEB, MAIL)
     leave(moved)
-    assert not is_refused(moved, state(11, WEB))
+    returning = state(4, WEB, lineage=OTHER_LINEAGE)
+    assert not is_refused(moved, returning)
     apply(moved, WEB, LATE)
-    assert is_refused(moved, state(11, WEB))
+    assert is_refused(moved, returning | {"serial": 99})
+
+
+@variant
+@pytest.mark.parametrize("copy", [state(11, WEB), state(2, WEB, LATE, lineage=OTHER_LINEAGE)])
+def test_a_departure_that_failed_admits_no_copy_that_is_evidently_older(moved, copy):
+    apply(moved, WEB, MAIL)
+    leave(moved)
+    assert is_refused(moved, copy)
+    assert not is_refused(moved, state(2, WEB, LATE))  # the new backend has chosen a lineage
 
 
 @variant
@@ -147,6 +157,7 @@ def test_an_encrypted_state_is_protected_whatever_its_lineage(backend):
     assert is_refused(backend, encrypted(11, "old"))
     assert is_refused(backend, state(11, WEB))
     leave(backend)
+    assert is_refused(backend, encrypted(12, "new") | {"encrypted_data": "b2xk"})
     assert not is_refused(backend, encrypted(13, "new"))
 
 

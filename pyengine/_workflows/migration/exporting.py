@@ -66,6 +66,8 @@ async def _export_state(transfer: Transfer, store: Store, *, force: bool) -> Non
     if replaces and found == expected:
         repaired = await asyncio.to_thread(store.repair, key, replaces, dry_run=transfer.dry_run)
         result.outcome = "repaired" if repaired else "unchanged"
+        if not transfer.dry_run:
+            await _record_export(transfer, document)
         return
     if replaces and not force and not await _is_superseded(transfer, replaces):
         raise failed(

@@ -73,3 +73,20 @@ language sql immutable parallel safe
 as $$
     select ('x' || pg_catalog.right(p_digest::text, 12))::bit(48)::bigint;
 $$;
+
+-- The unencrypted versions that have exactly the objects with these digests, even if they are
+-- pruned. There are none if p_digests is null.
+create or replace function kl_internal.versions_with(p_state_id uuid, p_digests uuid[])
+returns setof kl_internal.state_versions
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select version.*
+    from kl_internal.state_versions as version
+    where version.state_id = p_state_id and not version.encrypted
+        and version.object_count + version.output_count = cardinality(p_digests)
+        and version.digest = (
+            select coalesce(bit_xor(kl_internal.digest_bits(given.digest)), 0)
+            from unnest(p_digests) as given (digest)
+        );
+$$;

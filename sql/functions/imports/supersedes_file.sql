@@ -11,10 +11,6 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
     v_state_id constant uuid := (kl_internal.find_state(p_state, 'state:read')).id;
-    v_digest   constant bigint := (
-        select coalesce(bit_xor(kl_internal.digest_bits(given.digest)), 0)
-        from unnest(p_digests) as given (digest)
-    );
 begin
     -- Terraform still uses a mirror's source, which may have been restored on purpose.
     if kl_internal.is_mirrored(v_state_id) then
@@ -29,19 +25,16 @@ begin
                 and version.rest ->> 'encrypted' = p_rest ->> 'encrypted'
         );
     end if;
+    -- Equal objects are not enough: a later write to the file may have restored them.
     return exists (
         select
-        from kl_internal.state_versions as version
-        where version.state_id = v_state_id and not version.encrypted
-            and version.digest = v_digest
-            and version.object_count + version.output_count = cardinality(p_digests)
-            -- Equal objects are not enough: a later write to the file may have restored them.
-            and case
-                when (version.serial, version.lineage) = (p_serial, p_lineage) then true
-                -- Terraform gives a file that it copies a new lineage, or the next serial.
-                when version.operation in ('migration destination state', 'state-push')
-                    then version.lineage <> p_lineage or version.serial = p_serial + 1
-            end
+        from kl_internal.versions_with(v_state_id, p_digests) as version
+        where case
+            when (version.serial, version.lineage) = (p_serial, p_lineage) then true
+            -- Terraform gives a file that it copies a new lineage, or the next serial.
+            when version.operation in ('migration destination state', 'state-push')
+                then version.lineage <> p_lineage or version.serial = p_serial + 1
+        end
     );
 end;
 $$;

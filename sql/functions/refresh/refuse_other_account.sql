@@ -24,9 +24,11 @@ set enable_seqscan = off  -- a cached plan may date from when the table was smal
 set jit = off
 as $$
 declare
-    v_returned record;
-    v_stored   kl_internal.objects;
-    v_schema   jsonb;
+    -- The account in a field "arn" at any depth of an object's text.
+    v_any_account constant text := '"arn":"arn:[^:"]*:[^:"]*:[^:"]*:([0-9]{12}):';
+    v_returned    record;
+    v_stored      kl_internal.objects;
+    v_schema      jsonb;
 begin
     -- This is a loop because it ends at the first evidence, and looks up each object by its path.
     for v_returned in
@@ -35,7 +37,17 @@ begin
             kl_internal.arn_account(staged.body) as account
         from kl_internal.staged_objects as staged
         where staged.xact = pg_current_xact_id()
-            and strpos(staged.body::text, '"arn:') > 0  -- spares parsing the others
+            -- Compare the texts first, which spares parsing almost all objects.
+            and strpos(staged.body::text, '"arn:') > 0
+            and not exists (
+                select
+                from kl_internal.open_object(
+                    p_run.state_id, kl_internal.object_path(staged.address, staged.deposed)
+                ) as stored
+                where stored.opened_no <= p_run.from_no
+                    and array(select regexp_matches(stored.body::text, v_any_account, 'g'))
+                        = array(select regexp_matches(staged.body::text, v_any_account, 'g'))
+            )
     loop
         v_stored := kl_internal.object_to_refresh(p_run, v_returned.path);
         continue when (kl_internal.arn_account(v_stored.body) <> v_returned.account) is not true;

@@ -1,7 +1,7 @@
 -- A state departs from Kilolock in one of two ways:
 --
 -- 1. terraform init -migrate-state takes it as its source. Only the lock shows that, and Terraform
---    locks before it asks the user, so a departure is likely but not proven.
+--    locks before it asks the user or copies anything, so a departure is likely but not proven.
 -- 2. kl migrate to writes it to the file that it was imported from. An export to any other place
 --    may be a backup, and does not count.
 --
@@ -28,8 +28,8 @@ comment on view kl.departed_states is
 'One row for each state that was migrated elsewhere, and that only refreshes have written since.
 
 Such a state is probably a leftover. short_name: the name that commands accept. departed_at: when
-terraform init -migrate-state last locked the state as its source, even if the user then declined
-the copy, or when kl migrate to wrote it back to the file that it was imported from.';
+terraform init -migrate-state last locked the state as its source, even if the copy then failed or
+was declined, or when kl migrate to wrote it back to the file that it was imported from.';
 
 create or replace function kl.record_export(p_state text, p_location text, p_serial numeric)
 returns void
@@ -42,9 +42,9 @@ begin
     perform kl_internal.record_event(v_state.id, 'export', json_build_object(
         'location', p_location,
         'serial', p_serial,
-        -- If the serial has changed during the export, the file lacks a write.
+        -- A mirror has never arrived. If the serial has changed since, the file lacks a write.
         'is_departure', coalesce(
-            v_state.origin = p_location
+            v_state.origin = p_location and not kl_internal.is_mirrored(v_state.id)
                 and (kl_internal.current_version(v_state.id)).serial = p_serial,
             false
         )
@@ -56,7 +56,7 @@ comment on function kl.record_export(text, text, numeric) is
 'Record that kl migrate to has written a state to another backend.
 
 p_location: the file''s URL or path. p_serial: the serial that it has. If the state was imported
-from that file, it then appears in kl.departed_states.
+from that file, and is no mirror, it then appears in kl.departed_states.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 -- When a state, or its slice p_slice, last departed. Null if it never has.
@@ -65,11 +65,13 @@ returns timestamptz
 language sql stable security definer  -- analysts call it through views
 set search_path = pg_catalog, pg_temp
 as $$
-    select max(event.occurred_at)
+    select event.occurred_at
     from kl_internal.events as event
     where event.state_id = p_state_id and case event.kind
         when 'lock' then event.detail #>> '{lock,Operation}' = 'migration source state'
             and coalesce(event.detail ->> 'slice', '') in ('', p_slice)
         when 'export' then (event.detail ->> 'is_departure')::boolean
-    end;
+    end
+    order by event.id desc  -- max(occurred_at) would scan the events of all states by time
+    limit 1;
 $$;

@@ -71,7 +71,7 @@ begin
     if v_lock.info ->> 'Operation' = 'migration destination state' and not p_force
         and (v_changes.differ or p_digests is null)
     then
-        perform kl_internal.refuse_old_copy(v_state, p_slice, v_slice.writes, p_lineage, p_digests);
+        perform kl_internal.refuse_old_copy(v_state, p_slice, v_slice.writes, v_head, p_digests);
     end if;
     if kl_internal.check_document(
         v_state, p_slice, v_slice, v_lock, v_head, v_changes, p_force, p_source

@@ -89,18 +89,24 @@ class StateFinder:
         self, checkout: Checkout, table: str | None
     ) -> tuple[SourceState, list[BackendState]]:
         """Return the backend's location for the table of this name, and the imports from there."""
-        kind, written = checkout.backend(with_variables=False) or ("local", {})
         of_file = _source_of_file(checkout, table) if table else None
+        if table is None or of_file is None:
+            return await self._find_by_block(checkout)
+
         # A complete block needs no file, so a table first means one of that block's workspaces.
-        if of_file is None or not _as_certain(kind, checkout.directory, written).unknown:
-            source = _source_of(checkout)
-            found = await read_backend_states(self._client, source.backend, source.values)
-            if of_file is None or any(state.is_named(table) for state in found):
+        kind, written = checkout.backend(with_variables=False) or ("local", {})
+        is_partial = _as_certain(kind, checkout.directory, written).unknown
+        if not is_partial:
+            source, found = await self._find_by_block(checkout)
+            if any(state.is_named(table) for state in found):
                 return source, found
 
-        assert table is not None
         found = await read_backend_states(self._client, of_file.backend, of_file.values)
         return of_file, _with_alias(found, table)
+
+    async def _find_by_block(self, checkout: Checkout) -> tuple[SourceState, list[BackendState]]:
+        source = _source_of(checkout)
+        return source, await read_backend_states(self._client, source.backend, source.values)
 
     async def _require_upstreams(self, checkout: Checkout, states: Sequence[BackendState]) -> None:
         """A refresh may plan a reader, and that plan would create a missing workspace."""
