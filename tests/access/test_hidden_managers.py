@@ -42,10 +42,10 @@ class Teams:
         rows = self.call(token, **arguments).raise_for_status().json()
         return [(row["used_address"], row["relation"]) for row in rows if row["used_address"]]
 
-    def leave(self):
-        lock = lock_info("leaving", "migration source state")
-        self.hidden.lock(lock).raise_for_status()
-        self.hidden.unlock(lock).raise_for_status()
+    def leave(self, slice_name=""):
+        source, lock = self.hidden.slice(slice_name), lock_info("leaving", "migration source state")
+        source.lock(lock).raise_for_status()
+        source.unlock(lock).raise_for_status()
 
 
 @pytest.fixture
@@ -116,6 +116,26 @@ def test_a_state_that_was_written_after_it_left_is_in_use(teams):
 
 
 @pytest.mark.variant
+def test_a_slice_leaves_with_its_own_objects(teams):
+    def add(backend, name):
+        document = backend.get().json()
+        document["serial"] += 1
+        document["resources"].append(resource(name))
+        backend.post(document).raise_for_status()
+
+    add(teams.hidden, "other")
+    pay = teams.hidden.slice("pay", "terraform_data.salaries")
+    teams.leave("rest")
+    assert teams.found() == [(JOBS, "manages")]
+
+    teams.leave("pay")
+    add(teams.hidden.slice("rest"), "of_rest")
+    assert teams.found() == [(JOBS, "left_behind")]
+    add(pay, "of_pay")
+    assert teams.found() == [(JOBS, "manages")]
+
+
+@pytest.mark.variant
 def test_only_hidden_states_count(teams):
     user = resource("worker", instance({"id": "worker", "queue": teams.id}))
     teams.hidden.post(state(2, user)).raise_for_status()
@@ -154,5 +174,8 @@ def test_a_hidden_state_in_another_database(alone, newest_cluster):
         move_environment(alone.server.database, "default/far", other)
         assert alone.server.rows("select count(*) from kl_internal.states") == [(1,)]
         assert teams.found() == [(JOBS, "manages")]
+        teams.own.slice("jobs", JOBS)
+        of_slice = alone.token("state:read", slice="jobs")
+        assert teams.found(of_slice, slice="jobs") == [(JOBS, "manages")]
         teams.leave()
         assert teams.found() == [(JOBS, "left_behind")]

@@ -71,7 +71,10 @@ def describe(links: Iterable[Link], roots: Mapping[str, str] | None = None) -> l
         other = f"the state {state}" if state else "a state hidden from you"
         if roots and state in roots:
             other = f"{roots[state]} (state {state})"
-        lines.append("the plan " + relation.value.format(other=other, objects=_name_objects(group)))
+        line = "the plan " + relation.value.format(other=other, objects=_name_objects(group))
+        if relation is Relation.MANAGES and not state:
+            line += "; if that state is an unused copy, ask an administrator to remove it"
+        lines.append(line)
     if len(lines) > _MOST_WARNINGS:
         lines[_MOST_WARNINGS:] = ["more states are affected; see kl.resource_references"]
     return lines

@@ -17,7 +17,6 @@ declare
     v_visible   text[] := '{}';
     v_sent      text;
 begin
-    perform kl_internal.skip_unreachable_databases();
     if p_slice = '' then
         perform kl_internal.require_permission('state:view');
         -- This raises an error unless the caller may view the state itself.
@@ -33,25 +32,34 @@ begin
     end if;
 
     v_sent := kl_internal.view_all_states();
+    perform kl_internal.skip_unreachable_databases();  -- it reads a view, as a slice may not
     return query
-    with hidden as (
-        select link.state_name, link.relation, array_agg(link.used_address) as addresses
+    with hidden as materialized (
+        select link.*
         from kl.object_users(p_state, v_addresses) as link
         where link.state_name <> all (v_visible)
-        group by link.state_name, link.relation
     ),
-    judged as materialized (
-        select
-            hidden.addresses,
-            case
-                -- The caller can neither see nor delete the copy that a migration left behind.
-                when hidden.relation = 'manages' and kl_internal.has_departed(hidden.state_name)
-                    then 'left_behind'
-                else hidden.relation
-            end as relation
-        from hidden
+    -- The caller can neither see nor delete the copy that a migration has left behind.
+    leftovers as materialized (
+        select manager.state_name, departed.addresses
+        from (
+            select distinct link.state_name from hidden as link where link.relation = 'manages'
+        ) as manager
+        cross join lateral kl_internal.departed_addresses(manager.state_name) as departed
     )
-    select distinct unnest(judged.addresses), judged.relation from judged order by 1, 2;
+    select distinct
+        link.used_address,
+        case
+            when link.relation = 'manages' and exists (
+                select
+                from leftovers as leftover
+                where leftover.state_name = link.state_name
+                    and (leftover.addresses is null or link.address = any (leftover.addresses))
+            ) then 'left_behind'
+            else link.relation
+        end
+    from hidden as link
+    order by 1, 2;
 
     if exists (
         select
@@ -69,9 +77,9 @@ comment on function kl.hidden_object_users(text, text[], text) is
 'List which of some objects are used or managed by states that the caller may not view.
 
 p_addresses: instance addresses in p_state. relation: "uses" or "manages" as in kl.object_users, or
-"left_behind" if the managing state is in kl.departed_states. A row with the relation "unsearched"
-and no address says that some hidden state could not be searched. p_slice: for a token that is
-limited to this slice. Only the slice''s addresses then count, and all other states are searched.
+"left_behind" if the managing state or slice is in kl.departed_states. A row with the relation
+"unsearched" and no address says that some hidden state could not be searched. p_slice: for a token
+that is limited to this slice. Only its addresses then count, and all other states are searched.
 Raises: KL001, KL101, KL102, KL201, KL206, KL310.';
 
 -- Check that the caller may read a slice, and return those of p_addresses that the slice may write.
@@ -96,10 +104,10 @@ begin
 end;
 $$;
 
--- Whether the state of this short name is in kl.departed_states, in whichever database.
-create or replace function kl_internal.has_departed(p_short_name text)
-returns boolean
-language plpgsql stable
+-- The rows of kl.departed_states for the state of this short name, in whichever database.
+create or replace function kl_internal.departed_addresses(p_short_name text)
+returns table (addresses text[])
+language plpgsql stable rows 1
 set search_path = pg_catalog, pg_temp
 -- Plan each call anew: a cached plan would ignore kl.local, which limits views to this database.
 set plan_cache_mode = force_custom_plan
@@ -107,10 +115,9 @@ as $$
 declare
     v_name constant text := kl.unqualified_name(p_short_name);
 begin
-    return exists (
-        select
-        from kl.departed_states as departed
-        where departed.state_name = v_name and departed.short_name = p_short_name
-    );
+    return query
+    select departed.addresses
+    from kl.departed_states as departed
+    where departed.state_name = v_name and departed.short_name = p_short_name;
 end;
 $$;

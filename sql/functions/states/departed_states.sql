@@ -1,4 +1,4 @@
--- A state departs from Kilolock in one of two ways:
+-- A state departs from Kilolock in one of two ways, and a slice in the first:
 --
 -- 1. terraform init -migrate-state takes it as its source. Only the lock shows that, and Terraform
 --    locks before it asks the user or copies anything, so a departure is likely but not proven.
@@ -13,23 +13,19 @@ with (security_barrier)
 as
 select
     state.id as state_id, state.name as state_name,
-    environment.state_prefix || state.name as short_name, departure.departed_at
+    environment.state_prefix || state.name as short_name,
+    departure.slice, departure.departed_at, departure.addresses
 from kl_internal.visible_states as state
 join kl_internal.named_environments as environment on environment.id = state.environment_id
-cross join lateral kl_internal.last_departure(state.id, '') as departure (departed_at)
-where departure.departed_at is not null and not exists (
-    select
-    from kl_internal.state_versions as version
-    where version.state_id = state.id and version.created_at > departure.departed_at
-        and version.source <> 'refresh'
-);
+cross join lateral kl_internal.unwritten_departures(state.id) as departure;
 
 comment on view kl.departed_states is
-'One row for each state that was migrated elsewhere, and that only refreshes have written since.
+'One row for each state or slice that was migrated elsewhere, and is probably a leftover.
 
-Such a state is probably a leftover. short_name: the name that commands accept. departed_at: when
-terraform init -migrate-state last locked the state as its source, even if the copy then failed or
-was declined, or when kl migrate to wrote it back to the file that it was imported from.';
+Only refreshes have written it since. short_name: the name that commands accept. slice, addresses:
+the slice and its objects; null for a whole state. departed_at: when terraform init -migrate-state
+last locked it as its source, even if the copy then failed or was declined, or when kl migrate to
+wrote it back to the file that it was imported from.';
 
 create or replace function kl.record_export(p_state text, p_location text, p_serial numeric)
 returns void
@@ -59,10 +55,45 @@ p_location: the file''s URL or path. p_serial: the serial that it has. If the st
 from that file, and is no mirror, it then appears in kl.departed_states.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
+-- The rows of kl.departed_states for one state.
+create or replace function kl_internal.unwritten_departures(p_state_id uuid)
+returns table (slice text, departed_at timestamptz, addresses text[])
+language plpgsql stable rows 1 security definer  -- analysts call it through views
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_of_state constant timestamptz := kl_internal.last_departure(p_state_id, '');
+    v_paths    kl_internal.paths;
+begin
+    if v_of_state is not null and not exists (
+        select
+        from kl_internal.state_versions as version
+        where version.state_id = p_state_id and version.created_at > v_of_state
+            and version.source <> 'refresh'
+    ) then
+        return query select null, v_of_state, null::text[];
+    end if;
+
+    for slice, departed_at in
+        select part.name, kl_internal.last_departure(p_state_id, part.name)
+        from kl_internal.slices as part
+        where part.state_id = p_state_id and part.permanent
+    loop
+        continue when departed_at is null or departed_at = v_of_state;  -- not the slice's own
+        v_paths := (kl_internal.find_slice(p_state_id, slice)).writes;
+        continue when (kl_internal.last_own_write(p_state_id, v_paths)).created_at > departed_at;
+        addresses := array(
+            select object.address from kl_internal.open_objects(p_state_id, v_paths) as object
+        );
+        return next;
+    end loop;
+end;
+$$;
+
 -- When a state, or its slice p_slice, last departed. Null if it never has.
 create or replace function kl_internal.last_departure(p_state_id uuid, p_slice text)
 returns timestamptz
-language sql stable security definer  -- analysts call it through views
+language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
     select event.occurred_at
