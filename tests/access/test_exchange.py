@@ -122,6 +122,7 @@ def test_gitlab_and_token_files(guarded, issuer, kl, monkeypatch, tmp_path, enco
 def test_invalid_identity_tokens(guarded, issuer):
     rule, url = create_rule(guarded, issuer), guarded.server.url
     claims, header = issuer.claims(url, **JOB), {"kid": issuer.key_id}
+    public_as_secret = jwt.PyJWK({"kty": "oct", "k": issuer.key_set()["keys"][0]["n"]}, "HS256")
     before = len(guarded.server.call("list_tokens"))
     for id_token, reason in (
         (issuer.sign(url, **JOB, iss=f"{issuer.url}/other"), "issuer"),
@@ -131,9 +132,9 @@ def test_invalid_identity_tokens(guarded, issuer):
         (issuer.sign(url, **JOB, exp=None), "exp"),
         (issuer.sign(url, **JOB, nbf=2**40), "not yet valid"),
         (jwt.encode(claims, None, "none", header), "algorithm"),
-        (jwt.encode(claims, issuer.key_set()["keys"][0]["n"], "HS256", header), "algorithm"),
-        (jwt.encode(claims, issuer.key, "PS256", header), "no known key"),
-        (jwt.encode(claims, Issuer(issuer.url).key, "RS256", header), "Signature"),
+        (jwt.encode(claims, public_as_secret, "HS256", header), "algorithm"),
+        (jwt.encode(claims, issuer.signing_key("PS256"), "PS256", header), "no known key"),
+        (jwt.encode(claims, Issuer(issuer.url).signing_key("RS256"), "RS256", header), "Signature"),
         ("", "segments"),
         ("é.\0.x", "nvalid"),
     ):

@@ -33,7 +33,12 @@ class Issuer:
         return {name: value for name, value in (usual | claims).items() if value is not None}
 
     def sign(self, audience, **claims):
-        return jwt.encode(self.claims(audience, **claims), self.key, "RS256", {"kid": self.key_id})
+        key = self.signing_key("RS256")
+        return jwt.encode(self.claims(audience, **claims), key, "RS256", {"kid": self.key_id})
+
+    def signing_key(self, algorithm):
+        """Return the private key as a JWK, because PyJWT 2.16 deprecates raw keys."""
+        return jwt.PyJWK(jwt.algorithms.RSAAlgorithm.to_jwk(self.key, as_dict=True), algorithm)
 
     def github_env(self, **claims):
         """Return the variables of a job whose identity token has these claims."""
