@@ -253,7 +253,7 @@ def default_data_dir() -> Path:
     """Return the embedded database's directory. PostgreSQL cannot use root's home."""
     if os.geteuid() == 0:
         # Only the tests set this variable. Unlike KL_DATA_DIR, it does not select a database.
-        return Path(os.environ.get("_KL_SYSTEM_DATA", "/var/lib"), "kilolock")
+        return Path(os.environ.get("_KILOLOCK_SYSTEM_DATA", "/var/lib"), "kilolock")
     import platformdirs
 
     return Path(platformdirs.user_data_dir("kilolock", appauthor=False))

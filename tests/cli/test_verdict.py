@@ -109,7 +109,12 @@ def test_an_entrance_cannot_omit_a_general_guard(invocation, monkeypatch):
 @pytest.mark.parametrize("relation", Relation, ids=lambda relation: relation.name)
 def test_where_a_link_stops(invocation, relation):
     applies = {Entrance.UNATTENDED, Entrance.SAVED_PLAN}
-    exceptions = {Relation.USES: set(), Relation.UNSEARCHED: set(), Relation.ARRIVED: applies}
+    exceptions = {
+        Relation.USES: set(),
+        Relation.LEFT_BEHIND: set(),
+        Relation.UNSEARCHED: set(),
+        Relation.ARRIVED: applies,
+    }
     case = GivenPlans(invocation, [Link(relation, "aws_vpc.main", "network")], Report())
     checks = {guard: partial(judging.CHECKS[guard], case) for guard in judging.select_guards(case)}
 

@@ -30,7 +30,7 @@ OF_THE_USER = (
 @pytest.mark.parametrize("user_id", [0, pytest.param(1000, marks=pytest.mark.variant)])
 def test_nothing_of_the_user_is_inherited(user_id):
     given = os.environ | dict.fromkeys(OF_THE_USER, "/of-the-user") | {"KL_TEST_SEED": "7"}
-    del given["_KL_SYSTEM_DATA"]
+    del given["_KILOLOCK_SYSTEM_DATA"]
     command = [sys.executable, "-c", REPORT, str(user_id)]
     printed = subprocess.run(command, cwd=ROOT, env=given, check=True, capture_output=True).stdout
 

@@ -166,6 +166,7 @@ def test_every_read_only_function_is_a_report_or_needed_by_writers(service):
         backend_states import_findings imported_revisions imports_at
         is_failure_announced is_mirror_failure_announced refresh_source secrets_beside
         drift_news drift_to_plan findings_to_plan list_shared_arguments reverted_drift
+        hidden_object_users supersedes_file
     """
     functions = service.rows("select name from kl.functions where read_only")
     assert {name for (name,) in functions} - set(needed.split()) == REPORTS

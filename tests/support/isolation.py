@@ -34,7 +34,7 @@ def _isolate():
             del os.environ[name]
     os.environ.update(
         HOME=str(home),
-        _KL_SYSTEM_DATA=str(home),  # root's default data directory does not follow HOME
+        _KILOLOCK_SYSTEM_DATA=str(home),  # root's default data directory does not follow HOME
         AWS_EC2_METADATA_DISABLED="true",
         CHECKPOINT_DISABLE="1",
     )
