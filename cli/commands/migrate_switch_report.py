@@ -27,9 +27,9 @@ Before you merge, stop applies and any scheduled import, and repeat `kl migrate 
 bucket. Then run `kl plan -recursive`, which initializes each root module.
 It must show no changes.
 
-Tell your colleagues to run `terraform init -reconfigure` after they pull the switch. Terraform
-suggests -migrate-state instead, which uploads the old copy of the state. Once the state has changed
-in Kilolock, that fails with "HTTP error: 409"."""
+Tell your colleagues to run `terraform init -reconfigure` after they pull the switch, and to
+decline any offer to copy the state. Terraform suggests -migrate-state instead, which uploads the
+old copy. Once the state has changed in Kilolock, that fails with "HTTP error: 409"."""
 _AFTER_TABLES: Final = """\
 In a directory with [[root]] tables, they run `kl plan -root NAME` instead.
 Check the variables of each new [[root]] in .kl.toml."""

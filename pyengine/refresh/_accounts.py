@@ -49,7 +49,8 @@ def _require_same(stored: str | None, returned: str | None) -> None:
             WRONG_ACCOUNT,
             f"the object is in account {stored}, but the provider has read account {returned}, so"
             " the refresh recorded no drift (check the credentials; with -all or -recursive, -only"
-            " selects the states of one account)",
+            " selects the states of one account. If they are right, see kl history: an earlier"
+            " refresh may have stored another account's objects)",
         )
 
 

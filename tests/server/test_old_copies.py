@@ -73,6 +73,20 @@ def test_a_state_without_own_writes_takes_a_later_copy(moved):
 
 
 @variant
+def test_a_local_file_that_is_behind_the_migrated_one_is_refused(backend):
+    assert not is_refused(backend, state(4, WEB, MAIL))
+    assert not is_refused(backend, state(4, WEB, MAIL))  # a retry
+    assert is_refused(backend, state(3, WEB))
+
+
+@variant
+def test_a_copy_from_before_the_encryption_is_refused(moved):
+    encrypted = json.loads(ENCRYPTED) | {"serial": 2, "lineage": OTHER_LINEAGE}
+    write(moved, "OperationTypeApply", encrypted).raise_for_status()
+    assert is_refused(moved, state(11, WEB))
+
+
+@variant
 @pytest.mark.parametrize(
     "write_of_its_own",
     [
@@ -153,6 +167,7 @@ def test_an_encrypted_state_is_protected_whatever_its_lineage(backend):
 
     assert not is_refused(backend, encrypted(1, "new"))
     assert not is_refused(backend, encrypted(11, "new"))
+    assert not is_refused(backend, encrypted(11, "new"))  # a retry
     write(backend, "OperationTypeApply", encrypted(12, "new")).raise_for_status()
     assert is_refused(backend, encrypted(11, "old"))
     assert is_refused(backend, state(11, WEB))

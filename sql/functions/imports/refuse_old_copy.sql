@@ -5,77 +5,127 @@
 -- backend block into a checkout that is initialized for S3. Terraform suggests -migrate-state, and
 -- uploads the bucket's copy, which lacks the queue. That upload is refused.
 --
--- Serials cannot show that a copy is old: a migration into an empty state restarts at 1 with a new
--- lineage, and the bucket may have advanced, too. So the rule has four steps:
+-- A copy that is evidently older than the state is always refused (is_evidently_older). But a high
+-- serial proves nothing: a migration into an empty state restarts at 1 with a new lineage, and the
+-- bucket may have advanced, too. So any other document is accepted only in one of these cases:
 --
--- 1. Find the last own write. Imports, refreshes and migrations are not own writes. Without one,
---    nothing can be lost.
--- 2. Accept a document if the state has departed since (states/departed_states.sql), unless the
---    document is evidently older than that write. A departure may have failed or been declined.
--- 3. Accept a document that is no copy. It replaces an unrelated state, as after a trial.
--- 4. Accept a copy that was taken after that write, as by terraform state pull.
+-- 1. The state has had no own write since it last departed (states/departed_states.sql). Imports,
+--    refreshes and migrations are not own writes.
+-- 2. The document is no copy. It replaces an unrelated state, as after a trial.
+-- 3. The copy was taken after the last own write, as by terraform state pull.
 --
--- Steps 3 and 4 compare objects. If encryption or pruning hides some, they accept nothing.
+-- Cases 2 and 3 compare objects. If encryption or pruning hides some, they do not apply.
 
 -- Check a document that a migration uploads to a state, or to its slice p_slice. p_paths has the
 -- addresses that the upload replaces, and p_digests is null if the document is encrypted.
--- Raises: KL302.
+-- p_differs: the document has other objects than the state. Raises: KL302.
 create or replace function kl_internal.refuse_old_copy(
     p_state   kl_internal.states,
     p_slice   text,
     p_paths   kl_internal.paths,
     p_head    kl_internal.document_head,
-    p_digests uuid[]
+    p_digests uuid[],
+    p_differs boolean
 )
 returns void
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_current   record := kl_internal.slice_head(p_state.id, p_state.version_no, p_slice);
-    v_write     kl_internal.state_versions%rowtype;
-    v_is_opaque boolean;
+    v_current kl_internal.state_versions%rowtype := kl_internal.current_version(p_state.id);
+    v_seen    record := kl_internal.slice_head(p_state.id, p_state.version_no, p_slice);
 begin
-    -- A slice takes another lineage only while it is empty (check_document), and then loses
-    -- nothing.
-    if p_slice <> '' and v_current.lineage is distinct from p_head.lineage then
+    -- An encrypted version keeps the objects of the version before it, so only its other fields,
+    -- which have a hash of the document, show whether it differs.
+    if p_digests is null or v_current.encrypted then
+        p_differs := p_head.rest::text is distinct from v_current.rest::text;
+    end if;
+    if p_state.version_no = 0 or not p_differs then
         return;
     end if;
-    v_write := kl_internal.last_own_write(p_state.id, p_paths);
-    if v_write.version_no is null then
-        return;
-    end if;
-    -- For a slice, check_document refuses an old serial.
-    if kl_internal.last_departure(p_state.id, p_slice) > v_write.created_at
-        and (p_slice <> '' or not kl_internal.precedes_write(v_write, p_head, p_digests))
-    then
+    -- check_document refuses a slice's old serial. It accepts another lineage only while the slice
+    -- is empty, which then loses nothing.
+    if p_slice <> '' and v_seen.lineage is distinct from p_head.lineage then
         return;
     end if;
 
-    v_is_opaque := p_digests is null or exists (
+    if (p_slice = '' and kl_internal.is_evidently_older(p_state.id, p_head, p_digests))
+        or kl_internal.may_lack_own_write(p_state.id, p_slice, p_paths, p_head.lineage, p_digests)
+    then
+        raise exception using
+            errcode = 'KL302',
+            detail = json_build_object(
+                'current_serial', v_seen.serial, 'current_lineage', v_seen.lineage
+            ),
+            message = 'this copy may lack changes that the state in Kilolock has. To use that '
+                'state, run: terraform init -reconfigure. To replace it, use terraform state push '
+                '-force';
+    end if;
+end;
+$$;
+
+-- Whether a document of the whole state is evidently older than the state's last write other than a
+-- refresh. This does not depend on a departure, which may have failed or been declined.
+create or replace function kl_internal.is_evidently_older(
+    p_state_id uuid,
+    p_head     kl_internal.document_head,
+    p_digests  uuid[]
+)
+returns boolean
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    -- The numbers of the versions that have exactly the document's objects.
+    v_equal constant bigint[] := array(
+        select version.version_no from kl_internal.versions_with(p_state_id, p_digests) as version
+    );
+    v_last  kl_internal.state_versions%rowtype;
+begin
+    select version.* into v_last
+    from kl_internal.state_versions as version
+    where version.state_id = p_state_id and version.source <> 'refresh'
+    order by version.version_no desc
+    limit 1;
+    return case
+        when v_last.version_no = any (v_equal) then false
+        -- A migration sends its source's serial plus one.
+        when p_head.lineage = v_last.lineage then p_head.serial <= v_last.serial
+        -- The serials of two lineages are unrelated.
+        else v_last.version_no > any (v_equal)
+    end;
+end;
+$$;
+
+-- Whether none of the three cases at the top of this file applies.
+create or replace function kl_internal.may_lack_own_write(
+    p_state_id uuid,
+    p_slice    text,
+    p_paths    kl_internal.paths,
+    p_lineage  text,
+    p_digests  uuid[]
+)
+returns boolean
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_write kl_internal.state_versions%rowtype := kl_internal.last_own_write(p_state_id, p_paths);
+begin
+    if v_write.version_no is null
+        or kl_internal.last_departure(p_state_id, p_slice) > v_write.created_at
+    then
+        return false;
+    elsif p_digests is null or exists (
         select
         from kl_internal.state_versions as version
-        where version.state_id = p_state.id and (version.encrypted or version.pruned)
-    );
-    if not v_is_opaque then
-        if p_slice = '' and not kl_internal.is_copy(p_state.id, p_head.lineage, p_digests) then
-            return;
-        elsif kl_internal.has_content_from(p_state.id, v_write.version_no, p_paths, p_digests) then
-            return;
-        end if;
+        where version.state_id = p_state_id and (version.encrypted or version.pruned)
+    ) then
+        return true;
+    elsif p_slice = '' and not kl_internal.is_copy(p_state_id, p_lineage, p_digests) then
+        return false;
     end if;
-
-    raise exception using
-        errcode = 'KL302',
-        detail = json_build_object(
-            'current_serial', v_current.serial, 'current_lineage', v_current.lineage
-        ),
-        message = format(
-            'the state has changed in Kilolock (v%s), and this copy may lack that change. To use '
-                'the state in Kilolock, run: terraform init -reconfigure. To replace it, use '
-                'terraform state push -force',
-            v_write.version_no
-        );
+    return not kl_internal.has_content_from(p_state_id, v_write.version_no, p_paths, p_digests);
 end;
 $$;
 
@@ -99,28 +149,6 @@ as $$
         ))
     order by version.version_no desc
     limit 1;
-$$;
-
--- Whether a document of the whole state is evidently older than a write. A migration sends the
--- serial of its source plus one, so a state that left after the write returns with a higher serial.
--- The serials of two lineages are unrelated, so then only equal objects are evidence.
-create or replace function kl_internal.precedes_write(
-    p_write   kl_internal.state_versions,
-    p_head    kl_internal.document_head,
-    p_digests uuid[]
-)
-returns boolean
-language sql stable
-set search_path = pg_catalog, pg_temp
-as $$
-    select case
-        when p_head.lineage = p_write.lineage then p_head.serial <= p_write.serial
-        else exists (
-            select
-            from kl_internal.versions_with(p_write.state_id, p_digests) as version
-            where version.version_no < p_write.version_no and version.digest <> p_write.digest
-        )
-    end;
 $$;
 
 -- Whether a document shares a lineage or a managed object with any version of a state. Unrelated

@@ -68,10 +68,10 @@ begin
         );
     end if;
 
-    if v_lock.info ->> 'Operation' = 'migration destination state' and not p_force
-        and (v_changes.differ or p_digests is null)
-    then
-        perform kl_internal.refuse_old_copy(v_state, p_slice, v_slice.writes, v_head, p_digests);
+    if v_lock.info ->> 'Operation' = 'migration destination state' and not p_force then
+        perform kl_internal.refuse_old_copy(
+            v_state, p_slice, v_slice.writes, v_head, p_digests, v_changes.differ
+        );
     end if;
     if kl_internal.check_document(
         v_state, p_slice, v_slice, v_lock, v_head, v_changes, p_force, p_source
