@@ -97,3 +97,68 @@ def test_only_a_call_without_keys_ignores_what_feeds_a_for_each(tmp_path, argume
     text = UNKEYED.replace('"./m"', '"./m"\ncount = 1') if has_keys else UNKEYED
     is_ignored = hash_of(text) == hash_of(text.replace(f"old-{argument}", "new"))
     assert is_ignored == (argument in ("name", "record") and not has_keys)
+
+
+MERGED = "{ for name, own in var.entries : name => merge(var.other, own) }"
+TWO_MAPS = """
+module "m" {
+  source  = "./m"
+  entries = { a = "old-entries" }
+  other   = { b = "old-other" }
+}
+-- m/main.tf --
+variable "entries" {}
+variable "other" {}
+"""
+LOOP = 'R "a" { for_each = local.all }\n'
+# The ways in which an expression can reach a `for_each`.
+PLACES = {
+    "for_each": 'R "a" { for_each = %s }',
+    "local": LOOP + "locals { all = %s }",
+    "argument": 'module "inner" {\n source = "./inner"\n map = %s\n}\n-- m/inner/main.tf --\n'
+    'variable "map" {}\nR "c" { for_each = var.map }',
+}
+
+
+def ignored_arguments(directory, module):
+    def hash_of(text):
+        (directory / "m/inner").mkdir(parents=True, exist_ok=True)
+        for name, content in files_of(text, 1).items():
+            (directory / name).write_text(content)
+        return hash_texts(Checkout(directory), [Node("m", "terraform_data.a")])["module.m"]
+
+    text = f"{TWO_MAPS}{module}\n"
+    names = ("entries", "other")
+    return [name for name in names if hash_of(text) == hash_of(text.replace(f"old-{name}", "new"))]
+
+
+@pytest.mark.parametrize("place", PLACES)
+@pytest.mark.parametrize(
+    "expression",
+    [
+        MERGED,
+        "{ for name, own in var.entries : name => own if var.other.on }",
+        "{ for name in keys(var.entries) : name => [var.entries[name], var.other] }",
+        "{ for name, own in var.entries : name => [for tag in var.other : tag] }",
+        f"{{ for name, all in {MERGED} : name => all }}",
+    ],
+)
+def test_what_a_for_reads_for_each_element_counts(tmp_path, place, expression):
+    assert ignored_arguments(tmp_path, PLACES[place] % expression) == ["entries"]
+
+
+@pytest.mark.parametrize(
+    "expression",
+    [
+        "merge(var.entries, var.other)",
+        'merge([for a in var.entries : { for b in var.other : "${a}${b}" => 1 }]...)',
+    ],
+)
+def test_two_arguments_can_supply_keys(tmp_path, expression):
+    assert ignored_arguments(tmp_path, PLACES["local"] % expression) == ["entries", "other"]
+
+
+@pytest.mark.parametrize(("value", "ignored"), [("var.entries", ["entries"]), (MERGED, [])])
+def test_a_for_in_a_json_file_supplies_no_keys(tmp_path, value, ignored):
+    locals_file = '-- m/all.tf.json --\n{"locals": {"all": "${ %s }" } }'
+    assert ignored_arguments(tmp_path, LOOP + locals_file % value) == ignored

@@ -87,6 +87,12 @@ class NativeFile:
             return values[1].byte_range
         return None
 
+    def key_sources_between(self, start: int, end: int) -> list[Reference]:
+        """Return the references in a range, except those in a result or a condition of a `for`."""
+        variables = (self._enclosing(at, "variable_expr") for at in self.starts_between(start, end))
+        starts = (each.start_byte for each in variables if each and not _is_read_by_for(each))
+        return [reference for at in starts if (reference := reference_at(self.text, at))]
+
     def _enclosing(self, offset: int, kind: str) -> "Node | None":
         node = self._root.descendant_for_byte_range(offset, offset + 1)
         while node and node.type != kind:
@@ -168,6 +174,10 @@ class NativeElement:
     def references(self) -> list[Reference]:
         return self._references_at(self._file.starts)
 
+    def key_sources(self) -> list[Reference]:
+        """Return the references, except those in a result or a condition of a `for`."""
+        return self._file.key_sources_between(self.start, self.end)
+
     def guesses(self) -> list[Reference]:
         return self._references_at(self._file.other_starts)
 
@@ -206,6 +216,22 @@ def blank(source: bytes, start: int, end: int) -> Edit:
 
 def _between(offsets: list[int], start: int, end: int) -> list[int]:
     return offsets[bisect_left(offsets, start) : bisect_left(offsets, end)]
+
+
+def _is_read_by_for(node: "Node") -> bool:
+    """Return whether a node is in a result or a condition of a `for`, not in what it loops over.
+
+    `[for a in A : [for b in B : ...]]` is one loop over both A and B.
+    """
+    inner_loop = None
+    while outer := node.parent:
+        if outer.type in ("for_tuple_expr", "for_object_expr"):
+            is_nested_loop = outer.type == "for_tuple_expr" and node.byte_range == inner_loop
+            if node.type != "for_intro" and not is_nested_loop:
+                return True
+            inner_loop = outer.byte_range
+        node = outer
+    return False
 
 
 def _members(outer: "Node") -> "Iterator[Node]":
