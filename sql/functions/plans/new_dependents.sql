@@ -69,6 +69,7 @@ Locks: state row. Raises: KL001, KL101, KL102, KL205, KL206.';
 -- 2. It counts if the object newly depends on the block, and the keys that it reads are unknown.
 -- 3. It does not count if kl refresh made it.
 -- 4. It counts if the object has begun to read a destroyed instance (has_begun_to_read).
+-- 5. It counts if the object has gained a value that only a destroyed instance has, such as a slug.
 create or replace function kl_internal.dependents_since_plan(p_state_id uuid, p_slice text)
 returns table (address text, version_no bigint)
 language plpgsql stable
@@ -123,7 +124,7 @@ begin
     -- and instance is module.m["a"].
     destroyed as materialized (
         select
-            object.path, kl_internal.config_path(object.address) as block,
+            object.path, object.body, kl_internal.config_path(object.address) as block,
             split_part(object.address, '[', 1) as unit,
             kl_internal.first_instance(object.address) as instance,
             kl_internal.id_arn_and_name(object.body) as identifiers
@@ -131,6 +132,16 @@ begin
             p_state_id, kl_internal.instance_paths(p_state_id, v_objects)
         ) as object
         where strpos(object.address, '[') > 0
+    ),
+    -- Find their strings and numbers. searchable is the spelling in searchable_attributes.
+    destroyed_values as materialized (
+        select distinct
+            destroyed.block, scalar.value,
+            regexp_replace(
+                regexp_replace(scalar.value::text, '^"|"$', '', 'g'), '\\[nrt]', ' ', 'g'
+            ) as searchable
+        from destroyed
+        cross join lateral kl_internal.scalar_values(destroyed.body) as scalar (value)
     )
     select distinct writes.address, writes.opened_no
     from writes
@@ -168,7 +179,7 @@ begin
                 and not (dependent.reads -> destroyed.unit) ? destroyed.unit
         ) then true
         when version.source = 'refresh' then false
-        else exists (
+        when exists (
             select
             from destroyed
             where destroyed.block = writes.block and kl_internal.has_begun_to_read(
@@ -183,9 +194,63 @@ begin
                     )
                 )
             )
+        ) then true
+        else exists (
+            select
+            from destroyed_values as own
+            where own.block = writes.block and case
+                -- Search the block only for a value that the dependent has gained.
+                when strpos(dependent.after, own.searchable) = 0 then false
+                when kl_internal.count_identifier(dependent.after, own.searchable)
+                    <= kl_internal.count_identifier(dependent.before, own.searchable) then false
+                else not kl_internal.survivor_has(p_state_id, own.block, v_objects, own.value)
+            end
         )
     end;
 end;
+$$;
+
+-- Whether an object of a block, other than those in p_destroyed, has a string or a number.
+-- p_block: a path without instance keys.
+create or replace function kl_internal.survivor_has(
+    p_state_id  uuid,
+    p_block     text,
+    p_destroyed text[],
+    p_value     jsonb
+)
+returns boolean
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set jit = off
+as $$
+declare
+    v_survivors constant kl_internal.paths
+        := kl_internal.config_instances(p_state_id, array[p_block])
+            - kl_internal.instance_paths(p_state_id, p_destroyed);
+    -- A value that needs no escaping occurs literally in the JSON text of each object that has it.
+    -- Searching that text is much faster than parsing it. Every text contains the empty string.
+    v_literal   constant text := coalesce(substring(p_value::text, '^["A-Za-z0-9 _.:/@-]+$'), '');
+begin
+    return exists (
+        select
+        from kl_internal.open_objects(p_state_id, v_survivors) as object
+        where case when strpos(object.body::text, v_literal) > 0
+            then p_value in (select kl_internal.scalar_values(object.body))
+        end
+    );
+end;
+$$;
+
+-- Return the numbers and the non-empty strings in an object's attributes, at any depth.
+create or replace function kl_internal.scalar_values(p_body json)
+returns setof jsonb
+language sql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+    select jsonb_path_query(
+        kl_internal.projected(p_body) -> 'attributes',
+        'strict $.** ? (@.type() == "string" && @ != "" || @.type() == "number")'
+    );
 $$;
 
 -- Whether a write has made a dependent start to use an object. p_identifiers: the object's ID, ARN
@@ -233,6 +298,9 @@ as $$
     select case
         -- Avoid compiling a regular expression if there can be no match.
         when pg_catalog.strpos(p_text, p_identifier) = 0 then 0
+        -- A long value, such as a certificate, can be too complex for a regular expression.
+        when pg_catalog.length(p_identifier) > 256
+            then pg_catalog.cardinality(pg_catalog.string_to_array(p_text, p_identifier)) - 1
         else pg_catalog.regexp_count(p_text, pg_catalog.format(
             '(?<!%1$s)%2$s(?!%1$s)',
             case when p_identifier ~ '[0-9a-f]{6}$' then '[[:alnum:]]' else '[[:alnum:]_-]' end,
