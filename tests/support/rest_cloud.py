@@ -5,9 +5,11 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from itertools import count
 
 from tests.support.documents import Json
 
+_ETAGS = count()
 PROVIDER = """
 terraform {
   required_providers {
@@ -32,6 +34,7 @@ class RestCloud(HTTPServer):
         self.objects: dict[str, Json] = {}
         self.requests = 0
         self.reads: list[str] = []  # the path of each GET
+        self.has_etags = False  # whether each response with an object has a new field "etag"
         self.refused: set[str] = set()  # the paths of objects that cannot be written
 
     def take_reads(self) -> list[str]:
@@ -80,6 +83,8 @@ class _Handler(BaseHTTPRequestHandler):
 
     def _respond(self, found: object) -> None:
         self.server.requests += 1
+        if self.server.has_etags and isinstance(found, dict):
+            found = found | {"etag": f"W/{next(_ETAGS)}"}
         self.send_response(200 if found else 404)
         self.end_headers()
         self.wfile.write(json.dumps(found).encode())

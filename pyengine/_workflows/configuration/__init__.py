@@ -20,7 +20,8 @@ call. A node is an item's address.
   `block_texts` hashes only a block's own text, and `always_planned` lists the types with no hash.
 - Keys: `units` groups blocks by their first key, and `loops` finds the references by key.
 - Reads: `value_flow` follows an argument to its inputs, with `value_leaves`, `value_parts` and
-  `function_reads`. `secret_flow` follows secrets with it.
+  `function_reads`. `secret_flow` follows secrets with it. `attribute_reads` finds the attributes
+  of a resource that nothing reads, with `whole_objects`.
 - Other states: `remote_states` finds the outputs that are read, and `remote_state_urls` the states.
 - Refreshes: `providers` and `arguments` let Terraform evaluate provider blocks. `ignore_changes`
   finds the ignored attributes, and `block_arguments` those that each block sets.

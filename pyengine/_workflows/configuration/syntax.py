@@ -89,9 +89,14 @@ class NativeFile:
 
     def key_sources_between(self, start: int, end: int) -> list[Reference]:
         """Return the references in a range, except those in a result or a condition of a `for`."""
-        variables = (self._enclosing(at, "variable_expr") for at in self.starts_between(start, end))
+        variables = map(self.variable_at, self.starts_between(start, end))
         starts = (each.start_byte for each in variables if each and not _is_read_by_for(each))
         return [reference for at in starts if (reference := reference_at(self.text, at))]
+
+    def variable_at(self, start: int) -> "Node | None":
+        """Return the first name of the reference at an offset, if the parser has found one."""
+        variable = self._enclosing(start, "variable_expr")
+        return variable if variable and variable.start_byte == start else None
 
     def _enclosing(self, offset: int, kind: str) -> "Node | None":
         node = self._root.descendant_for_byte_range(offset, offset + 1)

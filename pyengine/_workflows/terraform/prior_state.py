@@ -117,6 +117,27 @@ class PriorState:
         read = self._identify(addresses)
         return self._with_results(lambda result: id(result.instance) in read or not result.is_found)
 
+    def without_drift(self, names: Mapping[Node, set[str]], exceptions: Iterable[str]) -> Self:
+        """Return the state in which an object is as stored, if only some attributes of it differ.
+
+        `names` has those attributes, for blocks whose `refreshed` is not ALL. The objects at the
+        addresses in `exceptions` keep their drift.
+        """
+        kept = {node_and_key(address, "") for address in exceptions}
+        fresh = self._fresh | {node: dict(self._fresh[node]) for node in names}
+        for node, ignored in names.items():
+            for key, stored in self._stored[node].items():
+                found = fresh[node][key]
+                if (node, key) not in kept and _differences(found, stored) <= ignored:
+                    fresh[node][key] = msgspec.structs.replace(found, attributes=stored.attributes)
+        return type(self)(
+            fresh,
+            self._stored,
+            self._results,
+            has_types=self._has_types,
+            before_drift=self._before_drift,
+        )
+
     def _identify(self, addresses: Iterable[str]) -> set[int]:
         objects = (node_and_key(address, "") for address in addresses)
         return {id(self._stored.get(node, {}).get(key)) for node, key in objects}
@@ -174,12 +195,7 @@ class PriorState:
         fresh, stored = self._fresh.get(node, {}), self._stored.get(node, {})
         if fresh.keys() != stored.keys():
             return {ALL}
-        found = set()
-        for key in fresh:
-            if fresh[key].attributes != stored[key].attributes:
-                new, old = (_ATTRIBUTES.decode(side[key].attributes) for side in (fresh, stored))
-                found |= {name for name in new | old if new.get(name) != old.get(name)}
-        return found
+        return {name for key in fresh for name in _differences(fresh[key], stored[key])}
 
     def drifted(self, node: Node) -> set[str]:
         """Return `refreshed` without the attributes that differ only as null and empty do."""
@@ -315,6 +331,14 @@ class PriorState:
                 if is_stored_with_type or may_hide_type:
                     found.add(name)
         return found
+
+
+def _differences(fresh: Instance, stored: Instance) -> set[str]:
+    """Return the names of the attributes that a refresh has changed in one object."""
+    if fresh.attributes == stored.attributes:
+        return set()
+    new, old = _ATTRIBUTES.decode(fresh.attributes), _ATTRIBUTES.decode(stored.attributes)
+    return {name for name in new | old if new.get(name) != old.get(name)}
 
 
 def _plain(value: object) -> object:

@@ -2,8 +2,8 @@
 
 Start with `strategy`, which chooses the scope (`causes`), with `reasons` for its blocks. It reads
 the `receipts` and the state's `outline`, adds cheap dependents from `downstream` and the `affected`
-ones, and follows the `drift` that a refresh finds. `locked` leaves out the blocks of a colleague's
-running apply.
+ones, and follows the `drift` that a refresh finds, except `unused_drift`. `locked` leaves out the
+blocks of a colleague's running apply.
 
 In large blocks, the rounds pass through the phases of `probing`. `instances` chooses what to
 refresh from a probe and from earlier `readings`, and `surprises` checks the result. At the end,

@@ -17,6 +17,7 @@ from pyengine._workflows.planning.changed.instances import InstanceChoice
 from pyengine._workflows.planning.changed.outline import Outline
 from pyengine._workflows.planning.changed.readings import Readings
 from pyengine._workflows.planning.changed.receipts import Receipts
+from pyengine._workflows.planning.changed.unused_drift import UnusedDrift
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import Round
 from pyengine._workflows.planning.scratch_checks import find_other_provider
@@ -30,6 +31,7 @@ class Recorder:
     root: RootModule
     variables: Variables
     receipts: Receipts
+    unused_drift: UnusedDrift
     refreshes: bool
 
     def record(
@@ -46,7 +48,9 @@ class Recorder:
         """
         if not (outline.may_write and outline.version_no):
             return
-        pending = self._require_refresh_of_drift(last)
+        # Receipts note all drift, because a plan without a refresh may use them, too.
+        shown = self.unused_drift.hide(last, choice)
+        pending = self._require_refresh_of_drift(shown)
         reason = self._find_doubt(last)
         if reason is None:
             with bookkeeping(self.root.reporter, "cache the results of this plan"):
@@ -55,7 +59,7 @@ class Recorder:
                 else:
                     reason = "the state changed during the plan"
                 # These come last, because a receipt with drift voids the readings of its block.
-                self._record_readings(last, outline, seen_no, pending, edited, choice)
+                self._record_readings(shown, outline, seen_no, pending, edited, choice)
         if reason:
             self.root.reporter.notice(f"no results were cached, because {reason}")
 
@@ -64,7 +68,7 @@ class Recorder:
         if not (outline.may_write and outline.version_no):
             return
         with bookkeeping(self.root.reporter, "cache the results of this plan"):
-            receipts = entries.describe_receipts(last)
+            receipts = entries.describe_receipts(self.unused_drift.hide(last, None))
             if receipts and not self._find_doubt(last):
                 self.receipts.store(receipts, outline.version_no, refreshed=False)
 

@@ -27,7 +27,6 @@ from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.changed import downstream, report
 from pyengine._workflows.planning.changed.affected import find_affected
 from pyengine._workflows.planning.changed.causes import PRECAUTION, Causes
-from pyengine._workflows.planning.changed.drift import find_refreshed
 from pyengine._workflows.planning.changed.entries.probe import Entries
 from pyengine._workflows.planning.changed.instances import InstanceChoice, needs_large_block
 from pyengine._workflows.planning.changed.locked import LockedBlocks
@@ -42,6 +41,7 @@ from pyengine._workflows.planning.changed.storing import (
     find_refreshed_to_store,
 )
 from pyengine._workflows.planning.changed.surprises import find_surprise
+from pyengine._workflows.planning.changed.unused_drift import UnusedDrift
 from pyengine._workflows.planning.concurrency.key_reads import narrow_to_keys
 from pyengine._workflows.planning.concurrency.locking import Locking, Reservation, find_reservation
 from pyengine._workflows.planning.concurrency.reverts.search import Revert
@@ -102,13 +102,14 @@ class ChangedScope:
         self._receipts = (
             None if self._full_plan_reason else Receipts(root, variables, refreshes=self.refreshes)
         )
+        self._unused = UnusedDrift(root, is_ignored=bool(self._receipts) and not is_special)
         # What the apply of the last round would lock, if that round had a cut.
         self.reservation: Reservation | None = None
         self.entries: Entries | None = None
         if self._receipts:
             table = Table(root, self.flags)
             self.keys = KeyClosure(root, table, self._receipts.fingerprints)
-            self._recorder = Recorder(root, variables, self._receipts, self.refreshes)
+            self._recorder = Recorder(root, variables, self._receipts, self._unused, self.refreshes)
             if not is_special:
                 named = [*terraform_flags.values(self.flags, "-replace"), *request.reviewed]
                 self.entries = Entries(root, self._receipts, table, named)
@@ -288,9 +289,10 @@ class ChangedScope:
 
     def _revise_choice(self, receipts: Receipts, choice: InstanceChoice, last: Round) -> bool:
         """Check a plan of some instances. Return whether more of them must be planned."""
-        if surprise := find_surprise(self.root, choice, last):
+        refreshed = self._unused.find_used(last)
+        if surprise := find_surprise(self.root, choice, last, refreshed):
             choice.give_up(surprise)
-            affected = find_affected(self.root, receipts, last, find_refreshed(last.plan.state))
+            affected = find_affected(self.root, receipts, last, refreshed)
             self.causes.add(self._locked.filter(receipts, affected))
             return True
         return choice.revise(last)
@@ -330,7 +332,7 @@ class ChangedScope:
         """Return the blocks whose receipts do not hold after a round, and that no lock excuses."""
         left_out = self._locked.update(self.outline, self.orphans)
         has_refreshed = self.refreshes and not last.options.is_probe
-        refreshed = find_refreshed(last.plan.state) if has_refreshed else {}
+        refreshed = self._unused.find_used(last) if has_refreshed else {}
 
         required = Causes()
         # This cause comes first, since an affected block is planned despite a colleague's lock.
@@ -382,7 +384,10 @@ class ChangedScope:
 
     def drift_to_store(self, last: Round) -> set[Node]:
         """Return the blocks that an apply stores although the plan has no change for them."""
-        return find_drift_to_store(self.root, last, self._edited()) if self.refreshes else set()
+        if not self.refreshes:
+            return set()
+        shown = self._unused.hide(last, self.choice) if last.cut else last
+        return find_drift_to_store(self.root, shown, self._edited())
 
     def _edited(self) -> set[Node]:
         return self.causes.with_reason(Reason.INPUT)
@@ -414,7 +419,8 @@ class ChangedScope:
         if last.options.is_probe or not self.refreshes:
             found = find_reservation(self.root, self.orphans, last)
         else:
-            drifted, whole = find_refreshed_to_store(receipts, last, self.drift_to_store(last))
+            shown = self._unused.hide(last, self.choice)
+            drifted, whole = find_refreshed_to_store(receipts, shown, self.drift_to_store(last))
             found = find_reservation(self.root, self.orphans, last, drifted, whole)
         # Otherwise no lock depends on the keys, which take a run of Terraform.
         if self._request.will_apply or self._request.explain or self.outline.applying:

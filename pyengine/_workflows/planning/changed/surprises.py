@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from pyengine._workflows.configuration.addresses import Node, is_root_output, show
 from pyengine._workflows.configuration.graph import ALL
 from pyengine._workflows.configuration.units import unit_of
-from pyengine._workflows.planning.changed.drift import find_refreshed
+from pyengine._workflows.planning.changed.drift import Drift
 from pyengine._workflows.planning.changed.instances import InstanceChoice
 from pyengine._workflows.planning.dependents import find_impacts
 from pyengine._workflows.planning.root_module import RootModule
@@ -18,8 +18,10 @@ from pyengine._workflows.planning.rounds import Round
 from pyengine._workflows.terraform.plan import Plan, PlannedChange
 
 
-def find_surprise(root: RootModule, choice: InstanceChoice, last: Round) -> str | None:
-    """Return why whole blocks must be planned after all."""
+def find_surprise(
+    root: RootModule, choice: InstanceChoice, last: Round, refreshed: Drift
+) -> str | None:
+    """Return why whole blocks must be planned after all. `refreshed` has the drift that counts."""
     assert last.cut is not None
     probed, plan = choice.probe.plan, last.plan
     final_outputs = {change.node: change for change in plan.changes if is_root_output(change.node)}
@@ -30,7 +32,7 @@ def find_surprise(root: RootModule, choice: InstanceChoice, last: Round) -> str 
                 return f"the plan of some instances has another result for {show(change.node)}"
 
     by_unit: defaultdict[Node, dict[Node, set[str]]] = defaultdict(dict)
-    for node, attributes in _find_new_values(choice, last).items():
+    for node, attributes in _find_new_values(choice, last, refreshed).items():
         by_unit[unit_of(root.configuration, node)][node] = attributes
     for unit, values in by_unit.items():
         for node in find_impacts(root.dependents, [], (), values):
@@ -53,11 +55,13 @@ def _is_planned(
     return is_covered and node in last.plan.evaluated
 
 
-def _find_new_values(choice: InstanceChoice, last: Round) -> Mapping[Node, set[str]]:
+def _find_new_values(
+    choice: InstanceChoice, last: Round, refreshed: Drift
+) -> Mapping[Node, set[str]]:
     """Return the attributes whose refreshed or planned values differ from those in the probe."""
     assert last.cut is not None
     probed, plan = choice.probe.plan, last.plan
-    values = defaultdict(set, find_refreshed(plan.state))
+    values = defaultdict(set, {node: set(names) for node, names in refreshed.items()})
     for node in last.cut.keep:
         is_read = node.kind == "data" and plan.state.has(node) and not choice.is_partial(node)
         if is_read and node in last.cut.writes and _differs(plan, probed, node):
