@@ -135,16 +135,33 @@ class Fingerprints:
 
     def own_text(self, block: Node) -> bytes:
         """Hash a block's own text and its provider's settings, without its other inputs."""
-        _, intermediates = self._own(block)
-        providers = [node for node in intermediates if node.kind in _PROVIDER_KINDS]
-        # A module call is left out, since its `for_each` does not change a provider's settings.
-        used = {each for node in providers for each in self._with_intermediates(node, "module")}
-        settings = sorted(self._own(node)[0].digest for node in used)
+        settings = sorted(own.digest for own in self._provider_settings(block))
         items = [
             (item.digest, self._pins(block.module, item.providers))
             for item in self._configuration.items(block)
         ]
         return _hash(self._common, block, items, settings)
+
+    def is_computed(self, block: Node) -> bool:
+        """Return whether a volatile block is a resource that only its arguments make volatile.
+
+        A plan without a refresh shows new arguments. It does not show what a provider with other
+        settings would read, and a volatile type may compare its inputs with the refreshed object.
+        """
+        if block.kind != "resource" or self._volatile_kind(block, block.kind):
+            return False
+        return not any(own.volatile for own in self._provider_settings(block))
+
+    def omits_named_files(self, block: Node) -> bool:
+        """Return whether a volatile input of a block names files that only a provider may read."""
+        for node in self._with_intermediates(block):
+            for item in self._configuration.items(node) if self._own(node)[0].volatile else ():
+                if any(function == "fileset" for function, _ in item.files):
+                    return True
+                for read in self._reads.of_strings(node, item.paths):
+                    if isinstance(read, Unknown) or read.path not in self._read_by_function:
+                        return True
+        return False
 
     def editable_inputs(self, block: Node) -> set[Node | Path]:
         """Return the local values, variables and files whose edit can change a block."""
@@ -181,6 +198,14 @@ class Fingerprints:
             if any(listing.is_outdated() for listing in listings):
                 users.add(node)
         return users
+
+    def _provider_settings(self, block: Node) -> list[Fingerprint]:
+        """Return the own fingerprints of the items that configure a block's provider."""
+        _, intermediates = self._own(block)
+        providers = [node for node in intermediates if node.kind in _PROVIDER_KINDS]
+        # A module call is left out, since its `for_each` does not change a provider's settings.
+        used = {each for node in providers for each in self._with_intermediates(node, "module")}
+        return [self._own(node)[0] for node in used]
 
     def _waits_for_indirect_changes(self, node: Node) -> bool:
         """Return whether even a change of an indirect dependency can defer a data source.

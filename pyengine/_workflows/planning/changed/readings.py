@@ -32,10 +32,11 @@ class Readings:
 
     def __init__(self, root: RootModule, receipts: Receipts) -> None:
         self._root, self._receipts = root, receipts
+        self._digests = receipts.digests | receipts.computed
 
     def keyed(self, nodes: Iterable[Node]) -> list[Node]:
-        """Return the blocks that have such records. A volatile one is always refreshed whole."""
-        configuration, digests = self._root.configuration, self._receipts.digests
+        """Return the blocks that have such records. Any other one is always refreshed whole."""
+        configuration, digests = self._root.configuration, self._digests
         return sorted(node for node in nodes if node in digests and is_keyed(configuration, node))
 
     def unread(self, blocks: Iterable[Node]) -> list[str]:
@@ -101,4 +102,4 @@ class Readings:
         return self._receipts.fingerprints.own_text(node)
 
     def _inputs(self, node: Node) -> bytes:
-        return with_values(self._receipts.digests[node], [b"refreshed"])
+        return with_values(self._digests[node], [b"refreshed"])

@@ -114,6 +114,8 @@ class ChangedScope:
                 named = [*terraform_flags.values(self.flags, "-replace"), *request.reviewed]
                 self.entries = Entries(root, self._receipts, table, named)
             self._choose(self._receipts)
+            if self.entries and self._probing.phase is not Phase.PROBING:
+                self.entries.evaluate_computed()
 
     def _choose(self, receipts: Receipts) -> None:
         """Fill `causes` for the first round, or set the reason for a full plan."""
@@ -145,7 +147,7 @@ class ChangedScope:
     def _probe_if_worthwhile(self, receipts: Receipts) -> None:
         """Find the changes first, if a refresh of the scope would be costly or meet a lock."""
         if self._probing.phase is Phase.UNDECIDED:
-            blocks = self.causes.keys() & receipts.digests
+            blocks = self.causes.keys() & (receipts.digests.keys() | receipts.computed.keys())
             has_large = needs_large_block(self.root, self.outline, self.keys, blocks)
             if has_large or self._locked.has_waiting(self.causes):
                 self._probing.start()
@@ -400,7 +402,9 @@ class ChangedScope:
         """Store receipts for the planned blocks that neither change nor read a changing value."""
         if self._receipts:
             choice = self._probing.partial_choice if last.cut else None
-            self._recorder.record(last, self.outline, self._seen_no, self._edited(), choice)
+            # A computed block has no receipt that would tell whether its inputs were edited.
+            edited = self._edited() | (self.causes.keys() & self._receipts.computed.keys())
+            self._recorder.record(last, self.outline, self._seen_no, edited, choice)
             if not (last.cut and self.choice):  # otherwise the probe has done this
                 self._record_entries(last)
 
