@@ -119,7 +119,7 @@ def test_a_keyed_target_locks_its_instance(folder, backend):
 def test_a_dependency_is_locked_whole(folder, backend):
     alias = """
     R "alias" {
-      for_each = T.record
+      for_each = merge(T.record)
       input    = [each.value.id, file("alias.txt")]
     }
     -- alias.txt --

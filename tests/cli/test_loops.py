@@ -65,7 +65,43 @@ def test_other_references_need_the_whole_block(tmp_path, body, reason):
 
 
 @pytest.mark.parametrize(
-    ("loop", "reason"), [("count = 1", "has count"), ("for_each = T.repo", "has a for_each that")]
+    ("loop", "reason"),
+    [
+        ("count = 1", "has count"),
+        ("for_each = toset(keys(T.repo))", "has a for_each that"),
+        ("for_each = { for k, v in T.repo : v.id => v }", "has a for_each that"),
+        ('for_each = { for k, v in T.repo : "${k}s" => v }', "has a for_each that"),
+        ("for_each = { for k in T.repo : k => 1 }", "has a for_each that"),
+        ('for_each = { for k, v in T.repo : k => v }["a"]', "has a for_each that"),
+        ("for_each = { for k, v in T.repo : k => v } == {} ? {} : {}", "has a for_each that"),
+    ],
 )
 def test_a_reader_whose_entries_are_unknown(tmp_path, loop, reason):
     assert reason in describe(tmp_path, 'input = T.repo["a"].id', loop).whole[REPO]
+
+
+@pytest.mark.parametrize(
+    "loop",
+    [
+        "T.repo",
+        "{ for name, repo in T.repo : name => repo }",
+        "{\n for k, v in T.repo : # all\n k => { id = v.id } if v.input != local.org\n}",
+    ],
+)
+def test_a_loop_over_a_block_reads_its_own_key(tmp_path, loop):
+    found = describe(tmp_path, "input = each.value.id", f"for_each = {loop}")
+    assert found.by_key == {REPO: {"each.key"}}
+    assert found.for_each == "local.names"
+
+
+@pytest.mark.parametrize(
+    ("body", "loop", "reason"),
+    [
+        ("input = length(T.repo)", "T.repo", "without a key"),
+        ("input = T.repo[each.value.input].id", "T.repo", "depends on terraform_data.repo"),
+        ("", "{ for k, v in T.repo : k => v if length(T.repo) > 1 }", "without a key"),
+        ("", "{ for k, v in T.repo : k => T.repo[v.input] }", "from a for expression"),
+    ],
+)
+def test_other_references_of_such_a_loop_still_count(tmp_path, body, loop, reason):
+    assert reason in describe(tmp_path, body, f"for_each = {loop}").whole[REPO]

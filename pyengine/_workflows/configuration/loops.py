@@ -2,7 +2,8 @@
 
 A *reader* is a unit (units.py), or any other item outside the keyed modules, such as a local value.
 A keyed module is one reader, together with its call and that call's arguments. A *reference by key*
-has the form `x.y[KEY]` or `lookup(x.y, KEY, ...)`, where `x.y` has `for_each`.
+has the form `x.y[KEY]` or `lookup(x.y, KEY, ...)`, where `x.y` has `for_each`. A loop over `x.y`
+that keeps its keys also counts as one, with the key `each.key`.
 """
 
 import re
@@ -25,6 +26,7 @@ from pyengine._workflows.configuration.units import unit_of
 _CALL_PARTS: Final = ("module", "argument", "passed")
 # The names that mean the same wherever a key stands in its block, unless the block binds them.
 _FREE_NAME: Final = re.compile(rb"(each|local|var|path|terraform)\s*\.")
+_EACH_VALUE: Final = re.compile(rb"\beach\b(?!\.key\b)")
 _BINDS_FREE_NAME: Final = re.compile(
     rb'(\bfor\s+([\w-]+\s*,\s*)?|\bdynamic\s+"?|\biterator\s*=\s*)'
     rb"(each|local|var|path|terraform)(?![\w-])"
@@ -43,6 +45,9 @@ class Reader:
     whole: dict[Node, str] = field(default_factory=dict)
     # The expression of its `for_each`, if that can be evaluated without a provider.
     for_each: str | None = None
+    # The unit that it loops over with the same keys. `for_each` is then that unit's expression: it
+    # has all keys that the reader may have, but other values.
+    loops_over: Node | None = None
     # The items that this expression and the keys refer to.
     inputs: set[Node] = field(default_factory=set)
     # Why none of them can be evaluated, as the rest of a sentence about the reader.
@@ -171,11 +176,28 @@ class Loops:
             return
         argument = self._for_each_of(reader)
         inputs = self._resolve(reader, [*argument.references(), *argument.guesses()])
-        if cause := self._find_unknown(inputs, argument.text()):
+        if unit := self._find_looped_unit(reader):
+            source = self.describe(unit)
+            found.for_each, found.loops_over = source.for_each, unit
+            found.inputs.update(source.inputs)
+        elif cause := self._find_unknown(inputs, argument.text()):
             found.obstacle = f"has a for_each that depends on {cause}"
         else:
             found.for_each = argument.expression
             found.inputs.update(inputs)
+
+    def _find_looped_unit(self, reader: Node) -> Node | None:
+        """Return the unit whose keys a reader's `for_each` keeps, if those can be evaluated."""
+        start = self._for_each_of(reader).same_keys_at()
+        text = self._file_of(block_of(reader)).text
+        named = [] if start is None else self._resolve(reader, [reference_at(text, start)])
+        if not named:
+            return None
+        unit = self.reader_of(named[0])
+        if block_of(unit) != named[0] or self.repetition(unit) != "for_each":
+            return None
+        is_cycle = reader in self.closure([unit])
+        return None if is_cycle or self.describe(unit).for_each is None else unit
 
     def _add_waits(self, reader: Node, found: Reader) -> None:
         for item in self._configuration.items(block_of(reader)):
@@ -187,9 +209,13 @@ class Loops:
         """Sort each reference to a keyed unit into `by_key` or `whole`."""
         block = block_of(reader)
         file, item = self._file_of(block), self._configuration.items(block)[0]
+        looped_at = self._for_each_of(reader).same_keys_at() if found.loops_over else None
         for start in file.starts_between(item.start, item.end, guesses=True):
             named = self._resolve(reader, [reference_at(file.text, start)])
             if not named or not self.repetition(unit := self.reader_of(named[0])):
+                continue
+            if start == looped_at:
+                found.by_key.setdefault(unit, set()).add("each.key")
                 continue
             looked_up = file.lookup_key_at(start)
             key = looked_up or file.index_key_at(start)
@@ -209,6 +235,8 @@ class Loops:
             return f"with a key that depends on {cause}"
         if not all(_FREE_NAME.match(file.text, start) for start in starts):
             return "with a key from a for expression, a dynamic block or a module"
+        if found.loops_over and _EACH_VALUE.search(text):
+            return f"with a key that depends on {show(found.loops_over)}"
         found.by_key.setdefault(unit, set()).add(text.decode(errors="replace"))
         found.inputs.update(inputs)
         return None

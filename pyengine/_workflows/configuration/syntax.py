@@ -33,6 +33,10 @@ _FUNCTION: Final = re.compile(rb"(?:core\s*::\s*)?(\w*)")
 _ALIGNED: Final = re.compile(rb"(?m)^([\w-]+)[ \t]+=[ \t]*")
 _INDEXED: Final = re.compile(rb"[\w-]+\.[\w-]+\[")
 _LOOKUP: Final = re.compile(rb"lookup\(\s*([\w-]+\.[\w-]+)\s*,")
+_NAMED: Final = re.compile(rb"[\w-]+\.[\w-]+")
+_SAME_KEYS: Final = re.compile(
+    rb"\{\s*for\s+([\w-]+)\s*,\s*(?!\1\s)[\w-]+\s+in\s+([\w-]+\.[\w-]+)\s*:\s*\1\s*=>"
+)
 _WRAPPERS: Final = ("body", "expression", "collection_value", "object")
 
 
@@ -182,6 +186,15 @@ class NativeElement:
     def key_sources(self) -> list[Reference]:
         """Return the references, except those in a result or a condition of a `for`."""
         return self._file.key_sources_between(self.start, self.end)
+
+    def same_keys_at(self) -> int | None:
+        """Return the offset of `x.y`, if the value is `x.y` or `{ for k, v in x.y : k => ... }`."""
+        value, text = self._children[-1], self._file.text
+        if _NAMED.fullmatch(text, *value.byte_range):
+            return value.start_byte
+        match = _SAME_KEYS.match(text, *value.byte_range)
+        is_whole_value = [child.type for child in value.children] == ["for_expr"]
+        return match.start(2) if match and is_whole_value else None
 
     def guesses(self) -> list[Reference]:
         return self._references_at(self._file.other_starts)

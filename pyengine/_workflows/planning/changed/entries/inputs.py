@@ -68,6 +68,8 @@ class EntryInputs:
         """Return why no entry of a keyed unit can have a receipt, as far as the text shows."""
         if obstacle := self._loops.describe(unit).obstacle:
             return f"it {obstacle}"
+        if source := self._loops.describe(unit).loops_over:
+            return f"it has a for_each that depends on {show(source)}"
         volatile = self._receipts.volatile.keys() & self._loops.members(unit)
         if volatile and not self._is_computed_by_for_each(unit, volatile):
             return f"{show(min(volatile))} is always planned"

@@ -1,0 +1,109 @@
+"""An instance of a loop over another block refreshes and locks only its own key of that block."""
+
+import pytest
+
+from tests.support.branches import APPLY, SKIP, Team
+from tests.support.rest_cloud import running_rest_cloud
+from tests.support.rest_estate import REPOS, Estate, repos
+from tests.support.scoped_plans import write_version
+
+pytestmark = pytest.mark.slow
+
+SAVE, APPLY_SAVED = "plan -changed -out=plan.log", "apply plan.log"
+LOOPS = """
+R "repo" {
+  for_each = { for name in fileset("repos", "*") : name => trimspace(file("repos/${name}")) }
+  input    = each.value
+}
+R "grant" {
+  for_each = T.repo
+  input    = [each.value.input, try(file("levels/${each.key}.txt"), "pull")]
+}
+R "alert" {
+  for_each = { for name, grant in T.grant : name => grant if name != "b" }
+  input    = each.value.id
+}
+-- repos/a --
+old
+-- repos/b --
+old
+"""
+
+
+def save(team, actor, edit):
+    engineer = team.clone(actor)
+    engineer.shell(f"{edit}; commit edit")
+    engineer.kl(SAVE)
+    return engineer
+
+
+@pytest.mark.opentofu
+def test_two_new_keys_both_apply(folder, backend):
+    team = Team(folder, backend, LOOPS)
+    for engineer in [save(team, name, f"echo new >repos/{name}") for name in ("ann", "bob")]:
+        assert "3 added" in engineer.kl(APPLY_SAVED)
+
+
+@pytest.mark.costly
+def test_a_change_of_its_own_key_makes_a_plan_stale(folder, backend):
+    team = Team(folder, backend, LOOPS)
+    ann = save(team, "ann", "mkdir levels; echo push >levels/a.txt")
+    save(team, "bob", "echo new >repos/a").kl(APPLY_SAVED)
+    assert 'terraform_data.repo["a"]' in ann.kl(APPLY_SAVED, 1)
+
+
+@pytest.mark.costly
+@pytest.mark.parametrize("edit", ["echo new >repos/bob", "rm repos/a", "echo new >repos/a"])
+def test_skip_reverts_keeps_a_colleagues_key_in_all_loops(folder, backend, edit):
+    team = Team(folder, backend, LOOPS)
+    ann, bob = team.clone("ann"), team.clone("bob")
+    bob.shell(f"{edit}; commit edit")
+    bob.kl(APPLY)
+    ann.shell("echo new >repos/ann; commit edit")
+    assert "3 added, 0 changed, 0 destroyed" in ann.kl(SKIP)
+    team.merge(ann)
+    team.merge(bob)
+    assert "No changes" in team.main.terraform("plan")
+
+
+GRANTS = """
+R "grant" {
+  for_each = { for key, repo in restapi_object.repo : key => repo if %s }
+  input    = [each.value.id, lookup(jsondecode(file("levels.json")), each.key, "pull")]
+}
+-- levels.json --
+{}
+"""
+
+
+@pytest.fixture
+def estate(terraform):
+    with running_rest_cloud() as cloud:
+        yield Estate(terraform, cloud)
+
+
+@pytest.mark.costly
+@pytest.mark.opentofu
+def test_an_edit_reads_and_repairs_only_its_own_key(estate):
+    estate.create(REPOS + GRANTS % "true")
+    estate.terraform.write('{"r1": "push"}', "levels.json")
+    assert "0 added, 1 changed" in estate.kl(APPLY).out
+    assert estate.reads == repos("r1")
+
+    estate.change_by_hand("r2")
+    estate.terraform.write('{"r1": "push", "r2": "push"}', "levels.json")
+    estate.kl(APPLY)
+    assert estate.topic("r2") == "old"
+
+
+@pytest.mark.costly
+def test_drift_that_the_condition_reads_removes_the_instance(estate):
+    ignoring = REPOS.replace("  path ", '  ignore_changes_to = ["archived"]\n  path ')
+    # The condition is unknown until the repositories exist.
+    text = ignoring + GRANTS % '{{true=>!can(repo.api_data["archived"])}}'
+    estate.create(text)
+    write_version(estate.terraform, text, 2)
+    estate.kl("plan -changed -refresh")
+    estate.cloud.objects["/repos/r1"]["archived"] = True
+    estate.terraform.write('{"r1": "push"}', "levels.json")
+    assert "0 added, 0 changed, 1 destroyed" in estate.kl(APPLY).out
