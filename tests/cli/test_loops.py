@@ -22,9 +22,15 @@ locals {
 """
 
 
+def loops_of(directory, text):
+    for name, content in files_of(text, 1).items():
+        (directory / name).parent.mkdir(exist_ok=True)
+        (directory / name).write_text(content)
+    return Loops(Checkout(directory))
+
+
 def describe(directory, body, loop="for_each = local.names"):
-    (directory / "main.tf").write_text(files_of(TEXT % (loop, body), 1)["main.tf"])
-    return Loops(Checkout(directory)).describe(GRANT)
+    return loops_of(directory, TEXT % (loop, body)).describe(GRANT)
 
 
 @pytest.mark.parametrize(
@@ -55,13 +61,49 @@ def test_references_by_key(tmp_path, expression, keys):
         ("input = [for each in [{ key = 1 }] : T.repo[each.key].id]", "a reserved name"),
         ("input = T.repo[local.org].id", "depends on terraform_data.org"),
         ("input = T.repo[local.now].id", "depends on plantimestamp()"),
-        ('depends_on = [T.repo["a"]]', "depends_on"),
     ],
 )
 def test_other_references_need_the_whole_block(tmp_path, body, reason):
     found = describe(tmp_path, body)
     assert found.by_key == {}
     assert reason in found.whole[REPO]
+
+
+WAIT = "depends_on = [T.repo]"
+CALL = f'module "m" {{\nsource = "./m"\nfor_each = local.names\n{WAIT}\n}}\n-- m/main.tf --\n'
+
+
+@pytest.mark.parametrize(
+    ("loop", "body", "keys"),
+    [
+        ("for_each = local.names", WAIT, set()),
+        ("count = 2", 'depends_on = [T.repo["a"]]', set()),
+        ("for_each = local.names", f"{WAIT}\ninput = T.repo[each.key].id", {"each.key"}),
+        ("for_each = local.names", f"{WAIT}\ninput = length(T.repo)", None),
+        ("count = 2", f'{WAIT}\ninput = T.repo["a"].id', None),
+    ],
+)
+def test_depends_on_locks_a_whole_block_but_reads_no_key(tmp_path, loop, body, keys):
+    loops = loops_of(tmp_path, TEXT % (loop, body))
+    assert loops.by_key(GRANT, for_locks=False).get(REPO) == keys
+    assert loops.by_key(GRANT) == {}
+    assert "depends_on" in loops.whole(GRANT)[REPO]
+
+
+@pytest.mark.parametrize(
+    ("text", "reader", "is_whole"),
+    [
+        (CALL + 'R "a" {}', Node("m"), False),
+        (CALL + 'data "http" "a" {}', Node("m"), True),
+        (CALL.replace("for_each = local.names", "") + 'R "a" {}', Node("", "module.m"), True),
+        (f'data "http" "a" {{ {WAIT} }}', Node("", "data.http.a"), True),
+    ],
+)
+def test_data_sources_and_plain_modules_refresh_what_they_wait_for(
+    tmp_path, text, reader, is_whole
+):
+    loops = loops_of(tmp_path, f"{TEXT % ('', '')}{text}\n")
+    assert (REPO in loops.whole(reader, for_locks=False)) == is_whole
 
 
 @pytest.mark.parametrize(

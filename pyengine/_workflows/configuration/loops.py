@@ -4,6 +4,9 @@ A *reader* is a unit (units.py), or any other item outside the keyed modules, su
 A keyed module is one reader, together with its call and that call's arguments. A *reference by key*
 has the form `x.y[KEY]` or `lookup(x.y, KEY, ...)`, where `x.y` has `for_each`. A loop over `x.y`
 that keeps its keys also counts as one, with the key `each.key`.
+
+`depends_on` supplies no value, so a refresh can leave out the block that it names. A lock cannot:
+the reader may name any of its instances by a string. `for_locks` selects between these two views.
 """
 
 import re
@@ -18,7 +21,7 @@ import msgspec
 from pyengine._workflows.configuration.addresses import Node, parent, show
 from pyengine._workflows.configuration.blocks import items_of
 from pyengine._workflows.configuration.expressions import ANY, IMPURE_CALL, reference_at
-from pyengine._workflows.configuration.graph import Configuration
+from pyengine._workflows.configuration.graph import ORDER, Configuration
 from pyengine._workflows.configuration.items import Item, Reference
 from pyengine._workflows.configuration.syntax import NativeElement, NativeFile
 from pyengine._workflows.configuration.units import unit_of
@@ -37,12 +40,15 @@ _BINDS_FREE_NAME: Final = re.compile(
 class Reader:
     """What one reader refers to."""
 
-    # The readers that it reads only by key, each with the expressions of those keys.
+    # The readers that it reads only by key, each with the expressions of those keys. One that it
+    # only waits for has none.
     by_key: dict[Node, set[str]] = field(default_factory=dict)
     # Those of them that it passes to `lookup`.
     looked_up: set[Node] = field(default_factory=set)
     # The other keyed units that it refers to, each with the reason.
     whole: dict[Node, str] = field(default_factory=dict)
+    # The keyed units in its `depends_on`, which only a lock needs whole, each with the reason.
+    waits: dict[Node, str] = field(default_factory=dict)
     # The expression of its `for_each`, if that can be evaluated without a provider.
     for_each: str | None = None
     # The unit that it loops over with the same keys. `for_each` is then that unit's expression: it
@@ -95,9 +101,20 @@ class Loops:
         """Return the keyed resources and modules that a reader refers to."""
         return sorted(filter(self.repetition, self.needs(reader)))
 
-    def by_key(self, reader: Node) -> dict[Node, set[str]]:
+    def by_key(self, reader: Node, *, for_locks: bool = True) -> dict[Node, set[str]]:
         """Return `Reader.by_key`, without parsing a reader that refers to no keyed unit."""
-        return self.describe(reader).by_key if self.keyed_needs(reader) else {}
+        if not self.keyed_needs(reader):
+            return {}
+        found = self.describe(reader)
+        locked = found.waits if for_locks else {}
+        return {unit: keys for unit, keys in found.by_key.items() if unit not in locked}
+
+    def whole(self, reader: Node, *, for_locks: bool = True) -> dict[Node, str]:
+        """Return the other keyed units that a reader refers to, each with the reason."""
+        if not self.keyed_needs(reader):
+            return {}
+        found = self.describe(reader)
+        return found.whole | found.waits if for_locks else found.whole
 
     def body(self, unit: Node) -> Item:
         """Return the item of a unit that has no obstacle, without its `for_each` expression."""
@@ -113,10 +130,13 @@ class Loops:
         return msgspec.structs.replace(body, start=item.start, end=item.end, files=files)
 
     def _for_each_of(self, unit: Node) -> NativeElement:
+        return self._argument_of(unit, "for_each")
+
+    def _argument_of(self, unit: Node, name: str) -> NativeElement:
         block = block_of(unit)
         file, start = self._file_of(block), self._configuration.items(block)[0].start
         element = next(element for element in file.elements() if element.start == start)
-        return next(member for member in element.members() if member.name == "for_each")
+        return next(member for member in element.members() if member.name == name)
 
     def _find_reader(self, node: Node) -> Node:
         configuration = self._configuration
@@ -147,7 +167,9 @@ class Loops:
             self._add_references(reader, found)
 
         for unit in self.keyed_needs(reader):
-            if self.repetition(unit) == "count":
+            if unit in found.waits and not self._reads_values(reader, unit):
+                found.by_key[unit] = set()
+            elif self.repetition(unit) == "count":
                 found.whole[unit] = f"it has count, and {show(reader)} refers to it"
             elif unit not in found.by_key:
                 reason = f"{show(reader)} refers to it, and {found.obstacle or 'has no key'}"
@@ -203,14 +225,32 @@ class Loops:
         for item in self._configuration.items(block_of(reader)):
             for unit in map(self.reader_of, self._resolve(reader, item.waits_for)):
                 if self.repetition(unit):
-                    found.whole[unit] = f"{show(reader)} has it in depends_on"
+                    reasons = found.waits if self._waits_only_for_order(reader) else found.whole
+                    reasons[unit] = f"{show(reader)} has it in depends_on"
+
+    def _waits_only_for_order(self, reader: Node) -> bool:
+        """Return whether a reader's plan is the same, whatever the blocks in its `depends_on` do.
+
+        That is false for a data source, which Terraform defers if one of them has a change.
+        """
+        if reader.key:
+            return reader.kind == "resource"
+        kinds = ("data", "ephemeral", "check")
+        return not self._configuration.nodes(*kinds, below=reader.module)
+
+    def _reads_values(self, reader: Node, unit: Node) -> bool:
+        edges = (edge for node in self.members(reader) for edge in self._configuration.edges(node))
+        return any(use != ORDER and self.reader_of(node) == unit for node, use in edges)
 
     def _add_references(self, reader: Node, found: Reader) -> None:
         """Sort each reference to a keyed unit into `by_key` or `whole`."""
         block = block_of(reader)
         file, item = self._file_of(block), self._configuration.items(block)[0]
         looped_at = self._for_each_of(reader).same_keys_at() if found.loops_over else None
+        waits = self._argument_of(reader, "depends_on") if found.waits else None
         for start in file.starts_between(item.start, item.end, guesses=True):
+            if waits and waits.start <= start < waits.end:
+                continue
             named = self._resolve(reader, [reference_at(file.text, start)])
             if not named or not self.repetition(unit := self.reader_of(named[0])):
                 continue

@@ -108,7 +108,9 @@ class ChangedScope:
         self.entries: Entries | None = None
         if self._receipts:
             table = Table(root, self.flags)
-            self.keys = KeyClosure(root, table, self._receipts.fingerprints)
+            fingerprints = self._receipts.fingerprints
+            self.keys = KeyClosure(root, table, fingerprints, for_locks=True)
+            self._refreshed_keys = KeyClosure(root, table, fingerprints, for_locks=False)
             self._recorder = Recorder(root, variables, self._receipts, self._unused, self.refreshes)
             if not is_special:
                 named = [*terraform_flags.values(self.flags, "-replace"), *request.reviewed]
@@ -148,7 +150,7 @@ class ChangedScope:
         """Find the changes first, if a refresh of the scope would be costly or meet a lock."""
         if self._probing.phase is Phase.UNDECIDED:
             blocks = self.causes.keys() & (receipts.digests.keys() | receipts.computed.keys())
-            has_large = needs_large_block(self.root, self.outline, self.keys, blocks)
+            has_large = needs_large_block(self.root, self.outline, self._refreshed_keys, blocks)
             if has_large or self._locked.has_waiting(self.causes):
                 self._probing.start()
 
@@ -282,7 +284,7 @@ class ChangedScope:
             self.root,
             receipts,
             self.outline,
-            self.keys,
+            self._refreshed_keys,
             probe,
             self.causes,
             self._request.reviewed,

@@ -5,6 +5,7 @@ This module only lists the edges. sql/functions/scopes/dependency_closure.sql fo
 
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import product
 from typing import Any, Final
 
@@ -36,16 +37,21 @@ class Needs:
 class KeyClosure:
     """Finds the needs of the objects in the rounds of one plan."""
 
-    def __init__(self, root: RootModule, table: Table, fingerprints: Fingerprints) -> None:
+    def __init__(
+        self, root: RootModule, table: Table, fingerprints: Fingerprints, *, for_locks: bool
+    ) -> None:
+        """A block in `depends_on` is needed whole `for_locks`, and not at all for a refresh."""
         self._root, self._table, self._fingerprints = root, table, fingerprints
         self._loops = table.loops
+        self._by_key = partial(table.loops.by_key, for_locks=for_locks)
+        self._whole = partial(table.loops.whole, for_locks=for_locks)
 
     def read_by_key(self, blocks: Iterable[Node]) -> set[Node]:
         """Return the units that some blocks and their dependencies refer to only by key."""
         if not self._root.state.supports(Feature.KEYS):
             return set()
         readers = self._loops.closure(blocks)
-        keyed = {unit for reader in readers for unit in self._loops.by_key(reader)}
+        keyed = {unit for reader in readers for unit in self._by_key(reader)}
         return keyed - self._find_whole(readers).keys()
 
     def find(
@@ -101,12 +107,12 @@ class KeyClosure:
         units = set(filter(loops.repetition, map(loops.reader_of, blocks)))
         reached = set(map(loops.reader_of, dependents.reach(blocks))) if units else set()
         readers = [reader for reader in reached if not is_root_output(reader)]
-        readers = [reader for reader in readers if not units.isdisjoint(loops.by_key(reader))]
+        readers = [reader for reader in readers if not units.isdisjoint(self._by_key(reader))]
         self._table.evaluate(readers)
 
         found = set()
         for reader, unit in product(readers, units):
-            reads = self._table.reads(reader, unit) or {}
+            reads = self._reads(reader, unit) or {}
             matching = {address for address in reads if reads[address] & instances}
             if reader.is_object:
                 found |= matching
@@ -115,11 +121,14 @@ class KeyClosure:
                 found.update(show(loops.reader_of(node)) for node in users)
         return found
 
+    def _reads(self, reader: Node, unit: Node) -> dict[str, set[str]] | None:
+        return self._table.reads(reader, unit) if unit in self._by_key(reader) else None
+
     def _find_whole(self, readers: Iterable[Node]) -> dict[Node, str]:
         """Return the keyed units that any reader refers to in another way, with that reference."""
         found: dict[Node, str] = {}
-        for reader in sorted(filter(self._loops.keyed_needs, readers)):
-            found = self._loops.describe(reader).whole | found
+        for reader in sorted(readers):
+            found = self._whole(reader) | found
         return found
 
     def _find_former_needs(self, removed: Collection[str]) -> dict[Node, str]:
@@ -143,7 +152,13 @@ class KeyClosure:
             for dependency in sorted(self._loops.needs(reader)):
                 edge: dict[str, Any] = {"reader": _name(reader), "dependency": _name(dependency)}
                 edges.append(edge)
-                reads = self._table.reads(reader, dependency)
+                if self._by_key(reader).get(dependency) == set():  # the reader only waits for it
+                    own = (
+                        each for each in starts if self._loops.reader_of(node_of(each)) == reader
+                    )
+                    edge["keys"] = {address: [] for address in sorted({*own, _name(reader)})}
+                    continue
+                reads = self._reads(reader, dependency)
                 if reads is None:
                     continue
                 if not reader.is_object:
@@ -160,7 +175,7 @@ class KeyClosure:
         reader = by_name.get(needed_by.partition("[")[0])
         if reader is None or unit not in self._loops.needs(reader):
             return f"{needed_by} depends on it in the state, but no longer in the configuration"
-        if self._table.reads(reader, unit) is None:
+        if self._reads(reader, unit) is None:
             return f"the keys in {show(reader)} could not be evaluated"
         if self._loops.repetition(reader) and "[" not in needed_by:
             return f"all instances of {needed_by} are needed, and they refer to it"

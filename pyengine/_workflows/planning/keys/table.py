@@ -79,7 +79,7 @@ class Table:
         """Evaluate the keys of some readers and the entries of some units, in at most one run."""
         columns = {self._column(unit, "each.value"): unit for unit in with_entries}
         for reader in sorted(readers):
-            for keys in self.loops.by_key(reader).values():
+            for keys in self.loops.by_key(reader, for_locks=False).values():
                 columns |= {self._column(reader, _KEY % key): reader for key in keys}
         new = {column: reader for column, reader in columns.items() if column not in self._columns}
         if not new:
@@ -112,7 +112,7 @@ class Table:
 
         A key that is sensitive, unknown or needs escaping gives the address of the whole unit.
         """
-        expressions = self.loops.by_key(reader).get(unit)
+        expressions = self.loops.by_key(reader, for_locks=False).get(unit)
         if not expressions:
             return None
         found: dict[str, set[str]] = {}
