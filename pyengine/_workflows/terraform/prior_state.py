@@ -24,6 +24,7 @@ from pyengine._workflows.terraform.state_blocks import (
     Pulled,
     as_planned,
     node_and_key,
+    object_address,
     object_key,
     read_blocks,
 )
@@ -271,6 +272,10 @@ class PriorState:
     def has_stored_values(self) -> bool:
         """Return whether the stored values of drifted objects are known. `show -json` has none."""
         return self._has_types
+
+    def stored_addresses(self, node: Node) -> set[str]:
+        """Return the addresses of a block's objects before the refresh."""
+        return {object_address(node, key) for key in self._stored.get(node, {})}
 
     def stored_values(self, address: str) -> dict[str, Any] | None:
         """Return the attributes of an object before the refresh, or None if it is not stored."""

@@ -1,5 +1,6 @@
 """Read the objects of a state document, from a plan file or from `state pull`, by their block."""
 
+import ast
 import re
 from collections.abc import Mapping
 from typing import Any, Final
@@ -111,6 +112,17 @@ def object_key(module: str, index: int | str | None, deposed: str) -> str:
     return repr((module, index, deposed))
 
 
+def object_address(node: Node, key: str) -> str:
+    """Return the address of the object with an `object_key`. Its index is escaped as in JSON."""
+    module, index, _ = ast.literal_eval(key)
+    return _address(module, node, index)
+
+
+def _address(module: str, node: Node, index: Key) -> str:
+    suffix = "" if index is None else msgspec.json.encode([index]).decode()
+    return f"{module}.{node.key}{suffix}".removeprefix(".")
+
+
 def read_blocks(document: bytes) -> Blocks:
     """Group the objects of a state document by their block."""
     found: Blocks = {}
@@ -124,9 +136,7 @@ def read_blocks(document: bytes) -> Blocks:
             key = object_key(resource.module, instance.index_key, instance.deposed)
             instance.provider = instance.provider or resource.provider
             if prefix:
-                index = msgspec.json.encode([instance.index_key]).decode()
-                address = f"{resource.module}.{node.key}{'' if index == '[null]' else index}"
-                instance.address = address.removeprefix(".")
+                instance.address = _address(resource.module, node, instance.index_key)
             found.setdefault(node, {})[key] = instance
     return found
 

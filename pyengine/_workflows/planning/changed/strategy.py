@@ -44,6 +44,7 @@ from pyengine._workflows.planning.changed.surprises import find_surprise
 from pyengine._workflows.planning.changed.unused_drift import UnusedDrift
 from pyengine._workflows.planning.concurrency.key_reads import narrow_to_keys
 from pyengine._workflows.planning.concurrency.locking import Locking, Reservation, find_reservation
+from pyengine._workflows.planning.concurrency.removed_reads import without_later_keys
 from pyengine._workflows.planning.concurrency.reverts.search import Revert
 from pyengine._workflows.planning.guards import accounts
 from pyengine._workflows.planning.guards.verdict import Guard, Objection
@@ -430,7 +431,8 @@ class ChangedScope:
             found = find_reservation(self.root, self.orphans, last, drifted, whole)
         # Otherwise no lock depends on the keys, which take a run of Terraform.
         if self._request.will_apply or self._request.explain or self.outline.applying:
-            return narrow_to_keys(self.root.configuration, self.keys, last, found)
+            found = narrow_to_keys(self.root.configuration, self.keys, last, found)
+            return without_later_keys(self.root, self.keys, last, found)
         return found
 
     def _narrow(self, last: Round, chosen: Cut, reservation: Reservation) -> bool:

@@ -28,7 +28,7 @@ from pyengine._workflows.terraform import flags as terraform_flags
 # The server might spell such a key differently, and would then drop the instance's change.
 _ESCAPED_KEY: Final = re.compile(r"\\|\$\$\{|%%\{")
 # With more changes, a block is locked whole. Each save of the state handles all its addresses.
-_MOST_INSTANCES: Final = 1000
+MOST_INSTANCES: Final = 1000
 # After this many conflicts, all rounds take a lock, so that busy colleagues cannot starve a plan.
 _MOST_CONFLICTS: Final = 3
 
@@ -65,7 +65,7 @@ class Reservation:
         The former may be written, too. The server locks a stored dependency whole if it is missing.
         """
         keyed = [address for block in self.read_instances.values() for address in block]
-        if len(keyed) > _MOST_INSTANCES:
+        if len(keyed) > MOST_INSTANCES:
             return addresses(self.reads)
         return sorted([*addresses(self.reads - self.read_instances.keys()), *keyed])
 
@@ -94,7 +94,7 @@ def find_reservation(
     writes = root.statements.connected([*instances, *whole, *last.outdated])
     unkeyed = {*whole, *last.outdated, *moved, *lost}
     unkeyed.update(node_of(address) for address in stored if not has_plain_key(address))
-    unkeyed.update(node for node in instances if len(instances[node]) > _MOST_INSTANCES)
+    unkeyed.update(node for node in instances if len(instances[node]) > MOST_INSTANCES)
 
     blocks = [node for node in writes if node in configuration and not is_root_output(node)]
     direct = [dependency for node in blocks for dependency, _ in configuration.edges(node)]
