@@ -36,6 +36,33 @@ resource "restapi_object" "grant" {
   data     = jsonencode({ id = restapi_object.repo[each.key].id, level = each.value })
 }
 """
+_NOISY = """
+locals {
+  data = jsondecode(file("organization.json"))
+  topics = {
+    for name, topic in local.data.repos : name => try(file("topics/${topic}"), topic)
+  }
+}
+resource "restapi_object" "repo" {
+  for_each          = local.topics
+  path              = "/repos"
+  data              = jsonencode({ id = each.key, topic = each.value })
+  ignore_changes_to = ["etag"]
+}
+resource "restapi_object" "grant" {
+  for_each          = restapi_object.repo
+  path              = "/grants"
+  data              = jsonencode({ id = each.value.id, level = local.data.grants[each.key] })
+  ignore_changes_to = ["etag"]
+}
+resource "restapi_object" "guest" {
+  for_each          = local.data.guests
+  path              = "/guests"
+  data              = jsonencode({ id = each.key, level = each.value })
+  ignore_changes_to = ["etag"]
+  depends_on        = [restapi_object.repo]
+}
+"""
 _ONE_FILE_EACH = """
 resource "restapi_object" "repo" {
   for_each = fileset("${path.module}/repos", "*")
@@ -96,6 +123,31 @@ def test_one_edited_grant(meter):
         with meter.counting("kl apply -changed", size, growth=CONSTANT):
             assert _ONE_UPDATE in run(terraform, "apply -changed -auto-approve").out
         assert meter.cloud.take_reads() == ["/grants/r3", "/repos/r3"]
+
+
+def test_one_edit_with_changing_etags(meter):
+    """The size is the number of repositories, each of which has a grant. One has a guest."""
+    meter.cloud.has_etags = True
+    for size in (20, 200):
+        terraform = meter.folder(meter.server.backend())
+        install_providers(terraform, "restapi")
+        terraform.write(PROVIDER % meter.cloud.url, "provider.tf")
+        terraform.write(_NOISY)
+        names = [f"r{number}" for number in range(size)]
+        data = {kind: dict.fromkeys(names, "old") for kind in ("repos", "grants")}
+        data["guests"] = {"r4": "old"}
+        terraform.write(json.dumps(data), "organization.json")
+        terraform("init")
+        terraform.apply()
+        run(terraform, "plan -changed -refresh")
+        settle(meter.server.superuser)
+
+        data["grants"]["r3"] = data["guests"]["r4"] = "new"
+        terraform.write(json.dumps(data), "organization.json")
+        meter.cloud.take_reads()
+        with meter.counting("kl apply -changed", size, growth=CONSTANT):
+            assert "0 to add, 2 to change" in run(terraform, "apply -changed -auto-approve").out
+        assert meter.cloud.take_reads() == ["/grants/r3", "/guests/r4", "/repos/r3"]
 
 
 def test_one_edited_entry(meter, results):
