@@ -174,6 +174,7 @@ def test_an_encrypted_state_is_protected_whatever_its_lineage(backend):
     leave(backend)
     assert is_refused(backend, encrypted(12, "new") | {"encrypted_data": "b2xk"})
     assert not is_refused(backend, encrypted(13, "new"))
+    assert is_refused(backend, encrypted(11, "old"))  # the state has returned
 
 
 @variant

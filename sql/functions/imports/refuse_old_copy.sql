@@ -9,8 +9,8 @@
 -- serial proves nothing: a migration into an empty state restarts at 1 with a new lineage, and the
 -- bucket may have advanced, too. So any other document is accepted only in one of these cases:
 --
--- 1. The state has had no own write since it last departed (states/departed_states.sql). Imports,
---    refreshes and migrations are not own writes.
+-- 1. The state has had no own write, or has departed since the last one and not yet returned
+--    (states/departed_states.sql). Imports, refreshes and migrations are not own writes.
 -- 2. The document is no copy. It replaces an unrelated state, as after a trial.
 -- 3. The copy was taken after the last own write, as by terraform state pull.
 --
@@ -110,11 +110,18 @@ language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_write kl_internal.state_versions%rowtype := kl_internal.last_own_write(p_state_id, p_paths);
+    v_write       constant kl_internal.state_versions
+        := kl_internal.last_own_write(p_state_id, p_paths);
+    v_departed_at constant timestamptz := kl_internal.last_departure(p_state_id, p_slice);
 begin
-    if v_write.version_no is null
-        or kl_internal.last_departure(p_state_id, p_slice) > v_write.created_at
-    then
+    if v_write.version_no is null then
+        return false;
+    elsif v_departed_at > v_write.created_at and not exists (
+        select
+        from kl_internal.state_versions as version
+        where version.state_id = p_state_id and version.created_at > v_departed_at
+            and version.operation = 'migration destination state' and p_slice = ''
+    ) then
         return false;
     elsif p_digests is null or exists (
         select
