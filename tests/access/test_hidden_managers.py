@@ -105,7 +105,7 @@ def test_a_leftover_of_a_migration_only_warns(alone, tmp_path):
     teams.own.post(state(9, teams.queue("jobs"))).raise_for_status()
     teams.hidden.post(json.loads(ENCRYPTED)).raise_for_status()
     done = repository.kl("apply -recursive -auto-approve", **login)
-    assert "is incomplete: not visible to this caller" in done.out + done.err
+    assert "is incomplete: a state hidden from you could not be searched" in done.out + done.err
 
 
 def test_a_state_that_was_written_after_it_left_is_in_use(teams):
@@ -170,6 +170,7 @@ def test_a_hidden_state_in_another_database(alone, newest_cluster):
     alone.server.call("create_environment", workspace="default", name="far")
     prefix = alone.server.call("state_prefix", environment="default/far")
     teams = Teams(alone, prefix)
+    teams.hidden.slice("jobs", "terraform_data.unused")
     with newest_cluster.empty_database() as other:
         move_environment(alone.server.database, "default/far", other)
         assert alone.server.rows("select count(*) from kl_internal.states") == [(1,)]
@@ -177,5 +178,7 @@ def test_a_hidden_state_in_another_database(alone, newest_cluster):
         teams.own.slice("jobs", JOBS)
         of_slice = alone.token("state:read", slice="jobs")
         assert teams.found(of_slice, slice="jobs") == [(JOBS, "manages")]
+        from_far = teams.call(of_slice, state=teams.hidden.name, slice="jobs")
+        assert from_far.json() == [{"used_address": None, "relation": "unsearched"}]
         teams.leave()
         assert teams.found() == [(JOBS, "left_behind")]

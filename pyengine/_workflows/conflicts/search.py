@@ -13,6 +13,7 @@ StateCall = Callable[..., Any]
 
 # The reason in kl.unsearched_states that stands for all states outside the token's limits.
 _HIDDEN: Final = "not visible to this caller"
+_UNSEARCHED_HIDDEN: Final = "a state hidden from you could not be searched"
 
 
 def search_other_states(
@@ -54,10 +55,12 @@ def search_other_states(
         if row["reason"] == _HIDDEN:
             hidden_users, is_complete = _search_hidden_states(call, destroyed)
             users += hidden_users
-            if is_complete:
-                continue
-        cause = f"{row['state_name']} ({row['reason']})" if row["state_name"] else row["reason"]
-        unsearched.append(Link(Relation.UNSEARCHED, cause))
+            if not is_complete:
+                unsearched.append(Link(Relation.UNSEARCHED, _UNSEARCHED_HIDDEN))
+        elif row["state_name"]:
+            unsearched.append(Link(Relation.UNSEARCHED, f"{row['state_name']} ({row['reason']})"))
+        else:
+            unsearched.append(Link(Relation.UNSEARCHED, row["reason"]))
     return users, unsearched
 
 
@@ -68,8 +71,7 @@ def _search_hidden_states(
     try:
         rows = call("hidden_object_users", addresses=destroyed, slice=slice_name)
     except KilolockError as exc:
-        # Only the main database can search, and it does not know the slices of another database.
-        if exc.code not in ("server_too_old", "forbidden", "environment_moved"):
+        if exc.code not in ("server_too_old", "forbidden"):
             raise
         return [], False
 

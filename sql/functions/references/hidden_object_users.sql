@@ -28,7 +28,14 @@ begin
             where gap.state_name is not null
         );
     else
-        v_addresses := kl_internal.addresses_of_slice(p_state, p_slice, v_addresses);
+        begin
+            v_addresses := kl_internal.addresses_of_slice(p_state, p_slice, v_addresses);
+        exception when sqlstate 'KL310' then
+            -- Only this database can search, but another one has the slice. Clients would retry
+            -- that error.
+            return query select null, 'unsearched';
+            return;
+        end;
     end if;
 
     v_sent := kl_internal.view_all_states();
