@@ -94,3 +94,11 @@ def test_a_later_reader_of_the_removed_instance_makes_the_plan_stale(folder, bac
     }' >badge.tf"""
     ann = save_before(Team(folder, backend, IN_BLOCK), OFFBOARD, f"{ONBOARD}; {reader}")
     assert "new dependents: terraform_data.badge" in ann.kl(APPLY_SAVED, 1)
+
+
+@pytest.mark.costly
+def test_a_later_key_may_need_the_removed_instance(folder, backend):
+    groups = '\nR "group" { for_each = toset([for person in T.person : trimspace(person.input)]) }'
+    text = IN_BLOCK.replace("people/leaver --\n1", "people/leaver --\n2") + groups
+    ann = save_before(Team(folder, backend, text), OFFBOARD, "echo 2 >people/joiner")
+    assert 'terraform_data.person["joiner"]' in ann.kl(APPLY_SAVED, 1)

@@ -147,3 +147,18 @@ def test_a_loop_over_a_block_reads_its_own_key(tmp_path, loop):
 )
 def test_other_references_of_such_a_loop_still_count(tmp_path, body, loop, reason):
     assert reason in describe(tmp_path, body, f"for_each = {loop}").whole[REPO]
+
+
+@pytest.mark.parametrize(
+    ("loop", "decides"),
+    [
+        ("for_each = local.names", False),
+        ("for_each = T.repo", False),
+        ("for_each = { for key, repo in T.repo : key => repo if length(T.repo) > 1 }", True),
+        ("for_each = toset([for repo in T.repo : repo.input])", True),
+        ("count = length(T.repo) > 0 ? 1 : 0", True),
+    ],
+)
+def test_another_block_may_decide_which_instances_exist(tmp_path, loop, decides):
+    loops = loops_of(tmp_path, TEXT % (loop, "input = values(T.repo)"))
+    assert (REPO in loops.deciding_keys(GRANT)) == decides

@@ -18,7 +18,7 @@ from typing import Final
 
 import msgspec
 
-from pyengine._workflows.configuration.addresses import Node, parent, show
+from pyengine._workflows.configuration.addresses import Node, enclosing, parent, show
 from pyengine._workflows.configuration.blocks import items_of
 from pyengine._workflows.configuration.expressions import ANY, IMPURE_CALL, reference_at
 from pyengine._workflows.configuration.graph import ORDER, Configuration
@@ -69,6 +69,7 @@ class Loops:
         self.needs = cache(self._find_needs)
         self.describe = cache(self._describe)
         self._parse = cache(NativeFile)
+        self._elements_by_start = cache(_index_elements)
 
     def members(self, reader: Node) -> list[Node]:
         """Return the items of a reader."""
@@ -129,13 +130,37 @@ class Loops:
         files = item.files if is_computed else body.files
         return msgspec.structs.replace(body, start=item.start, end=item.end, files=files)
 
+    def deciding_keys(self, node: Node) -> set[Node]:
+        """Return the items that decide which instances an object's block has.
+
+        Those are the references in its `count` or `for_each`, and in those of the calls around it.
+        The unit that a reader loops over with the same keys is left out.
+        """
+        configuration, found = self._configuration, set()
+        for block in (node, *map(parent, enclosing(node.module))):
+            if block not in configuration or not configuration.repetition(block):
+                continue
+            first, *overrides = configuration.module(block.module).files_of(block.key)
+            if first.is_json or overrides:
+                found |= {needed for needed, _ in configuration.edges(block)}
+                continue
+
+            argument = self._argument_of(block, configuration.repetition(block))
+            reader, file = self.reader_of(block), self._file_of(block)
+            keeps_keys = block_of(reader) == block and self.describe(reader).loops_over
+            starts = set(file.starts_between(argument.start, argument.end, guesses=True))
+            if keeps_keys:
+                starts.discard(argument.same_keys_at())
+            found.update(self._resolve(block, (reference_at(file.text, at) for at in starts)))
+        return found
+
     def _for_each_of(self, unit: Node) -> NativeElement:
         return self._argument_of(unit, "for_each")
 
     def _argument_of(self, unit: Node, name: str) -> NativeElement:
         block = block_of(unit)
         file, start = self._file_of(block), self._configuration.items(block)[0].start
-        element = next(element for element in file.elements() if element.start == start)
+        element = self._elements_by_start(file)[start]
         return next(member for member in element.members() if member.name == name)
 
     def _find_reader(self, node: Node) -> Node:
@@ -315,3 +340,7 @@ class Loops:
 def block_of(reader: Node) -> Node:
     """Return the item with a reader's `for_each`. For a module, that is its call."""
     return reader if reader.key else parent(reader.module)
+
+
+def _index_elements(file: NativeFile) -> dict[int, NativeElement]:
+    return {element.start: element for element in file.elements()}

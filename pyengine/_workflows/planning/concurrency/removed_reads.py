@@ -4,6 +4,9 @@ The keys of a removed instance are no longer known, so it reads its dependencies
 cannot have read a key that was created after its removal was planned. So the slice reads only the
 stored instances of such a block, and the keys that the plan's other objects read, even absent ones.
 
+A block stays whole if the `for_each` or `count` of a removed instance depends on it. A later key
+may then mean that the instance must stay.
+
 That decides only whether the plan is stale. The server still locks a stored dependency whole.
 """
 
@@ -37,7 +40,10 @@ def without_later_keys(
 
     # A removal still needs its provider, whose settings may read any key.
     providers = configuration.closure(node for node in last.cut.keep if node.kind == "provider")
-    whole = reservation.reads - reservation.read_instances.keys() - providers
+    deciding = configuration.closure(
+        item for node in set(map(node_of, removed)) for item in keys.loops.deciding_keys(node)
+    )
+    whole = reservation.reads - reservation.read_instances.keys() - providers - deciding
     blocks = [node for node in sorted(whole) if _has_one_key(configuration, node)]
     others = set(reservation.written_addresses()) - removed
     by_others = _find_reads(configuration, keys, last, others, blocks)

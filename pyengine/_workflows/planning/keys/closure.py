@@ -42,7 +42,7 @@ class KeyClosure:
     ) -> None:
         """A block in `depends_on` is needed whole `for_locks`, and not at all for a refresh."""
         self._root, self._table, self._fingerprints = root, table, fingerprints
-        self._loops = table.loops
+        self.loops = table.loops
         self._by_key = partial(table.loops.by_key, for_locks=for_locks)
         self._whole = partial(table.loops.whole, for_locks=for_locks)
 
@@ -50,7 +50,7 @@ class KeyClosure:
         """Return the units that some blocks and their dependencies refer to only by key."""
         if not self._root.state.supports(Feature.KEYS):
             return set()
-        readers = self._loops.closure(blocks)
+        readers = self.loops.closure(blocks)
         keyed = {unit for reader in readers for unit in self._by_key(reader)}
         return keyed - self._find_whole(readers).keys()
 
@@ -66,9 +66,9 @@ class KeyClosure:
         One run evaluates the keys of all `planned` items, so that later calls need none. The
         `removed` objects need their dependencies whole, since their keys are no longer known.
         """
-        if not any(map(self._loops.repetition, wanted)):
+        if not any(map(self.loops.repetition, wanted)):
             return Needs()
-        readers = self._loops.closure(map(node_of, objects))
+        readers = self.loops.closure(map(node_of, objects))
         needs = Needs(reasons=self._find_whole(readers))
         narrowable = self.read_by_key(readers).intersection(wanted)
         needs.reasons = self._find_former_needs(removed) | needs.reasons
@@ -78,7 +78,7 @@ class KeyClosure:
             return needs
 
         self._table.evaluate(
-            readers | self._loops.closure(node for node in planned if node.is_object)
+            readers | self.loops.closure(node for node in planned if node.is_object)
         )
         if self._fingerprints.users_of_written_files():
             needs.reasons |= dict.fromkeys(narrowable, "a file was written during the plan")
@@ -96,13 +96,13 @@ class KeyClosure:
             unit = by_name.get(row["address"]) or node_of(row["address"])
             if row["instances"] is not None:
                 needs.instances[unit] = set(row["instances"])
-            elif self._loops.repetition(self._loops.reader_of(unit)):
+            elif self.loops.repetition(self.loops.reader_of(unit)):
                 needs.reasons.setdefault(unit, self._explain(unit, row["needed_by"], by_name))
         return needs
 
     def find_readers(self, objects: Collection[str]) -> set[str]:
         """Return the instances that read some objects by key, and the blocks behind such values."""
-        loops, dependents = self._loops, self._root.dependents
+        loops, dependents = self.loops, self._root.dependents
         blocks, instances = set(map(node_of, objects)), set(map(unit_instance, objects))
         units = set(filter(loops.repetition, map(loops.reader_of, blocks)))
         reached = set(map(loops.reader_of, dependents.reach(blocks))) if units else set()
@@ -133,29 +133,27 @@ class KeyClosure:
 
     def _find_former_needs(self, removed: Collection[str]) -> dict[Node, str]:
         """Return the keyed units that the blocks of removed objects refer to, with that reason."""
-        examples = {self._loops.reader_of(node_of(address)): address for address in sorted(removed)}
+        examples = {self.loops.reader_of(node_of(address)): address for address in sorted(removed)}
         return {
             unit: f"the plan removes {address}, whose keys are no longer known"
             for reader, address in examples.items()
             if reader in self._root.configuration
-            for unit in self._loops.keyed_needs(reader)
+            for unit in self.loops.keyed_needs(reader)
         }
 
     def _list_edges(
         self, readers: set[Node], objects: Collection[str], removed: Collection[str]
     ) -> list[dict[str, Any]]:
         """Return the edges in the form that kl.dependency_closure takes."""
-        dependencies = set().union(*map(self._loops.needs, readers))
+        dependencies = set().union(*map(self.loops.needs, readers))
         starts, gone = set(map(unit_instance, objects)), set(map(unit_instance, removed))
         edges = []
         for reader in sorted(readers):
-            for dependency in sorted(self._loops.needs(reader)):
+            for dependency in sorted(self.loops.needs(reader)):
                 edge: dict[str, Any] = {"reader": _name(reader), "dependency": _name(dependency)}
                 edges.append(edge)
                 if self._by_key(reader).get(dependency) == set():  # the reader only waits for it
-                    own = (
-                        each for each in starts if self._loops.reader_of(node_of(each)) == reader
-                    )
+                    own = (each for each in starts if self.loops.reader_of(node_of(each)) == reader)
                     edge["keys"] = {address: [] for address in sorted({*own, _name(reader)})}
                     continue
                 reads = self._reads(reader, dependency)
@@ -173,11 +171,11 @@ class KeyClosure:
         if needed_by is None:
             return "the apply writes all of it, or of a block in it"
         reader = by_name.get(needed_by.partition("[")[0])
-        if reader is None or unit not in self._loops.needs(reader):
+        if reader is None or unit not in self.loops.needs(reader):
             return f"{needed_by} depends on it in the state, but no longer in the configuration"
         if self._reads(reader, unit) is None:
             return f"the keys in {show(reader)} could not be evaluated"
-        if self._loops.repetition(reader) and "[" not in needed_by:
+        if self.loops.repetition(reader) and "[" not in needed_by:
             return f"all instances of {needed_by} are needed, and they refer to it"
         return f"{needed_by} has a key that is sensitive, is unknown or needs escaping"
 
