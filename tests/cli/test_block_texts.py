@@ -147,6 +147,17 @@ def test_what_a_for_reads_for_each_element_counts(tmp_path, place, expression):
     assert ignored_arguments(tmp_path, PLACES[place] % expression) == ["entries"]
 
 
+@pytest.mark.parametrize("second", ["toset(var.other.readers)", "var.other.on ? var.entries : {}"])
+def test_merged_defaults_count_although_another_loop_uses_them(tmp_path, second):
+    module = PLACES["local"] % MERGED + f'\nR "b" {{ for_each = {second} }}'
+    assert ignored_arguments(tmp_path, module) == ["entries"]
+
+
+def test_a_for_may_read_what_it_loops_over_through_a_local_value(tmp_path):
+    loop = PLACES["local"] % "{ for name, _ in var.entries : name => local.same[name] }"
+    assert ignored_arguments(tmp_path, loop + "\nlocals { same = var.entries }") == ["entries"]
+
+
 @pytest.mark.parametrize(
     "expression",
     [

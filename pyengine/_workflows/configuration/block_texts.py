@@ -2,8 +2,8 @@
 
 Two branches that add a key each must get the same hash. So `for_each` and `count` do not count, nor
 do comments, formatting and the order of arguments. In a module call without keys, an argument that
-supplies the keys of a `for_each` inside the module stands for that `for_each`. One that only the
-result or the condition of a `for` reads, such as a map of defaults, is shared text.
+supplies the keys of a `for_each` inside the module stands for that `for_each`. But it is shared
+text if a `for` over other arguments reads it in its result or condition, as with a map of defaults.
 """
 
 import re
@@ -11,7 +11,7 @@ from collections import defaultdict
 from collections.abc import Callable, Container, Iterable, Iterator
 from functools import cache
 from hashlib import blake2b
-from typing import Final
+from typing import Final, NamedTuple
 
 from pyengine._workflows.configuration.addresses import Node, enclosing, parent, show
 from pyengine._workflows.configuration.directory import ModuleDirectory
@@ -25,6 +25,16 @@ from pyengine._workflows.configuration.syntax import NativeElement, NativeFile
 _IGNORED: Final = ("for_each", "count", "//")
 # The expressions in a JSON file are not parsed, so one with a `for` supplies no keys.
 _FOR: Final = re.compile(rb"[\[{](?:\s|\\[nrt])*for\b")
+# The kinds of items that pass a variable's value on.
+_PASSING_ON: Final = ("var", "local", "argument", "output", "data")
+
+
+class _Sources(NamedTuple):
+    """The items that an expression refers to."""
+
+    needed: set[Node]
+    # Those that it refers to outside the results and the conditions of its `for` expressions.
+    of_keys: set[Node]
 
 
 def hash_texts(configuration: Configuration, blocks: Iterable[Node]) -> dict[str, str]:
@@ -46,8 +56,8 @@ def hash_texts(configuration: Configuration, blocks: Iterable[Node]) -> dict[str
             continue
         ignored: set[str] = set(_IGNORED)
         if node.kind == "module" and not configuration.repetition(node):
-            sources = _find_key_sources(configuration, node.called_module, blocks_of)
-            ignored |= _trace_to_variables(configuration, node.called_module, sources, parse)
+            loops = _read_loops(configuration, node.called_module, blocks_of)
+            ignored |= _find_key_variables(configuration, node.called_module, loops, parse)
         digest = blake2b(digest_size=8)
         for block in blocks_of(node):
             digest.update(_shared_text(block, ignored))
@@ -55,60 +65,79 @@ def hash_texts(configuration: Configuration, blocks: Iterable[Node]) -> dict[str
     return hashes
 
 
-def _find_key_sources(
+def _read_loops(
     configuration: Configuration, module: str, blocks_of: Callable[[Node], Iterable[Element]]
-) -> set[Node]:
-    """Return the items that supply the keys of a `for_each` in or below a module."""
-    found: set[Node] = set()
+) -> Iterator[_Sources]:
+    """Yield the sources of each `for_each` in or below a module."""
     for node in configuration.nodes("resource", "module", below=module):
         if configuration.repetition(node) != "for_each":
             continue
         # The last override wins.
         members = {member.name: member for block in blocks_of(node) for member in block.members()}
         loop = members["for_each"]
+        needed = _resolve(configuration, node, loop.references())
         if isinstance(loop, NativeElement):
-            found |= _resolve(configuration, node, loop.key_sources())
-        elif not _FOR.search(loop.text()):
-            found |= _resolve(configuration, node, loop.references())
-    return found
+            yield _Sources(needed, _resolve(configuration, node, loop.key_sources()))
+        else:
+            yield _Sources(needed, set() if _FOR.search(loop.text()) else needed)
 
 
-def _trace_to_variables(
+def _find_key_variables(
     configuration: Configuration,
     module: str,
-    start: set[Node],
+    loops: Iterable[_Sources],
     parse: Callable[[bytes], NativeFile],
 ) -> set[str]:
-    """Return the names of a module's variables from which some items inside it get their keys.
+    """Return the names of a module's variables that only supply the keys of some loops.
 
     The arguments of a resource or a provider, and the `count` of a call, are often shared settings,
     so the search ends there.
     """
+    of_keys: set[str] = set()
+    shared: set[str] = set()
+    seen: set[Node] = set()
+    todo = list(loops)
+    while todo:
+        sources = todo.pop()
+        if per_element := sources.needed - sources.of_keys:
+            looped_over = _variables_behind(configuration, module, sources.of_keys)
+            shared |= _variables_behind(configuration, module, per_element) - looped_over
+        for node in sources.of_keys - seen:
+            seen.add(node)
+            if node.kind == "var" and node.module == module:
+                of_keys.add(node.name)
+            elif node.kind in _PASSING_ON:
+                todo.append(_sources_of(configuration, node, parse))
+    return of_keys - shared
+
+
+def _variables_behind(configuration: Configuration, module: str, start: set[Node]) -> set[str]:
+    """Return the names of a module's variables from which some items inside it get their values."""
     names, seen, todo = set(), set(start), list(start)
     while todo:
         node = todo.pop()
         if node.kind == "var" and node.module == module:
             names.add(node.name)
-        elif node.kind in ("var", "local", "argument", "output", "data"):
-            new = _key_sources_of(configuration, node, parse) - seen
+        elif node.kind in _PASSING_ON:
+            new = {needed for needed, _ in configuration.edges(node, guesses=False)} - seen
             seen |= new
             todo += new
     return names
 
 
-def _key_sources_of(
+def _sources_of(
     configuration: Configuration, node: Node, parse: Callable[[bytes], NativeFile]
-) -> set[Node]:
-    """Return the dependencies of an item, except those that only a `for` reads for each element."""
+) -> _Sources:
     needed = {dependency for dependency, _ in configuration.edges(node, guesses=False)}
     if node.kind == "var":
-        return needed
+        return _Sources(needed, needed)
     directory = configuration.module(node.module)
     file, item = directory.files_of(node.key)[-1], configuration.items(node)[-1]
     source = directory.sources[file.name]
     if file.is_json:
-        return set() if _FOR.search(source, item.start, item.end) else needed
-    return _resolve(configuration, node, parse(source).key_sources_between(item.start, item.end))
+        return _Sources(needed, set() if _FOR.search(source, item.start, item.end) else needed)
+    references = parse(source).key_sources_between(item.start, item.end)
+    return _Sources(needed, _resolve(configuration, node, references))
 
 
 def _resolve(configuration: Configuration, node: Node, references: list[Reference]) -> set[Node]:
