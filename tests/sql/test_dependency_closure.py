@@ -127,6 +127,8 @@ TEAMS = {
         "id": "2",
         "slug": "empty-slug",
         "privacy": "closed",
+        "members": 0,
+        "short": "qa",
         "nested": [{"number": 4711, "motto": 'say "no"', "key": KEY}],
     },
 }
@@ -156,6 +158,8 @@ def write_teams(backend, serial, in_module, **member):
         (4711, False, True),
         ('say "no"', False, True),
         pytest.param(KEY, False, True, id="long"),
+        ("qa", False, True),
+        ("10.0.0.0/16", False, False),
         ("busy-slug", False, False),
         ("closed", False, False),
         ("closed", True, False),

@@ -142,71 +142,90 @@ begin
             ) as searchable
         from destroyed
         cross join lateral kl_internal.scalar_values(destroyed.body) as scalar (value)
-    )
-    select distinct writes.address, writes.opened_no
-    from writes
-    left join kl_internal.state_versions as version
-        on version.state_id = p_state_id and version.version_no = writes.opened_no
-    left join lateral kl_internal.run_of(p_state_id, kl_internal.uuid_or_null(version.run_id))
-        as run on true
-    cross join lateral (
-        select
-            coalesce(kl_internal.searchable_attributes(writes.earlier_body), '') as before,
-            kl_internal.searchable_attributes(writes.body) as after,
-            run.key_reads -> coalesce(kl_internal.first_instance(writes.address), writes.address)
-                as reads
-        -- Compute these values once for each write, instead of once for each destroyed object.
-        offset 0
-    ) as dependent
-    where case
-        -- Rule 1, in two tests. unread_keys has the instances that the run does not depend on, and
-        -- module_reads has the single instances that it locked for reading.
-        when run.unread_keys @> (
-            select range_agg(kl_internal.range_below(destroyed.path))
-            from destroyed
-            where destroyed.block = writes.block
-        ) then false
-        when kl_internal.reads_other_instances(
-            p_state_id, run.module_reads, writes.block, v_objects
-        ) then false
-        when writes.earlier_body is null and not exists (
-            -- Rule 2: this subquery finds a row only if the keys that the object reads are known.
-            -- If the client could not evaluate a key, dependent.reads lists the resource or module
-            -- without a key, which equals destroyed.unit.
-            select
-            from destroyed
-            where destroyed.block = writes.block
-                and not (dependent.reads -> destroyed.unit) ? destroyed.unit
-        ) then true
-        when version.source = 'refresh' then false
-        when exists (
-            select
-            from destroyed
-            where destroyed.block = writes.block and kl_internal.has_begun_to_read(
-                destroyed.identifiers, dependent.before, dependent.after,
-                p_has_key => (dependent.reads -> destroyed.unit) ? destroyed.instance and (
-                    writes.earlier_body is null or not writes.is_known_reader and (
-                        -- An object that reads a module's output also depends on objects of that
-                        -- module whose values it does not use. A destroyed object in a module
-                        -- instance therefore counts only if the run locked it for reading.
-                        destroyed.block = kl_internal.address_path(destroyed.unit)
-                        or kl_internal.paths_below(run.module_reads) @> destroyed.path
+    ),
+    -- Apply rules 1 to 4. counts is null if none of them matches.
+    judged as materialized (
+        select writes.*, dependent.before, dependent.after, case
+            -- Rule 1, in two tests. unread_keys has the instances that the run does not depend on,
+            -- and module_reads has the single instances that it locked for reading.
+            when run.unread_keys @> (
+                select range_agg(kl_internal.range_below(destroyed.path))
+                from destroyed
+                where destroyed.block = writes.block
+            ) then false
+            when kl_internal.reads_other_instances(
+                p_state_id, run.module_reads, writes.block, v_objects
+            ) then false
+            when writes.earlier_body is null and not exists (
+                -- Rule 2: this subquery finds a row only if the keys that the object reads are
+                -- known. If the client could not evaluate a key, dependent.reads lists the resource
+                -- or module without a key, which equals destroyed.unit.
+                select
+                from destroyed
+                where destroyed.block = writes.block
+                    and not (dependent.reads -> destroyed.unit) ? destroyed.unit
+            ) then true
+            when version.source = 'refresh' then false
+            when exists (
+                select
+                from destroyed
+                where destroyed.block = writes.block and kl_internal.has_begun_to_read(
+                    destroyed.identifiers, dependent.before, dependent.after,
+                    p_has_key => (dependent.reads -> destroyed.unit) ? destroyed.instance and (
+                        writes.earlier_body is null or not writes.is_known_reader and (
+                            -- An object that reads a module's output also depends on objects of
+                            -- that module whose values it does not use. So a destroyed object in a
+                            -- module instance counts only if the run locked it for reading.
+                            destroyed.block = kl_internal.address_path(destroyed.unit)
+                            or kl_internal.paths_below(run.module_reads) @> destroyed.path
+                        )
                     )
                 )
-            )
-        ) then true
-        else exists (
+            ) then true
+        end as counts
+        from writes
+        left join kl_internal.state_versions as version
+            on version.state_id = p_state_id and version.version_no = writes.opened_no
+        left join lateral kl_internal.run_of(p_state_id, kl_internal.uuid_or_null(version.run_id))
+            as run on true
+        cross join lateral (
             select
-            from destroyed_values as own
-            where own.block = writes.block and case
-                -- Search the block only for a value that the dependent has gained.
-                when strpos(dependent.after, own.searchable) = 0 then false
-                when kl_internal.count_identifier(dependent.after, own.searchable)
-                    <= kl_internal.count_identifier(dependent.before, own.searchable) then false
-                else not kl_internal.survivor_has(p_state_id, own.block, v_objects, own.value)
-            end
-        )
-    end;
+                coalesce(kl_internal.searchable_attributes(writes.earlier_body), '') as before,
+                kl_internal.searchable_attributes(writes.body) as after,
+                run.key_reads
+                    -> coalesce(kl_internal.first_instance(writes.address), writes.address) as reads
+            -- Compute these values once for each write, instead of once for each destroyed object.
+            offset 0
+        ) as dependent
+    ),
+    -- Rule 5: find the values that the other writes have gained, and search the survivors once for
+    -- each of those values.
+    gained as materialized (
+        select judged.address, judged.opened_no, own.block, own.value
+        from judged
+        join destroyed_values as own on own.block = judged.block
+        where judged.counts is null and case
+            when strpos(judged.after, own.searchable) = 0 then false
+            -- A short value must be a whole attribute: 0 is also a word in "10.0.0.0/16".
+            when length(own.searchable) < 4 then kl_internal.count_value(judged.body, own.value)
+                > kl_internal.count_value(judged.earlier_body, own.value)
+            else kl_internal.count_identifier(judged.after, own.searchable)
+                > kl_internal.count_identifier(judged.before, own.searchable)
+        end
+    ),
+    distinct_gains as materialized (
+        select distinct gained.block, gained.value from gained
+    ),
+    only_destroyed as materialized (
+        select gain.block, gain.value
+        from distinct_gains as gain
+        where not kl_internal.survivor_has(p_state_id, gain.block, v_objects, gain.value)
+    )
+    select judged.address, judged.opened_no from judged where judged.counts
+    union
+    select gained.address, gained.opened_no
+    from gained
+    join only_destroyed as own on own.block = gained.block and own.value = gained.value;
 end;
 $$;
 
@@ -251,6 +270,17 @@ as $$
         kl_internal.projected(p_body) -> 'attributes',
         'strict $.** ? (@.type() == "string" && @ != "" || @.type() == "number")'
     );
+$$;
+
+-- How often an object's attributes have exactly this number or string.
+create or replace function kl_internal.count_value(p_body json, p_value jsonb)
+returns bigint
+language sql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+    select count(*)
+    from kl_internal.scalar_values(p_body) as scalar (value)
+    where scalar.value #>> '{}' = p_value #>> '{}';
 $$;
 
 -- Whether a write has made a dependent start to use an object. p_identifiers: the object's ID, ARN
