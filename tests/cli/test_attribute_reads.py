@@ -93,6 +93,7 @@ def test_any_other_expression_reads_everything(tmp_path, expression):
 
 
 LOOP = reader("each.value.id", "for_each = T.repo")
+SET_OUTPUT = "\ntype = set(any)\nvalue = var.v\n"
 IN_JSON = json.dumps({"locals": {"ids": "${[for repo in T.repo : repo.id]}"}}, indent=1)
 
 
@@ -111,6 +112,7 @@ IN_JSON = json.dumps({"locals": {"ids": "${[for repo in T.repo : repo.id]}"}}, i
         CALL % "v = values(T.repo)" + MODULE % "type = set(any)",
         CALL % "v = T.repo" + MODULE % '\nvalidation { condition = var.v["a"].etag }\n',
         CALL % "v = T.repo" + reader("module.m") + PASSES_ON,
+        CALL % "v = values(T.repo)" + PASSES_ON.replace("value = var.v", SET_OUTPUT),
         CALL % "for_each = T.repo" + MODULE % "" + "-- override.tf --\n" + CALL % "v = each.value",
     ],
 )

@@ -8,11 +8,13 @@ A search for an attribute's name would not do: `jsonencode(x.y["a"])` reads it w
 """
 
 import re
+from collections import defaultdict
 from functools import cache
 from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node, is_root_output, parent
 from pyengine._workflows.configuration.block_arguments import configured_arguments
+from pyengine._workflows.configuration.directory import ModuleDirectory
 from pyengine._workflows.configuration.expressions import reference_at
 from pyengine._workflows.configuration.graph import ALL, ORDER
 from pyengine._workflows.configuration.reverse_graph import Dependents
@@ -21,8 +23,9 @@ from pyengine._workflows.configuration.whole_objects import WholeObjects
 
 # Objects that pass through more items than this are not followed. That also ends a cycle.
 _MAX_ITEMS: Final = 20
-# In a variable, the order of a set depends on all attributes, and a validation may read any.
-_READS_VARIABLE: Final = re.compile(rb"\bset\s*\(|\bvalidation\b")
+# In the type of a variable or an output, the order of a set depends on all attributes. A validation
+# may read any.
+_READS_ALL: Final = re.compile(rb"\bset\s*\(|\bvalidation\b")
 _EACH: Final = re.compile(rb"(?<!\w)each\b")
 _SELF: Final = re.compile(rb"(?<!\w)self\b")
 
@@ -33,7 +36,8 @@ class AttributeReads:
     def __init__(self, dependents: Dependents) -> None:
         self._dependents, self._configuration = dependents, dependents.configuration
         self._used, self._read_from = cache(self._find_used), cache(self._find_read_from)
-        self._parse = cache(NativeFile)
+        self._parse, self._texts_in = cache(NativeFile), cache(_texts_by_key)
+        self._references = cache(self._find_references)
         # The items that the present search has passed through.
         self._path: list[Node] = []
 
@@ -70,7 +74,7 @@ class AttributeReads:
             return {ALL}
         if node in self._path or len(self._path) > _MAX_ITEMS:
             return {ALL}
-        if node.kind == "var" and any(map(_READS_VARIABLE.search, self._texts(node))):
+        if node.kind in ("var", "output") and any(map(_READS_ALL.search, self._texts(node))):
             return {ALL}
 
         found = set()
@@ -94,13 +98,18 @@ class AttributeReads:
             # A reference starts at the module call, which is an object of outputs, or has several.
             depth += 2 if configuration.repetition(parent(source.module)) else 1
 
-        item, objects = configuration.items(reader)[0], self._objects_in(file, reader)
-        results = []
-        for start in file.starts_between(item.start, item.end, guesses=True):
-            reference = reference_at(file.text, start)
-            if reference and source in dict(configuration.resolve(reader.module, reference)):
-                results.append(objects.of_reference(start, reference.key, depth))
+        objects, references = self._objects_in(file, reader), self._references(reader, file)
+        results = [objects.of_reference(start, key, depth) for start, key in references[source]]
         return set().union(*results) if results else {ALL}
+
+    def _find_references(self, reader: Node, file: NativeFile) -> dict[Node, list[tuple[int, str]]]:
+        """Return the offset and the key of each reference in an item, by the item that it names."""
+        item, found = self._configuration.items(reader)[0], defaultdict(list)
+        for start in file.starts_between(item.start, item.end, guesses=True):
+            if reference := reference_at(file.text, start):
+                for source in dict(self._configuration.resolve(reader.module, reference)):
+                    found[source].append((start, reference.key))
+        return found
 
     def _has_reading_override(self, node: Node) -> bool:
         """Return whether an override of an item refers to anything. Only the first text is read."""
@@ -122,9 +131,13 @@ class AttributeReads:
     def _texts(self, node: Node) -> list[bytes]:
         """Return the text of an item, and those of its overrides."""
         directory = self._configuration.module(node.module)
-        return [
-            directory.sources[file.name][item.start : item.end]
-            for file in directory.files_of(node.key)
-            for item in file.items()
-            if item.key == node.key
-        ]
+        files = directory.files_of(node.key)
+        return [text for file in files for text in self._texts_in(directory, file.name)[node.key]]
+
+
+def _texts_by_key(directory: ModuleDirectory, name: str) -> dict[str, list[bytes]]:
+    file = next(file for file in directory.files if file.name == name)
+    texts = defaultdict(list)
+    for item in file.items():
+        texts[item.key].append(directory.sources[name][item.start : item.end])
+    return texts

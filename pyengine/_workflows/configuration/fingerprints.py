@@ -135,7 +135,7 @@ class Fingerprints:
 
     def own_text(self, block: Node) -> bytes:
         """Hash a block's own text and its provider's settings, without its other inputs."""
-        settings = sorted(own.digest for own in self._provider_settings(block))
+        settings = sorted(self._own(node)[0].digest for node in self._configuring_provider(block))
         items = [
             (item.digest, self._pins(block.module, item.providers))
             for item in self._configuration.items(block)
@@ -150,7 +150,11 @@ class Fingerprints:
         """
         if block.kind != "resource" or self._volatile_kind(block, block.kind):
             return False
-        return not any(own.volatile for own in self._provider_settings(block))
+        used = self._configuring_provider(block)
+        # A provider block may read the output of a keyed module, and so that module's `for_each`.
+        for provider in [node for node in used if node.kind == "provider"]:
+            used |= self._with_intermediates(provider)
+        return not any(self._own(node)[0].volatile for node in used)
 
     def omits_named_files(self, block: Node) -> bool:
         """Return whether a volatile input of a block names files that only a provider may read."""
@@ -199,13 +203,12 @@ class Fingerprints:
                 users.add(node)
         return users
 
-    def _provider_settings(self, block: Node) -> list[Fingerprint]:
-        """Return the own fingerprints of the items that configure a block's provider."""
+    def _configuring_provider(self, block: Node) -> set[Node]:
+        """Return the items that configure a block's provider."""
         _, intermediates = self._own(block)
         providers = [node for node in intermediates if node.kind in _PROVIDER_KINDS]
         # A module call is left out, since its `for_each` does not change a provider's settings.
-        used = {each for node in providers for each in self._with_intermediates(node, "module")}
-        return [self._own(node)[0] for node in used]
+        return {each for node in providers for each in self._with_intermediates(node, "module")}
 
     def _waits_for_indirect_changes(self, node: Node) -> bool:
         """Return whether even a change of an indirect dependency can defer a data source.

@@ -43,5 +43,6 @@ class UnusedDrift:
     def _select_unused(self, drift: Drift) -> Drift:
         if self._reads is None:
             return {}
-        unused = {node: self._reads.unused(node, names) for node, names in drift.items()}
+        # Sorted, the blocks of one directory follow each other, so that it is parsed only once.
+        unused = {node: self._reads.unused(node, drift[node]) for node in sorted(drift)}
         return {node: names for node, names in unused.items() if names}
