@@ -52,6 +52,20 @@ def test_a_change_of_its_own_key_makes_a_plan_stale(folder, backend):
     assert 'terraform_data.repo["a"]' in ann.kl(APPLY_SAVED, 1)
 
 
+NEW_LOOP = """echo 'resource "terraform_data" "rule" {
+  for_each = { for name, repo in terraform_data.repo : name => 1 if name != "b" }
+}' >rule.tf"""
+
+
+@pytest.mark.costly
+@pytest.mark.parametrize("edit", ["sed -i s/pull/push/ main.tf", NEW_LOOP], ids=["all", "new"])
+def test_a_plan_for_the_whole_loop_is_stale_after_a_new_key(folder, backend, edit):
+    team = Team(folder, backend, LOOPS)
+    ann = save(team, "ann", edit)
+    save(team, "bob", "echo new >repos/bob").kl(APPLY_SAVED)
+    assert 'terraform_data.repo["bob"]' in ann.kl(APPLY_SAVED, 1)
+
+
 @pytest.mark.costly
 @pytest.mark.parametrize("edit", ["echo new >repos/bob", "rm repos/a", "echo new >repos/a"])
 def test_skip_reverts_keeps_a_colleagues_key_in_all_loops(folder, backend, edit):

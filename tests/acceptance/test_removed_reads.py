@@ -102,3 +102,19 @@ def test_a_later_key_may_need_the_removed_instance(folder, backend):
     text = IN_BLOCK.replace("people/leaver --\n1", "people/leaver --\n2") + groups
     ann = save_before(Team(folder, backend, text), OFFBOARD, "echo 2 >people/joiner")
     assert 'terraform_data.person["joiner"]' in ann.kl(APPLY_SAVED, 1)
+
+
+GRANTS = """
+locals { pairs = setproduct(fileset("admins", "*"), fileset("repos", "*")) }
+R "repo" { for_each = fileset("repos", "*") }
+R "grant" {
+  for_each = { for pair in local.pairs : join("/", pair) => pair }
+  input    = T.repo[each.value[1]].id
+}
+""" + "".join(f"-- {name} --\n1\n" for name in ("admins/eve", "admins/joe", "repos/a", "repos/b"))
+
+
+@pytest.mark.costly
+def test_a_removal_for_every_key_is_stale_after_a_new_key(folder, backend):
+    ann = save_before(Team(folder, backend, GRANTS), "rm admins/eve", "echo 1 >repos/new")
+    assert 'terraform_data.repo["new"]' in ann.kl(APPLY_SAVED, 1)

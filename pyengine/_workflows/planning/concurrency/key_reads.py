@@ -1,14 +1,17 @@
 """Reduce the read locks of an apply with `-changed` to the keys that its objects read."""
 
+from collections import Counter
 from dataclasses import replace
 
 from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of, show
 from pyengine._workflows.configuration.graph import Configuration
+from pyengine._workflows.configuration.loops import Loops
 from pyengine._workflows.configuration.units import is_keyed, unit_of
 from pyengine._workflows.planning.concurrency.locking import Reservation
 from pyengine._workflows.planning.concurrency.module_reads import innermost_keyed_module
 from pyengine._workflows.planning.keys.closure import KeyClosure
 from pyengine._workflows.planning.rounds import Round
+from pyengine._workflows.terraform.plan import Plan
 
 
 def narrow_to_keys(
@@ -27,6 +30,7 @@ def narrow_to_keys(
     needs = keys.find(
         written, keys.read_by_key(blocks).union(units.values()), last.cut.keep, removed
     )
+    needs.reasons |= find_swept_units(keys.loops, last.plan)
 
     narrowed: dict[Node, set[str]] = {}
     reasons: dict[Node, str] = {}
@@ -46,3 +50,20 @@ def narrow_to_keys(
         edges=needs.edges,
         reasons=reasons,
     )
+
+
+def find_swept_units(loops: Loops, plan: Plan) -> dict[Node, str]:
+    """Return the units over which a block loops that is new, or whose instances all change.
+
+    Such a plan is meant for every key. If a colleague added or changed another key meanwhile, it
+    would miss that one, so it reads the unit whole. Each unit comes with that reason.
+    """
+    changed = Counter(change.node for change in plan.managed if change.actions != ("create",))
+    found = {}
+    for node in {change.node for change in plan.managed}:
+        stored = len(plan.state.stored_addresses(node))
+        is_swept = stored == 0 or (stored > 1 and changed[node] >= stored)
+        reader = loops.reader_of(node)
+        if is_swept and loops.repetition(reader) and (unit := loops.describe(reader).loops_over):
+            found[unit] = f"all instances of {show(node)}, which loops over it, change"
+    return found

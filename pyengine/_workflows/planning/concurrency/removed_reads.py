@@ -4,17 +4,22 @@ The keys of a removed instance are no longer known, so it reads its dependencies
 cannot have read a key that was created after its removal was planned. So the slice reads only the
 stored instances of such a block, and the keys that the plan's other objects read, even absent ones.
 
-A block stays whole if the `for_each` or `count` of a removed instance depends on it. A later key
-may then mean that the instance must stay.
+A block stays whole in two cases, in which a later key can change what must be removed:
+
+- The `for_each` or `count` of a removed instance depends on it. The instance may have to stay.
+- The plan removes about one reader for each of its keys, such as a person's grant on every
+  repository. A later key would keep its reader.
 
 That decides only whether the plan is stale. The server still locks a stored dependency whole.
 """
 
+from collections import Counter
 from dataclasses import replace
 
 from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of, show
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.units import is_keyed, unit_of
+from pyengine._workflows.planning.concurrency.key_reads import find_swept_units
 from pyengine._workflows.planning.concurrency.locking import (
     MOST_INSTANCES,
     Reservation,
@@ -44,7 +49,13 @@ def without_later_keys(
         item for node in set(map(node_of, removed)) for item in keys.loops.deciding_keys(node)
     )
     whole = reservation.reads - reservation.read_instances.keys() - providers - deciding
-    blocks = [node for node in sorted(whole) if _has_one_key(configuration, node)]
+    swept = find_swept_units(keys.loops, last.plan)
+    blocks = [
+        node
+        for node in sorted(whole)
+        if _has_one_key(configuration, node) and unit_of(configuration, node) not in swept
+    ]
+    most_removed = max(Counter(map(node_of, removed)).values())
     others = set(reservation.written_addresses()) - removed
     by_others = _find_reads(configuration, keys, last, others, blocks)
 
@@ -53,7 +64,9 @@ def without_later_keys(
     for node, instances in by_others.items():
         stored = last.plan.state.stored_addresses(node)
         addresses = stored | instances
-        if stored and len(addresses) <= room and all(map(has_plain_key, addresses)):
+        if not stored or most_removed > max(1, len(stored) / 2):
+            continue
+        if len(addresses) <= room and all(map(has_plain_key, addresses)):
             read_instances[node] = addresses
             room -= len(addresses)
     return replace(reservation, read_instances=read_instances)
