@@ -162,3 +162,10 @@ def test_other_references_of_such_a_loop_still_count(tmp_path, body, loop, reaso
 def test_another_block_may_decide_which_instances_exist(tmp_path, loop, decides):
     loops = loops_of(tmp_path, TEXT % (loop, "input = values(T.repo)"))
     assert (REPO in loops.deciding_keys(GRANT)) == decides
+
+
+@pytest.mark.parametrize("block", ["local_file.page", "T.repo"])
+def test_depends_on_refreshes_the_files_that_a_checkout_may_lack(tmp_path, block):
+    text = TEXT % ("", f"depends_on = [{block}]") + 'resource "local_file" "page" { count = 2 }'
+    whole = loops_of(tmp_path, text).whole(GRANT, for_locks=False)
+    assert list(whole) == ([Node("", block)] if block == "local_file.page" else [])

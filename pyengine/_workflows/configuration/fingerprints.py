@@ -154,6 +154,9 @@ class Fingerprints:
         # A provider block may read the output of a keyed module, and so that module's `for_each`.
         for provider in [node for node in used if node.kind == "provider"]:
             used |= self._with_intermediates(provider)
+        read = (source for node in used for source, _ in self._configuration.edges(node))
+        if any(source.kind == "data" for source in read):
+            return False
         return not any(self._own(node)[0].volatile for node in used)
 
     def omits_named_files(self, block: Node) -> bool:

@@ -26,6 +26,8 @@ from pyengine._workflows.configuration.items import Item, Reference
 from pyengine._workflows.configuration.syntax import NativeElement, NativeFile
 from pyengine._workflows.configuration.units import unit_of
 
+# A fresh checkout lacks the objects of these types.
+_FILE_TYPES: Final = ("local_file", "local_sensitive_file", "archive_file")
 _CALL_PARTS: Final = ("module", "argument", "passed")
 # The names that mean the same wherever a key stands in its block, unless the block binds them.
 _FREE_NAME: Final = re.compile(rb"(each|local|var|path|terraform)\s*\.")
@@ -69,6 +71,7 @@ class Loops:
         self.needs = cache(self._find_needs)
         self.describe = cache(self._describe)
         self._parse = cache(NativeFile)
+        self._needs_files = cache(self._find_local_files)
         self._elements_by_start = cache(_index_elements)
 
     def members(self, reader: Node) -> list[Node]:
@@ -250,7 +253,8 @@ class Loops:
         for item in self._configuration.items(block_of(reader)):
             for unit in map(self.reader_of, self._resolve(reader, item.waits_for)):
                 if self.repetition(unit):
-                    reasons = found.waits if self._waits_only_for_order(reader) else found.whole
+                    is_order = self._waits_only_for_order(reader) and not self._needs_files(unit)
+                    reasons = found.waits if is_order else found.whole
                     reasons[unit] = f"{show(reader)} has it in depends_on"
 
     def _waits_only_for_order(self, reader: Node) -> bool:
@@ -262,6 +266,11 @@ class Loops:
             return reader.kind == "resource"
         kinds = ("data", "ephemeral", "check")
         return not self._configuration.nodes(*kinds, below=reader.module)
+
+    def _find_local_files(self, unit: Node) -> bool:
+        """Return whether a unit needs local files, which only a refresh finds to be missing."""
+        nodes = self._configuration.closure(self.members(unit))
+        return any(node.kind == "resource" and node.type in _FILE_TYPES for node in nodes)
 
     def _reads_values(self, reader: Node, unit: Node) -> bool:
         edges = (edge for node in self.members(reader) for edge in self._configuration.edges(node))

@@ -392,10 +392,16 @@ class ChangedScope:
         if not self.refreshes:
             return set()
         shown = self._unused.hide(last, self.choice) if last.cut else last
-        return find_drift_to_store(self.root, shown, self._edited())
+        # A small computed block needs no stored drift, because every plan refreshes it whole.
+        large = filter(self.outline.is_large, self._computed())
+        return find_drift_to_store(self.root, shown, self._edited().union(large))
 
     def _edited(self) -> set[Node]:
         return self.causes.with_reason(Reason.INPUT)
+
+    def _computed(self) -> set[Node]:
+        """Return the computed blocks of the scope. No receipt tells whether they were edited."""
+        return self.causes.keys() & self._receipts.computed.keys() if self._receipts else set()
 
     def verify(self, last: Round) -> bool:
         """Return whether the plan equals the full plan, and drop contradicted receipts."""
@@ -405,8 +411,7 @@ class ChangedScope:
         """Store receipts for the planned blocks that neither change nor read a changing value."""
         if self._receipts:
             choice = self._probing.partial_choice if last.cut else None
-            # A computed block has no receipt that would tell whether its inputs were edited.
-            edited = self._edited() | (self.causes.keys() & self._receipts.computed.keys())
+            edited = self._edited() | self._computed()
             self._recorder.record(last, self.outline, self._seen_no, edited, choice)
             if not (last.cut and self.choice):  # otherwise the probe has done this
                 self._record_entries(last)
