@@ -50,10 +50,12 @@ begin
             array_agg(kl_internal.object_path(spelled.address, given.deposed)) as paths,
             array_agg(kl_internal.path_address(kl_internal.config_path(spelled.address))) as blocks
         from (values (given.address), (given.moved_from)) as spelled (address)
-        where v_visible @> kl_internal.object_path(spelled.address, given.deposed)
+        where spelled.address is not null and (
+            v_visible @> kl_internal.object_path(spelled.address, given.deposed)
             or kl_internal.was_removed_from_slice(
                 p_state_id, p_slice, kl_internal.object_path(spelled.address, given.deposed)
             )
+        )
     ) as named
     cross join lateral kl_internal.last_change(
         p_state_id, named.paths, named.blocks, p_ignored
