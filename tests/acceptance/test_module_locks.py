@@ -39,6 +39,7 @@ output "build" {{ value = T.build.id }}
 """
 SITES += "".join(f"-- releases/{key} --\nold\n-- labels/{key} --\nold\n" for key in KEYS)
 WITH_PEER = SITES.replace("= null", '= module.site["a"].build')
+WITH_REMOVED_PEER = SITES.replace("= null", '= each.key == "d" ? module.site["c"].build : null')
 
 
 def two_edits(team, first, second):
@@ -168,10 +169,10 @@ def test_the_server_narrows_a_stored_dependency_only_inside_its_instance(
 @pytest.mark.costly
 @pytest.mark.parametrize(
     ("text", "code"),
-    [(SITES, 0), (WITH_PEER, 1)],
-    ids=["own", "peer"],
+    [(SITES, 0), (WITH_PEER, 0), (WITH_REMOVED_PEER, 1)],
+    ids=["own", "peer", "removed peer"],
 )
-def test_a_new_key_is_no_dependent_of_a_removed_one(folder, backend, text, code):
+def test_a_new_key_depends_on_a_removed_one_only_if_it_reads_that(folder, backend, text, code):
     team = Team(folder, backend, text)
     alice, bob = team.clone("alice"), team.clone("bob")
     alice.shell("rm releases/c; commit removal")
