@@ -1,11 +1,8 @@
 """A block that only its own arguments make always planned is probed like any other."""
 
-import json
-
 import pytest
 
 from tests.support.branches import APPLY
-from tests.support.documents import output, state
 from tests.support.loops import LOW_LIMITS, PLAN, cache_entries, compare, count_skipped
 from tests.support.rest_cloud import running_rest_cloud
 from tests.support.rest_estate import KEYS, REPOS, Estate, repos
@@ -66,27 +63,6 @@ def test_a_computed_path_in_the_providers_settings_reads_all_keys(estate):
     files = f'-- name.json --\n"uri"\n-- uri.txt --\n{estate.cloud.url}'
     estate.create(f"{REPOS}-- provider_override.tf --\n{address}\n{files}")
     estate.terraform.write(f"{estate.cloud.url}/other", "uri.txt")
-    estate.cloud.objects |= {f"/other/repos/{key}": {"id": key, "topic": "other"} for key in KEYS}
-    assert "20 to change" in estate.kl("plan -changed -refresh").out
-
-
-@pytest.mark.costly
-def test_a_data_source_in_the_providers_settings_reads_all_keys(estate):
-    address = """
-data "terraform_remote_state" "api" {
-  backend = "local"
-  config  = { path = "api.tfstate" }
-}
--- provider_override.tf --
-provider "restapi" { uri = data.terraform_remote_state.api.outputs.uri }"""
-
-    def point_at(url):
-        outputs = {"uri": output(url)}
-        estate.terraform.write(json.dumps(state(outputs=outputs)), "api.tfstate")
-
-    point_at(estate.cloud.url)
-    estate.create(COMPUTED + address)
-    point_at(f"{estate.cloud.url}/other")
     estate.cloud.objects |= {f"/other/repos/{key}": {"id": key, "topic": "other"} for key in KEYS}
     assert "20 to change" in estate.kl("plan -changed -refresh").out
 

@@ -23,8 +23,8 @@ class Estate:
         self.terraform, self.cloud = terraform, cloud
         self.topics = dict.fromkeys(KEYS, "old")
 
-    def create(self, text):
-        install_providers(self.terraform, "restapi")
+    def create(self, text, *other_providers):
+        install_providers(self.terraform, "restapi", *other_providers)
         self.terraform.write(PROVIDER % self.cloud.url, "provider.tf")
         self.edit()
         write_version(self.terraform, text, 1)

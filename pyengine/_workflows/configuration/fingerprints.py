@@ -150,14 +150,12 @@ class Fingerprints:
         """
         if block.kind != "resource" or self._volatile_kind(block, block.kind):
             return False
-        used = self._configuring_provider(block)
-        # A provider block may read the output of a keyed module, and so that module's `for_each`.
-        for provider in [node for node in used if node.kind == "provider"]:
-            used |= self._with_intermediates(provider)
-        read = (source for node in used for source, _ in self._configuration.edges(node))
-        if any(source.kind == "data" for source in read):
-            return False
-        return not any(self._own(node)[0].volatile for node in used)
+        return not any(self._own(node)[0].volatile for node in self._behind_provider(block))
+
+    def settings_reads(self, block: Node) -> list[Edge]:
+        """Return the attributes of resources and data sources that a block's provider reads."""
+        items = self._behind_provider(block)
+        return sorted({edge for node in items for edge in self._own(node)[0].reads})
 
     def omits_named_files(self, block: Node) -> bool:
         """Return whether a volatile input of a block names files that only a provider may read."""
@@ -212,6 +210,14 @@ class Fingerprints:
         providers = [node for node in intermediates if node.kind in _PROVIDER_KINDS]
         # A module call is left out, since its `for_each` does not change a provider's settings.
         return {each for node in providers for each in self._with_intermediates(node, "module")}
+
+    def _behind_provider(self, block: Node) -> set[Node]:
+        """Return those items, and all others from which their values may come."""
+        items = self._configuring_provider(block)
+        # A provider block may read the output of a keyed module, and so that module's `for_each`.
+        for provider in [node for node in items if node.kind == "provider"]:
+            items |= self._with_intermediates(provider)
+        return items
 
     def _waits_for_indirect_changes(self, node: Node) -> bool:
         """Return whether even a change of an indirect dependency can defer a data source.

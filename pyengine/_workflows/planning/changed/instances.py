@@ -62,6 +62,7 @@ class InstanceChoice:
         self._unit_of = partial(unit_of, root.configuration)
         self._keys, self._outline, self._probed = keys, outline, probe.cut.keep
         self.probe = probe
+        self._readings = Readings(root, receipts, probe.plan.state)
         # The units that are planned in part, each with its targets. One without any is left out.
         self.chosen: dict[Node, set[str]] = {}
         # The other large units, each with the reason.
@@ -146,7 +147,7 @@ class InstanceChoice:
 
     def _add_targets(self, reviewed: Collection[str]) -> None:
         """Add the instances that change, that a review names, or that must be read."""
-        unread = Readings(self._root, self._receipts).unread(self._blocks)
+        unread = self._readings.unread(self._blocks)
         # A stored instance that the probe lacks is a revert that -skip-reverts has left out.
         readable = self.probe.plan.instances.intersection(unread)
         wanted = {address for address in readable if unit_instance(address) not in self._locked}
@@ -171,11 +172,13 @@ class InstanceChoice:
 
     def _exclude_edited(self) -> None:
         """Plan a unit whole if an edit may be meant to undo drift, which a probe cannot see."""
-        readings = Readings(self._root, self._receipts)
+        readings = self._readings
         without_receipt = self._causes.with_reason(Reason.INPUT) | self._receipts.computed.keys()
         candidates = without_receipt.intersection(self._blocks)
         rewritten = map(self._unit_of, readings.with_new_text(candidates))
         self._exclude(rewritten, "its own text or its provider's settings may have been edited")
+        redirected = map(self._unit_of, readings.with_new_settings(self._blocks))
+        self._exclude(redirected, "its provider's settings may read a new value")
 
         # A data file often feeds several blocks, of which an edit changes only one.
         changing = {change.node for change in self.probe.plan.changes}

@@ -8,6 +8,9 @@ its instances, a plan needs three records that outlast such an edit:
 - A mark of the block's own text says that this text is no new edit.
 - A mark of all its inputs says that a plan has refreshed the block with them, even if that plan had
   changes, and so left no receipt.
+
+The first two hold for one text of the block and of its provider's settings, and for the values that
+those settings read. With another address from a data source, the provider reads other objects.
 """
 
 from collections import defaultdict
@@ -23,6 +26,7 @@ from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
 from pyengine._workflows.planning.changed.receipts import Receipts
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.state_client import Feature
+from pyengine._workflows.terraform.prior_state import PriorState
 
 _BATCH: Final = 20_000  # addresses in one request
 
@@ -30,8 +34,14 @@ _BATCH: Final = 20_000  # addresses in one request
 class Readings:
     """The records of one root module's keyed blocks."""
 
-    def __init__(self, root: RootModule, receipts: Receipts) -> None:
-        self._root, self._receipts = root, receipts
+    def __init__(
+        self, root: RootModule, receipts: Receipts, state: PriorState | None = None
+    ) -> None:
+        """Open the records. `state` is a plan's, and has the values that providers' settings read.
+
+        Without it, the blocks of such providers have no readings.
+        """
+        self._root, self._receipts, self._state = root, receipts, state
         self._digests = receipts.digests | receipts.computed
 
     def keyed(self, nodes: Iterable[Node]) -> list[Node]:
@@ -69,6 +79,11 @@ class Readings:
         marks = {node: self._text(node) for node in self.keyed(blocks)}
         return marks.keys() - self._receipts.find_marked(marks)
 
+    def with_new_settings(self, blocks: Iterable[Node]) -> set[Node]:
+        """Return the keyed blocks whose provider's settings read values that may be new."""
+        reads_values = self._receipts.fingerprints.settings_reads
+        return self.with_new_text(filter(reads_values, self.keyed(blocks)))
+
     def with_new_inputs(self, blocks: Iterable[Node]) -> set[Node]:
         """Return the keyed blocks that no plan has refreshed with their current inputs."""
         marks = {node: self._inputs(node) for node in self.keyed(blocks)}
@@ -99,7 +114,11 @@ class Readings:
             self._root.state.call("record_readings", version_no=version_no, readings=readings)
 
     def _text(self, node: Node) -> bytes:
-        return self._receipts.fingerprints.own_text(node)
+        text = self._receipts.fingerprints.own_text(node)
+        reads = self._receipts.fingerprints.settings_reads(node)
+        if self._state is None or not reads:
+            return text
+        return with_values(text, [self._state.digest(*read) for read in reads])
 
     def _inputs(self, node: Node) -> bytes:
         return with_values(self._digests[node], [b"refreshed"])

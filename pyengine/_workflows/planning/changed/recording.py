@@ -125,7 +125,9 @@ class Recorder:
         edited: Collection[Node],
         choice: InstanceChoice | None,
     ) -> None:
-        readings = Readings(self.root, self.receipts)
+        # A plan of some instances may lack what the providers of the other blocks read.
+        widest = choice.probe if choice else last
+        readings = Readings(self.root, self.receipts, widest.plan.state)
         frozen = last.options.frozen
         changing = {change.node for change in last.plan.managed}
         planned = self._planned(last).union(edited if choice else ()) - frozen

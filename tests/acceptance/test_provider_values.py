@@ -1,0 +1,58 @@
+"""A large block is refreshed whole if its provider's settings read a new value."""
+
+import pytest
+
+from tests.support.branches import APPLY
+from tests.support.rest_cloud import running_rest_cloud
+from tests.support.rest_estate import KEYS, REPOS, Estate, repos
+
+pytestmark = pytest.mark.slow
+
+FROM_DATA = """
+data "local_file" "api" { filename = join(".", ["uri", "txt"]) }
+-- provider_override.tf --
+provider "restapi" { uri = data.local_file.api.content }"""
+FROM_RESOURCE = """
+resource "terraform_data" "api" { input = file("uri.txt") }
+-- provider_override.tf --
+provider "restapi" { uri = terraform_data.api.input }"""
+COMPUTED = REPOS.replace('file("repos.json")', 'file(jsondecode("\\"repos.json\\""))')
+
+
+@pytest.fixture
+def estate(terraform):
+    with running_rest_cloud() as cloud:
+        terraform.write(cloud.url, "uri.txt")
+        yield Estate(terraform, cloud)
+
+
+def point_elsewhere(estate):
+    estate.terraform.write(f"{estate.cloud.url}/other", "uri.txt")
+    estate.cloud.objects |= {f"/other/repos/{key}": {"id": key, "topic": "other"} for key in KEYS}
+
+
+@pytest.mark.parametrize(
+    "text",
+    [REPOS + FROM_DATA, pytest.param(COMPUTED + FROM_DATA, marks=pytest.mark.costly)],
+    ids=["cached", "computed"],
+)
+def test_only_a_new_address_reads_all_keys(estate, text):
+    estate.create(text, "local")
+    estate.edit(r1="new")
+    estate.kl(APPLY)
+    assert estate.reads == repos("r1")
+
+    point_elsewhere(estate)
+    assert "20 to change" in estate.kl("plan -changed -refresh").out
+    assert "20 to change" in estate.kl("plan -changed -refresh").out
+
+
+@pytest.mark.costly
+@pytest.mark.parametrize("plans_first", [False, True])
+def test_an_address_that_another_apply_has_stored_reads_all_keys(estate, plans_first):
+    estate.create(REPOS + FROM_RESOURCE)
+    point_elsewhere(estate)
+    estate.terraform("apply", "-auto-approve", "-target=terraform_data.api")
+    if plans_first:
+        estate.kl("plan -changed")
+    assert "20 to change" in estate.kl("plan -changed -refresh").out
