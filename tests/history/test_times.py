@@ -87,3 +87,12 @@ def test_whatever_is_no_query_refuses_such_a_time(server, name):
         with pytest.raises(psycopg.Error) as refused:
             server.rows(f"select kl.{write}", name=name, time=time)
         assert refused.value.sqlstate == "KL202"
+
+
+@pytest.mark.variant
+def test_a_call_does_not_change_later_queries_of_its_transaction(history):
+    history.apply([])
+    past = "select from kl.resources_at(%(name)s, now() - interval '1 year')"
+    with history.server.superuser.transaction():
+        history.server.rows("""select kl.call('unqualified_name', '{"name": "a"}')""")
+        assert history.server.rows(past, name=history.name) == []

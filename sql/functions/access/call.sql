@@ -8,8 +8,10 @@ declare
     v_unknown  text;
     v_query    text;
     v_result   json;
+    v_exact    constant text := coalesce(current_setting('kl.exact_versions', true), '');
 begin
-    -- Make a request for a pruned version an error instead of a warning (queried_version.sql).
+    -- Make a request for a pruned version an error instead of a warning (queried_version.sql). The
+    -- setting would last until the end of the caller's transaction, so it is restored below.
     perform set_config('kl.exact_versions', 'on', true);
     select f.* into v_function from kl.functions as f where f.name = p_function;
     if not found then
@@ -48,6 +50,7 @@ begin
     from json_to_recordset(v_function.arguments) as a (name text, type text)
     where a.name in (select json_object_keys(p_arguments));
     execute v_query into v_result using p_arguments;
+    perform set_config('kl.exact_versions', v_exact, true);
     return v_result;
 exception
     when data_exception or undefined_function or not_null_violation then
