@@ -47,6 +47,25 @@ def test_a_replacement_in_several_saves_counts_once(history, saves):
 
 
 @pytest.mark.variant
+@pytest.mark.parametrize(
+    ("kind", "name", "text"),
+    [
+        ("local_file", "filename", "keys/hunter22"),
+        ("random_password", "result", "a-hunter22-z"),
+        ("aws_thing", "created_at", "2024-01-01T00:hunter22"),
+    ],
+)
+def test_correcting_a_scrubbed_value_replaces_nothing(history, kind, name, text):
+    objects = [resource("a", instance({"id": "1", name: text}), type=kind)]
+    history.apply(objects)
+    history.delete()
+    history.server.rows("select kl.scrub_state(%(name)s, 'hunter22', true)", name=history.name)
+    history.server.call("undelete_state", state=history.name)
+    history.apply(objects)
+    assert history.actions("action") == [("updated",)]
+
+
+@pytest.mark.variant
 def test_an_indexed_removal_becomes_half_of_a_replacement(history):
     history.import_version(1, day(1), [queue("a", "1")])
     history.import_version(2, day(2), [])
