@@ -1,5 +1,6 @@
 """The state engine protocol from its first request to its last, and what it refuses."""
 
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 from uuid import uuid4
@@ -169,6 +170,25 @@ def test_waiting_ends_when_others_are_done(example: Backend) -> None:
         ann.end()
         assert waiting.result(60)["ok"] is True
     assert carol.acquire(KEY, expected=409, wait_seconds=1)["conflicts"][0]["apply_id"] == bob.id
+
+
+@pytest.mark.variant
+def test_a_conflict_with_kl_apply_names_its_run(example: Backend) -> None:
+    apply_id = str(uuid.uuid4())
+    example.server.call(
+        "begin_scoped_apply",
+        state=example.name,
+        apply_id=apply_id,
+        lane="full-trunk-fallback",
+        slice="",
+        actor="ann",
+        who="ann@laptop",
+    )
+    example.lock(lock_info("of-kl-apply", Who="ann@laptop")).raise_for_status()
+    [conflict] = begin(example).acquire(KEY, expected=409)["conflicts"]
+    assert conflict["apply_id"] == apply_id
+    listed = "select apply_id::text from kl.resource_reservations where state_name = %(name)s"
+    assert example.rows(listed) == [(apply_id,)]
 
 
 def test_a_plain_terraform_and_a_run_see_each_other(example: Backend) -> None:

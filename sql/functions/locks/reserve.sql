@@ -119,7 +119,8 @@ as $$
                 or right(lower(blocking.range), 1) = kl_internal.path_end() then '*'
             else rtrim(kl_internal.path_address(lower(blocking.range)), '[.')
         end,
-        blocking.mode, other.holder, other.slice, other.info, other.expires_at, other.waits
+        blocking.mode, other.holder, other.slice, other.info, other.expires_at, other.waits,
+        kl_internal.holding_run(p_state_id, other.holder, other.slice)
     from kl_internal.reservations as other
     cross join wanted
     cross join lateral (
@@ -157,6 +158,23 @@ as $$
             )
         end
     order by other.waits, other.created_at, blocking.mode desc, blocking.range;
+$$;
+
+-- The ID of the run that holds a reservation: a run of the protocol, or the kl apply whose
+-- Terraform has taken the lock. Null for any other Terraform lock.
+create or replace function kl_internal.holding_run(p_state_id uuid, p_holder text, p_slice text)
+returns uuid
+language sql stable
+security definer  -- a view calls functions with the privileges of the analyst who queries it
+set search_path = pg_catalog, pg_temp
+as $$
+    select case when p_slice is null then p_holder::uuid else (
+        select run.id
+        from kl_internal.apply_runs as run
+        where run.state_id = p_state_id and run.slice = p_slice and run.lock_id = p_holder
+            and run.awaits_finish
+        limit 1
+    ) end;
 $$;
 
 -- Delete the reservations whose lease has expired, and mark their runs as expired.
@@ -236,7 +254,7 @@ as $$
     select coalesce(json_agg(json_build_object(
         'address_glob', conflict.address, 'mode', conflict.mode,
         'holder', coalesce(conflict.info ->> 'Who', ''),
-        'apply_id', case when conflict.slice is null then conflict.holder end,
+        'apply_id', conflict.apply_id,
         'expires_at', kl_internal.wire_time(conflict.expires_at), 'waits', conflict.waits
     )), '[]')
     from unnest(p_conflicts) as conflict;

@@ -3,7 +3,7 @@ with (security_barrier)
 as
 select
     held.state_id, state.name as state_name,
-    case when held.slice is null then held.holder::uuid end as apply_id,
+    kl_internal.holding_run(held.state_id, held.holder, held.slice) as apply_id,
     scope.address as address_glob, scope.mode, held.info ->> 'Who' as holder, held.principal,
     held.created_at as acquired_at, held.expires_at, false as widened
 from kl_internal.reservations as held
@@ -14,7 +14,8 @@ where not held.waits and (held.expires_at is null or held.expires_at > clock_tim
 comment on view kl.resource_reservations is
 'One row for each address that is currently reserved, for reading or for writing.
 
-A Terraform lock has no apply_id and no expires_at. widened is always false.';
+A Terraform lock has no expires_at, and an apply_id only if it belongs to a kl apply. widened is
+always false.';
 
 create or replace view kl.state_locks
 with (security_barrier)
@@ -24,13 +25,7 @@ select
     case when held.slice is null then 'native' else 'terraform' end as kind,
     held.holder as lock_id, held.info ->> 'Operation' as operation, held.info ->> 'Who' as who,
     held.principal,
-    case when held.slice is null then held.holder::uuid else (
-        select run.id
-        from kl_internal.apply_runs as run
-        where run.state_id = held.state_id and run.slice = held.slice and run.lock_id = held.holder
-            and run.awaits_finish
-        limit 1
-    ) end as apply_id,
+    kl_internal.holding_run(held.state_id, held.holder, held.slice) as apply_id,
     nullif(held.slice, '') as slice,
     array(
         select scope.address from kl_internal.held_scopes(held.writes, '{}') as scope
