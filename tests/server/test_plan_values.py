@@ -20,6 +20,14 @@ def masked(backend, before, after, actions=("update",), secret=(), review_id=Non
     return response.json()[0]
 
 
+@pytest.mark.variant
+def test_a_mark_on_the_input_of_a_store_block_masks_its_output(backend):
+    before, after = ({"store": {"input": None, "output": text}} for text in ("Old-1", "New-2"))
+    shown = masked(backend, before, after, secret=["store.input"], type="terraform_data")["values"]
+    assert shown["before"]["store"]["output"] == MASK
+    assert shown["after"]["store"]["output"] == "(new sensitive value)"
+
+
 def rule(port, group):
     return {"port": port, "group": group}
 

@@ -159,6 +159,27 @@ def test_what_is_masked_and_what_is_not(analyst: Connection) -> None:
     assert outputs == {"secret": MASK, "open": {"sensitive": True}}
 
 
+def test_a_mark_on_the_input_of_a_store_block_masks_its_output(database: Database) -> None:
+    def stored(name: str, text: str, marked: str) -> Json:
+        store = {"input": None, "output": {"value": text, "type": "string"}}
+        paths = [[attribute("store"), attribute(marked)]]
+        return resource(name, instance({"id": name, "store": store}, sensitive_attributes=paths))
+
+    public = stored("public", "seen", "sensitive_output")
+    put(database, "s", *(state(n, stored("a", f"{SECRET}{n}", "input"), public) for n in (1, 2)))
+    with database.connect("kl_query") as analyst:
+        query = "select r.attributes -> 'store' from resources as r where r.name = %s"
+        assert _value(analyst, query, "a") == {"input": None, "output": MASK}
+        assert _value(analyst, query, "public")["output"]["value"] == "seen"
+        for query in (
+            "select v.raw_state from state_versions as v",
+            "select * from resource_changes",
+            "select * from diff_versions('s')",
+            "select * from resources_at('s', 'v1')",
+        ):
+            assert SECRET not in _texts(analyst, query), query
+
+
 def test_copies_of_a_secret_are_masked_within_the_object(database: Database) -> None:
     tags = {"owner": SECRET, "empty": "", "size": 90210}
     values = {

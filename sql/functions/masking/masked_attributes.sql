@@ -26,6 +26,14 @@ begin
             if v_path = '[]' or jsonb_typeof(v_path) <> 'array' then
                 -- An empty or malformed path masks everything: the whole output, or each attribute.
                 v_path := case p_type when '' then '[]' else '[{}]' end;
+            elsif p_type = 'terraform_data' and v_path #>> '{0,value}' = 'store'
+                and v_path #>> '{1,value}' = 'input'
+            then
+                -- store.input is write-only, so it is null, and mask_copies has no value to search
+                -- for. Terraform copies that value to store.output without the mark.
+                v_value := kl_internal.mask_path(
+                    v_value, jsonb_set(v_path, '{1,value}', '"output"')
+                );
             end if;
             -- Skip an attribute that is unset or already masked. This saves time, because it is
             -- true of most sensitive attributes of a schema.
