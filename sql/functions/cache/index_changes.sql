@@ -5,6 +5,7 @@
 -- 2. Views ignore the stored rows of the queued versions, and compute those rows instead.
 -- 3. index_changes removes versions from the queue first, and computes their rows in a later
 --    snapshot. A change that this snapshot misses has queued its version again.
+-- Only changing versions can have rows (core/changing_versions.sql), so the others are skipped.
 
 -- Rebuild change_index and location_counts for a state's versions in change_backlog. After the time
 -- p_until, stop and queue the remaining versions again. Returns 1, or 0 after an error or if a lock
@@ -37,9 +38,7 @@ begin
 
     for v_version_no in
         select version.version_no
-        from kl_internal.state_versions as version
-        where version.state_id = p_state_id and version.version_no >= lower(v_versions)
-            and v_versions @> version.version_no
+        from kl_internal.changing_versions_in(p_state_id, v_versions) as version
         order by version.version_no
     loop
         delete from kl_internal.change_index as stale
@@ -90,22 +89,19 @@ begin
 end;
 $$;
 
--- Delete the rows of change_index and location_counts up to version p_last_no, or of all versions
--- if that is null, and queue them for rebuilding.
-create or replace function kl_internal.drop_changes(p_state_id uuid, p_last_no bigint)
+-- Delete these versions' rows of change_index and location_counts, and queue them for rebuilding.
+create or replace function kl_internal.drop_changes(p_state_id uuid, p_versions int8multirange)
 returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
-declare
-    v_versions constant int8multirange := int8multirange(int8range(1, p_last_no, '[]'));
 begin
     perform pg_advisory_xact_lock(kl_internal.filler_key(p_state_id));
     delete from kl_internal.change_index as stale
-    where stale.state_id = p_state_id and v_versions @> stale.version_no;
+    where stale.state_id = p_state_id and p_versions @> stale.version_no;
     delete from kl_internal.location_counts as stale
-    where stale.state_id = p_state_id and v_versions @> stale.version_no;
-    perform kl_internal.invalidate_versions(p_state_id, v_versions);
+    where stale.state_id = p_state_id and p_versions @> stale.version_no;
+    perform kl_internal.invalidate_versions(p_state_id, p_versions);
 end;
 $$;
 
@@ -134,7 +130,11 @@ select
     version.state_name, computed.address, computed.deposed, computed.type, computed.change,
     computed.action, computed.is_inventory, computed.is_global, computed.hidden_cause,
     computed.resource_id, computed.hidden_attributes
-from kl_internal.unindexed_versions() as version
+from (
+    -- Sort before the comparison, so that a query for the latest changes stops at its limit.
+    select version.* from kl_internal.unindexed_versions() as version
+    order by version.created_at desc
+) as version
 cross join lateral (
     select computed.*
     from kl_internal.computed_changes as computed
@@ -156,13 +156,7 @@ begin
     select state.id, state.name, version.version_no, version.created_at
     from kl_internal.queued_changes as queued
     join kl_internal.permitted_states as state on state.id = queued.state_id
-    cross join lateral (
-        select version.version_no, version.created_at
-        from kl_internal.state_versions as version
-        where version.state_id = queued.state_id and version.version_no >= lower(queued.versions)
-            and queued.versions @> version.version_no
-        offset 0  -- forces an index lookup, whatever the row estimates
-    ) as version;
+    cross join lateral kl_internal.changing_versions_in(state.id, queued.versions) as version;
 end;
 $$;
 

@@ -108,9 +108,10 @@ create or replace function kl_internal.last_change(p_state_id uuid, p_version_no
 returns bigint
 language sql stable
 set search_path = pg_catalog, pg_temp
+set enable_sort = off  -- read backwards by index, whatever statistics say
 as $$
     select v.version_no
-    from kl_internal.state_versions as v
+    from kl_internal.changing_versions as v
     where v.state_id = p_state_id and v.version_no <= p_version_no and (
         select bool_or((c.digest, c.rest_no) is distinct from (b.digest, b.rest_no))
         from (
@@ -120,8 +121,7 @@ as $$
             from kl_internal.state_versions as s
             where s.state_id = v.state_id and s.run_id = v.run_id and s.version_no < v.version_no
         ) as c
-        left join kl_internal.state_versions as b
-            on b.state_id = v.state_id and b.version_no = c.version_no - 1
+        left join lateral kl_internal.version_of(v.state_id, c.version_no - 1) as b on true
     )
     order by v.version_no desc
     limit 1;

@@ -31,13 +31,15 @@ begin
         where v.state_id = v_state.id and v.version_no = v_first_no;
         v_versions := array(
             select v.version_no
-            from kl_internal.state_versions as v
-            where v.state_id = v_state.id and v.version_no < v_first_no and not v.pruned
-                and not exists (
-                    select
-                    from kl_internal.version_tags as t
-                    where t.state_id = v.state_id and t.version_no = v.version_no
-                )
+            from unnest(int8multirange(int8range(1, v_first_no)) - v_state.pruned_versions)
+                as kept (versions)
+            cross join generate_series(lower(kept.versions), upper(kept.versions) - 1)
+                as v (version_no)
+            where not exists (
+                select
+                from kl_internal.version_tags as t
+                where t.state_id = v_state.id and t.version_no = v.version_no
+            )
         );
         select coalesce(array_agg(o.id), '{}'), coalesce(sum(pg_column_size(o.*)), 0)
         into v_objects, bytes
@@ -95,13 +97,10 @@ as $$
             select from kl_internal.version_tags as t where t.state_id = p_state.id
         ) then p_state.version_no + 1
         else least(
-            greatest(
-                max(v.version_no) filter (where v.created_at <= p_time),
-                max(v.version_no) filter (where v.pruned) + 1, 1
-            ),
+            greatest(kl_internal.version_at(p_state, p_time), upper(p_state.pruned_versions), 1),
             -- Keep the last version that was not written by a refresh of a mirrored state, because
             -- the next import is compared with that version.
-            max(v.version_no) filter (where not v.is_mirror_refresh),
+            nullif(kl_internal.last_unmirrored(p_state.id, p_state.version_no), 0),
             (
                 select min(r.from_no)
                 from kl_internal.apply_runs as r
@@ -124,9 +123,7 @@ as $$
                     and not kl_internal.is_forgotten(s)
             )
         )
-    end
-    from kl_internal.state_versions as v
-    where v.state_id = p_state.id;
+    end;
 $$;
 
 -- List the rows of kl_internal.objects that can be deleted: those that belong neither to version
@@ -208,6 +205,11 @@ begin
         serial_no = p_first_no
     where s.state_id = p_state_id and s.serial_no < p_first_no;
 
+    if p_versions || p_objects <> '{}' then
+        perform kl_internal.drop_changes(
+            p_state_id, kl_internal.touched_by_prune(p_state_id, p_first_no, p_objects)
+        );
+    end if;
     delete from kl_internal.drift as d
     where d.state_id = p_state_id
         and (d.before_id = any (p_objects) or d.after_id = any (p_objects));
@@ -219,9 +221,6 @@ begin
     where k.state_id = p_state_id and k.id = any (p_objects);
     delete from kl_internal.predecessors as link
     where link.state_id = p_state_id and link.id = any (p_objects);
-    if p_versions || p_objects <> '{}' then
-        perform kl_internal.drop_changes(p_state_id, p_first_no);
-    end if;
     perform kl_internal.forget_secrets(p_state_id);
     delete from kl_internal.blocks as b
     where b.state_id = p_state_id and not exists (
@@ -235,19 +234,65 @@ begin
         from kl_internal.objects as o
         where o.state_id = d.state_id and o.dependencies = d.digest
     );
-    delete from kl_internal.encrypted_chunks as c
-    where c.state_id = p_state_id and c.version_no = any (p_versions);
+    perform kl_internal.flag_pruned(p_state_id, p_versions);
+end;
+$$;
 
-    update kl_internal.state_versions as v
+-- The versions whose rows in change_index and location_counts a prune may change: those up to
+-- p_first_no that were not pruned before, and those that wrote or ended one of p_objects. Call it
+-- before these objects are deleted.
+create or replace function kl_internal.touched_by_prune(
+    p_state_id uuid,
+    p_first_no bigint,
+    p_objects  bigint[]
+)
+returns int8multirange
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select int8multirange(int8range(1, p_first_no, '[]')) - state.pruned_versions + (
+        select coalesce(range_agg(int8range(written.version_no, written.version_no, '[]')), '{}')
+        from kl_internal.objects as object
+        cross join unnest(array[object.opened_no, object.closed_no]) as written (version_no)
+        where object.state_id = p_state_id and object.id = any (p_objects)
+            and written.version_no > 0
+    )
+    from kl_internal.states as state
+    where state.id = p_state_id;
+$$;
+
+-- Flag the versions p_versions as pruned, and delete the contents that are not objects.
+create or replace function kl_internal.flag_pruned(p_state_id uuid, p_versions bigint[])
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_state kl_internal.states%rowtype;
+begin
+    delete from kl_internal.encrypted_chunks as chunk
+    where chunk.state_id = p_state_id and chunk.version_no = any (p_versions);
+    update kl_internal.state_versions as version
     set pruned = true
-    where v.state_id = p_state_id and v.version_no = any (p_versions);
-    -- Clear the top-level fields (rest) of pruned versions, unless a kept version shares them.
-    update kl_internal.state_versions as v
+    where version.state_id = p_state_id and version.version_no = any (p_versions);
+    update kl_internal.states as state
+    set pruned_versions = state.pruned_versions + (
+        select coalesce(range_agg(int8range(pruned.version_no, pruned.version_no, '[]')), '{}')
+        from unnest(p_versions) as pruned (version_no)
+    )
+    where state.id = p_state_id
+    returning state.* into v_state;
+
+    -- Clear the top-level fields (rest) of pruned versions, unless a kept version shares them. A
+    -- version shares them with its predecessor, so only the first of each kept range can refer to a
+    -- pruned one.
+    update kl_internal.changing_versions as version
     set rest = null
-    where v.state_id = p_state_id and v.pruned and v.rest is not null and not exists (
-        select
-        from kl_internal.state_versions as k
-        where k.state_id = v.state_id and k.rest_no = v.version_no and not k.pruned
-    );
+    where version.state_id = p_state_id and version.pruned and version.rest is not null
+        and version.version_no not in (
+            select kept.rest_no
+            from unnest(v_state.pruned_versions) as pruned (versions)
+            cross join lateral kl_internal.version_of(p_state_id, upper(pruned.versions)) as kept
+        );
 end;
 $$;

@@ -38,41 +38,6 @@ declare
     v_state kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:view');
 begin
     return query
-    with saves as (
-        -- The versions to list, each with the previous listed version (from_no). Leave out a
-        -- refresh that found nothing, unless p_every_save is true or its version is current or
-        -- tagged. An omitted version counts in the column "versions" of the next listed one.
-        select
-            v.version_no, case when not p_every_save then v.run_id end as run_id,
-            coalesce(lag(v.version_no) over (order by v.version_no), 0) as from_no
-        from (
-            select
-                v.version_no, v.run_id,
-                v.source = 'refresh' and v.version_no < v_state.version_no
-                    and (v.digest, v.rest_no, v.pruned) is not distinct from (
-                        lag(v.digest) over w, lag(v.rest_no) over w, lag(v.pruned) over w
-                    )
-                    as found_nothing
-            from kl_internal.state_versions as v
-            where v.state_id = v_state.id
-            window w as (order by v.version_no)
-        ) as v
-        where p_every_save or not v.found_nothing or exists (
-            select
-            from kl_internal.version_tags as t
-            where t.state_id = v_state.id and t.version_no = v.version_no
-        )
-    ),
-    runs as (
-        select
-            min(s.from_no) as from_no, max(s.version_no) as to_no,
-            sum(s.version_no - s.from_no)::bigint as versions,
-            range_agg(int8range(s.from_no, s.version_no, '(]')) as saves
-        from saves as s
-        group by s.run_id, case when s.run_id is null then s.version_no end
-        order by to_no desc
-        limit p_limit
-    )
     select
         v.version_no, v.id, v.serial, v.source, v.operation, v.actor, v.run_id, v.terraform_version,
         v.created_at, v.encrypted, v.object_count, d.added, d.changed, d.removed, r.versions,
@@ -83,8 +48,8 @@ begin
             order by t.tag
         ),
         d.added + d.changed, d.changed + d.removed, r.from_no, a.*, d.outputs
-    from runs as r
-    join kl_internal.state_versions as v on v.state_id = v_state.id and v.version_no = r.to_no
+    from kl_internal.latest_runs(v_state, p_limit, p_every_save) as r
+    cross join lateral kl_internal.version_of(v_state.id, r.to_no) as v
     cross join lateral kl_internal.author_of(v) as a
     cross join lateral (select int8multirange(range_merge(r.saves)) - r.saves) as o (others)
     left join lateral (
@@ -114,3 +79,106 @@ outputs the run added, changed or removed. token_name, person, git_commit, ci_ru
 person_id: as in kl.version_author. p_every_save: a row for each version. p_limit: the maximum
 number of rows.
 Raises: KL001, KL101, KL102, KL201, KL206.';
+
+-- The versions behind the latest p_limit rows of kl.state_history. A listed version stands for
+-- itself and the omitted versions directly before it. "saves" has these ranges for all listed
+-- versions of one run, from_no is the version before them, and to_no is the last of them.
+create or replace function kl_internal.latest_runs(
+    p_state      kl_internal.states,
+    p_limit      bigint,
+    p_every_save boolean
+)
+returns table (from_no bigint, to_no bigint, versions bigint, saves int8multirange)
+language plpgsql stable rows 20
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set jit = off
+as $$
+begin
+    if p_every_save then
+        return query
+        select
+            version.version_no - 1, version.version_no, 1::bigint,
+            int8multirange(int8range(version.version_no, version.version_no, '[]'))
+        from kl_internal.state_versions as version
+        where version.state_id = p_state.id
+        order by version.version_no desc
+        limit p_limit;
+        return;
+    end if;
+    return query
+    -- PostgreSQL computes a recursive query only as far as the limit needs it.
+    with recursive listed (version_no) as (
+        select p_state.version_no
+        union all
+        select kl_internal.last_listed(p_state, later.version_no - 1)
+        from listed as later
+        where later.version_no > 0
+    )
+    select run.from_no, run.to_no, run.versions, run.saves
+    from listed
+    cross join lateral kl_internal.version_of(p_state.id, listed.version_no) as version
+    cross join lateral (
+        select
+            min(save.from_no), max(save.version_no), sum(save.version_no - save.from_no)::bigint,
+            range_agg(int8range(save.from_no, save.version_no, '(]'))
+        from (
+            select own.version_no, kl_internal.last_listed(p_state, own.version_no - 1) as from_no
+            from (
+                select version.version_no
+                union all
+                select other.version_no
+                from kl_internal.state_versions as other
+                where other.state_id = p_state.id and other.run_id = version.run_id
+                    and other.version_no <> version.version_no
+                    and kl_internal.last_listed(p_state, other.version_no) = other.version_no
+            ) as own
+            offset 0  -- calls the function once for all aggregates
+        ) as save
+    ) as run (from_no, to_no, versions, saves)
+    where run.to_no = listed.version_no
+    limit p_limit;
+end;
+$$;
+
+-- The last version up to p_version_no that kl.state_history lists, or 0. It omits a refresh that
+-- found nothing, unless its version is current, tagged, or the first of a pruned or kept range.
+create or replace function kl_internal.last_listed(p_state kl_internal.states, p_version_no bigint)
+returns bigint
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_sort = off  -- read backwards by index, whatever statistics say
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+as $$
+begin
+    return (
+        select coalesce(max(listed.version_no), 0)
+        from (
+            (
+                select version.version_no
+                from kl_internal.changing_versions as version
+                where version.state_id = p_state.id and version.version_no <= p_version_no and (
+                    version.source <> 'refresh' or not exists (
+                        select
+                        from kl_internal.version_of(p_state.id, version.version_no - 1) as base
+                        where (base.digest, base.rest_no) = (version.digest, version.rest_no)
+                    )
+                )
+                order by version.version_no desc
+                limit 1
+            )
+            union all
+            select p_state.version_no
+            union all
+            select tag.version_no
+            from kl_internal.version_tags as tag
+            where tag.state_id = p_state.id
+            union all
+            select unnest(array[lower(pruned.versions), upper(pruned.versions)])
+            from unnest(p_state.pruned_versions) as pruned (versions)
+        ) as listed (version_no)
+        where listed.version_no <= p_version_no
+    );
+end;
+$$;

@@ -56,47 +56,71 @@ language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_found bigint[];
+    v_no   bigint;
+    v_time timestamptz;
 begin
     if p_state.version_no = 0 then
         return 0;  -- a slice can be read before its state has any version
-    elsif p_version = 'current' then  -- a shortcut, since the next query reads the whole history
+    elsif p_version = 'current' then
         return p_state.version_no;
-    end if;
-    v_found := array(
-        select v.version_no
-        from kl_internal.state_versions as v
-        left join kl_internal.version_tags as t on t.state_id = v.state_id and t.tag = p_version
-        where v.state_id = p_state.id and case
-            when p_version = 'previous' then
-                v.version_no = (
-                    select kl_internal.version_before_change(p_state.id, p_state.version_no)
-                )
-            when p_version ~ '^@\d{1,18}$' then
-                v.version_no = p_state.version_no - substr(p_version, 2)::bigint
-            when p_version ~ '^v\d{1,18}$' then v.version_no = substr(p_version, 2)::bigint
-            when p_version ~ '^\d{1,20}$' then v.serial = p_version::numeric
-            when t.tag is not null then v.version_no = t.version_no
-            when p_version ~* '^[0-9a-f]{8}(-[0-9a-f-]{0,27})?$' then
-                starts_with(v.id::text, lower(p_version))
-            else v.created_at <= (select kl_internal.read_time(p_version))
-        end
-        order by v.version_no desc
-    );
-    if v_found = '{}' then
-        if p_version ~ '^(previous|@\d{1,18})$' or kl_internal.read_time(p_version) is not null
-        then
-            return 0;
+    elsif p_version = 'previous' then
+        return kl_internal.version_before_change(p_state.id, p_state.version_no);
+    elsif p_version ~ '^@\d{1,18}$' then
+        return greatest(p_state.version_no - substr(p_version, 2)::bigint, 0);
+    elsif p_version ~ '^v\d{1,18}$' then
+        select version.version_no into v_no
+        from kl_internal.version_of(p_state.id, substr(p_version, 2)::bigint) as version;
+    elsif p_version ~ '^\d{1,20}$' then
+        -- Repeats keep the serial.
+        select kl_internal.last_repeat(p_state, max(version.version_no)) into v_no
+        from kl_internal.changing_versions as version
+        where version.state_id = p_state.id and version.serial = p_version::numeric;
+    else
+        select tag.version_no into v_no
+        from kl_internal.version_tags as tag
+        where tag.state_id = p_state.id and tag.tag = p_version;
+        if v_no is null and p_version ~* '^[0-9a-f]{8}(-[0-9a-f-]{0,27})?$' then
+            v_no := kl_internal.match_version_id(p_state, p_version);
+        elsif v_no is null then
+            v_time := kl_internal.read_time(p_version);
         end if;
+    end if;
+    if v_time is not null then
+        return coalesce(kl_internal.version_at(p_state, v_time), 0);
+    elsif v_no is null then
         perform kl_internal.refuse_version(p_state, p_version);
-    elsif cardinality(v_found) > 1 and p_version ~* '^[0-9a-f]{8}(-[0-9a-f-]{0,27})?$'
-        and p_version !~ '^\d+$'
-    then
+    end if;
+    return v_no;
+end;
+$$;
+
+-- The number of the version whose ID starts with p_prefix, which has eight hexadecimal digits or
+-- more. Null if there is none. Raises: KL001 (several versions match).
+create or replace function kl_internal.match_version_id(p_state kl_internal.states, p_prefix text)
+returns bigint
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_lowest  constant uuid := rpad(left(p_prefix, 8), 32, '0');
+    v_highest constant uuid := rpad(left(p_prefix, 8), 32, 'f');
+    v_found   constant bigint[] := array(
+        select version.version_no
+        from (
+            select version.state_id, version.version_no, version.id
+            from kl_internal.state_versions as version
+            where version.id between v_lowest and v_highest
+            offset 0  -- keeps the planner from reading all versions of the state instead
+        ) as version
+        where version.state_id = p_state.id and starts_with(version.id::text, lower(p_prefix))
+    );
+begin
+    if cardinality(v_found) > 1 then
         raise exception using
             errcode = 'KL001',
-            detail = json_build_object('state', p_state.name, 'version', p_version),
+            detail = json_build_object('state', p_state.name, 'version', p_prefix),
             message = format(
-                '%s versions have an id that starts with %s', cardinality(v_found), p_version
+                '%s versions have an id that starts with %s', cardinality(v_found), p_prefix
             );
     end if;
     return v_found[1];
@@ -153,23 +177,28 @@ create or replace function kl_internal.version_before_change(p_state_id uuid, p_
 returns bigint
 language sql stable
 set search_path = pg_catalog, pg_temp
+set enable_sort = off  -- read backwards by index, whatever statistics say
 as $$
-    select coalesce(max(v.version_no), 0)
+    select coalesce(max(earlier.version_no), 0)
     from (
         -- Find the last version that differs from its predecessor. This skips, for example, the
         -- versions of refreshes that found nothing.
         select c.version_no, c.run_id
-        from kl_internal.state_versions as c
-        left join kl_internal.state_versions as b
-            on b.state_id = c.state_id and b.version_no = c.version_no - 1
+        from kl_internal.changing_versions as c
+        left join lateral kl_internal.version_of(c.state_id, c.version_no - 1) as b on true
         where c.state_id = p_state_id and c.version_no <= p_version_no
             and (c.digest, c.rest_no) is distinct from (b.digest, b.rest_no)
         order by c.version_no desc
         limit 1
     ) as c
-    join kl_internal.state_versions as v
-        on v.state_id = p_state_id and v.version_no < c.version_no
-        and (c.run_id is null or v.run_id is distinct from c.run_id);
+    cross join lateral (
+        select v.version_no
+        from kl_internal.state_versions as v
+        where v.state_id = p_state_id and v.version_no < c.version_no
+            and (c.run_id is null or v.run_id is distinct from c.run_id)
+        order by v.version_no desc
+        limit 1
+    ) as earlier;
 $$;
 
 -- Parse an ISO 8601 time; null for any other string.

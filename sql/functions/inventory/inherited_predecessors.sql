@@ -72,7 +72,7 @@ begin
     join kl_internal.states as older
         on older.id = same.id and older.environment_id = again.environment_id
         and older.created_at < again.created_at
-    join kl_internal.state_versions as version on version.state_id = older.id
+    join kl_internal.changing_versions as version on version.state_id = older.id
     where again.id = p_version.state_id and version.imported
         and version.created_at < p_version.created_at
     order by version.created_at desc, version.version_no desc

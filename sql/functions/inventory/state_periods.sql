@@ -54,12 +54,12 @@ create or replace view kl_internal.unreadable_periods as
 select series.state_id, tstzrange(least(began.created_at, ended.created_at), ended.created_at)
     as period
 from (
-    select
-        version.state_id,
-        unnest(range_agg(int8range(version.version_no, version.version_no, '[]'))) as versions
-    from kl_internal.state_versions as version
-    where version.pruned or version.encrypted
-    group by version.state_id
+    select state.id as state_id, unnest(state.pruned_versions + (
+        select coalesce(range_agg(int8range(version.version_no, version.version_no, '[]')), '{}')
+        from kl_internal.state_versions as version
+        where version.state_id = state.id and version.encrypted
+    )) as versions
+    from kl_internal.states as state
 ) as series
 cross join lateral kl_internal.version_of(series.state_id, lower(series.versions)) as began
 left join lateral kl_internal.version_of(series.state_id, upper(series.versions)) as ended on true;
@@ -102,14 +102,14 @@ begin
     return query
     select deleted.id, again.id, oldest.created_at, (
         select coalesce(range_agg(tstzrange(own.created_at, deleted.deleted_at)), '{}')
-        from kl_internal.state_versions as own
+        from kl_internal.changing_versions as own
         where own.state_id = deleted.id and not own.imported and own.source <> 'refresh'
             and not own.pruned and own.created_at < deleted.deleted_at
     )
     from kl_internal.permitted_states as deleted
     cross join lateral kl_internal.states_of_same_source(deleted.id, deleted.origin, (
         select max(version.version_no)
-        from kl_internal.state_versions as version
+        from kl_internal.changing_versions as version
         where version.state_id = deleted.id and version.imported
     )) as same (id)
     join kl_internal.permitted_states as again
@@ -203,11 +203,11 @@ begin
         again.created_at <= deleted.created_at,
         again.version_no = 1 and (deleted.version_no > 1 or again.created_at > deleted.created_at)
     from kl_internal.repeated_imports() as repeat
-    join kl_internal.state_versions as deleted
+    join kl_internal.changing_versions as deleted
         on deleted.state_id = repeat.deleted_id and deleted.imported
     cross join lateral (
         select again.*
-        from kl_internal.state_versions as again
+        from kl_internal.changing_versions as again
         where again.state_id = repeat.new_id and again.imported
             and (again.serial, again.lineage) = (deleted.serial, deleted.lineage)
         -- Take the version that is closest in time, because a forced push can repeat a serial.

@@ -50,17 +50,12 @@ select
     coalesce((
         select 'before ' || date_trunc('second', kept.created_at)
         from kl_internal.state_versions as kept
-        where kept.state_id = state.id and kept.version_no = pruned.last_no + 1
+        where kept.state_id = state.id and kept.version_no = upper(state.pruned_versions)
     ), 'all versions'),
     false, true, null
-from (
-    select version.state_id, max(version.version_no) as last_no
-    from kl_internal.state_versions as version
-    where version.pruned
-    group by version.state_id
-) as pruned
-join kl_internal.permitted_states as state on state.id = pruned.state_id
-where state.id not in (select purged.id from kl_internal.purged_states as purged)
+from kl_internal.permitted_states as state
+where not isempty(state.pruned_versions)
+    and not state.pruned_versions @> state.version_no  -- or else the state is purged
 
 union all
 
