@@ -99,6 +99,13 @@ def test_unknown_syntax_in_any_module_is_left_to_terraform(terraform, name, text
         assert not is_native(notices, [f"kl does not know '{name}' at m/new.tf:1"])
 
 
+def test_a_computed_provider_source_is_left_to_terraform(terraform):
+    with_receipts(terraform, 'R "a" {}')
+    terraform.write("terraform {\nrequired_providers {\nx = { source = var.x }\n}\n}\n", "new.tf")
+    notices = run(terraform, "plan -target=T.a", 1).err
+    assert not is_native(notices, ["kl does not know the computed source of x at new.tf:3"])
+
+
 def test_a_language_block_is_known_and_never_cut(terraform):
     block = 'language {\ncompatible_with { opentofu = ">= 1.12" }\n}\n'
     with_receipts(terraform, 'module "m" { source = "./m" }\n-- m/main.tf --\nR "a" {}')

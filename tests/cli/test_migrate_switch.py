@@ -109,6 +109,7 @@ def test_other_repositories(repository):
         ({"b.tf": 'terraform {\n  backend "s3" {}\n}'}, "has no key"),
         ({"b.tf": 'terraform {\n  backend "pg" {}\n}'}, "its backend is pg"),
         ({"m.tf": "locals {"}, "syntax error"),
+        ({"m.tf": 'terraform {\n  state_store "x" {}\n}'}, "the state_store at m.tf:2"),
         ({"terragrunt.hcl": ""}, "Terragrunt"),
         ({"../twin/b.tf": backend("net.tfstate")}, "shares its state with twin"),
     ],

@@ -37,7 +37,7 @@ def test_reads_behind_a_computed_source_count(tmp_path, main):
 def test_an_unknown_source_is_a_problem_and_hides_no_other_module(tmp_path):
     main = 'variable "s" {}\nmodule "a" { source = var.s }\nmodule "b" { source = "./reader" }'
     found = checkout(tmp_path, main)
-    assert found.problem == "the source of module.a cannot be evaluated"
+    assert found.problem == "the source of module.a at main.tf:2 cannot be evaluated"
     assert (found.remote, found.source_of("a")) == (set(), (UNKNOWN, ""))
     assert [read.url for read in find_reads(found, found.variables)] == ["net"]
 

@@ -5,7 +5,7 @@ call. A node is an item's address.
 
 - Parsing: `syntax` and `json_syntax` read one file through the interface in `element`. `blocks`
   turns the result into `items`, with `expressions`. `language` detects unknown syntax, and
-  `directory` caches the files of a module.
+  `unknown_files` the files that it may read. `directory` caches the files of a module.
 - The graph: `graph` has each item's dependencies, and `reverse_graph` its dependents. `addresses`
   names the nodes. `provider_graph` resolves providers, and `statements` follows `moved` blocks. The
   modules come from `installed` after `init`, or from `checkout` without it.
@@ -23,7 +23,8 @@ call. A node is an item's address.
   `function_reads`. `secret_flow` follows secrets with it. `attribute_reads` finds the attributes
   of a resource that nothing reads, with `whole_objects`.
 - Other states: `remote_states` finds the outputs that are read, and `remote_state_urls` the states.
-- Refreshes: `providers` and `arguments` let Terraform evaluate provider blocks. `ignore_changes`
-  finds the ignored attributes, and `block_arguments` those that each block sets.
+- Refreshes: `providers` and `arguments` let Terraform evaluate provider blocks, and
+  `provider_sources` finds those with a computed source. `ignore_changes` finds the ignored
+  attributes, and `block_arguments` those that each block sets.
 - Repositories: `tree` lists the directories, and `declarations` reads the [[root]] tables.
 """

@@ -7,7 +7,13 @@ from typing import Final
 
 from pyengine._workflows.configuration import expressions
 from pyengine._workflows.configuration.element import Element
-from pyengine._workflows.configuration.items import Item, Reference, UnreadableError, kind_of
+from pyengine._workflows.configuration.items import (
+    UNKNOWN_BLOCKS,
+    Item,
+    Reference,
+    UnreadableError,
+    kind_of,
+)
 from pyengine._workflows.configuration.language import LABELS
 
 # These belong to a module call itself, not to a variable of the module.
@@ -31,7 +37,7 @@ def items_of(file: str, block: Element) -> Iterator[Item]:
     """Yield the items of a top-level element. Raises UnreadableError."""
     kind, labels = block.name, block.labels
     if kind not in LABELS or kind == "provider_meta":
-        yield _item("terraform.unknown", block)
+        yield _item(UNKNOWN_BLOCKS, block, facts={"unknown_type": kind})
     elif len(labels) != LABELS[kind] or not all(map(_is_name, labels)):
         raise UnreadableError(block.start)
     elif kind == "locals":
@@ -93,7 +99,7 @@ def _settings(block: Element) -> Iterator[Item]:
             for provider in setting.members():
                 entry = {member.name: member.value for member in provider.members()}
                 aliases = re.findall(r"[\w-]+\.[\w-]+", entry.get("configuration_aliases", ""))
-                source = {"source": entry["source"].lower()} if "source" in entry else {}
+                source = _source_fact(provider)
                 # In the old syntax, the entry is only a version constraint.
                 version = entry.get("version") if entry else provider.value
                 facts = source | ({} if version is None else {"version": version})
@@ -105,6 +111,15 @@ def _settings(block: Element) -> Iterator[Item]:
             if setting.name == "encryption":
                 facts = {inner.name: "" for inner in setting.members()}
             yield _item(f"terraform.{setting.name}", setting, facts=facts)
+
+
+def _source_fact(requirement: Element) -> dict[str, str]:
+    """Return the source in an entry of `required_providers`. A literal one ignores case."""
+    for member in requirement.members():
+        if member.name == "source":
+            text = member.template
+            return {"source": text if expressions.is_template(text) else text.lower()}
+    return {}
 
 
 def _module_call(key: str, block: Element) -> Iterator[Item]:
@@ -156,6 +171,9 @@ def _item(
         files = tuple(expressions.file_calls(text))
         providers = [*providers, *expressions.provider_functions(text)]
         facts |= _expression_facts(text, files, parts)
+        if b"::" in text and (calls := [call for part in parts for call in part.unknown_calls()]):
+            facts["unknown_calls"] = " ".join(dict.fromkeys(calls))
+            needs.append(Reference(UNKNOWN_BLOCKS))  # which may define these functions
     return Item(
         key=key,
         start=element.start,

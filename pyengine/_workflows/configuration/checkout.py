@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from pyengine import hcl
-from pyengine._workflows.configuration.addresses import Node, child, show
+from pyengine._workflows.configuration.addresses import Node, child, parent, show
 from pyengine._workflows.configuration.directory import ModuleDirectory
 from pyengine._workflows.configuration.evaluation import UNKNOWN, Value, Values
 from pyengine._workflows.configuration.graph import Configuration
@@ -101,7 +101,8 @@ class Checkout(Configuration):
             self._modules[called] = _NotDownloaded(self.directory, None, tofu=False)
             directory = self.directory / path
             if source is UNKNOWN:
-                self.problem = f"the source of {show(Node(called))} cannot be evaluated"
+                call = f"{show(Node(called))} at {self.location(parent(called))}"
+                self.problem = f"the source of {call} cannot be evaluated"
             elif not is_local:
                 self.remote.add(called)
             elif (

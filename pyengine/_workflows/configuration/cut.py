@@ -17,7 +17,7 @@ from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node, Target, is_root_output, node_of, show
 from pyengine._workflows.configuration.graph import Configuration
-from pyengine._workflows.configuration.items import FallbackError
+from pyengine._workflows.configuration.items import UNKNOWN_BLOCKS, FallbackError
 from pyengine._workflows.configuration.statements import Statements
 
 # An output with more dependencies outside the scope is computed after the apply. Terraform would
@@ -41,6 +41,9 @@ class Scope:
     partial: frozenset[Node] = frozenset()
     # The sources of the providers that the state names for the removed objects.
     sources: frozenset[str] = frozenset()
+    # The plan only computes the values of `also`, and is never applied. So unknown syntax does not
+    # prevent a cut. An unknown block is kept if a kept item names it, and any other use fails.
+    only_evaluates: bool = False
 
     def has(self, address: str) -> bool:
         """Return whether the object at an address may change."""
@@ -74,6 +77,8 @@ class Cut:
     skipped_outputs: list[str]
     # Provider items that seem unused, but must not just vanish. See `_unused_providers`.
     unused_providers: set[Node]
+    # As in `Scope`.
+    only_evaluates: bool = False
 
 
 def cut(
@@ -90,10 +95,10 @@ def cut(
     """
     if configuration.unreadable:
         raise FallbackError(f"{configuration.unreadable[0]} cannot be read")
-    if configuration.unknown:
+    if configuration.unknown and not scope.only_evaluates:
         raise FallbackError(configuration.unknown)
     # All root variables stay as they are declared, so that none has an invented value.
-    start = [*scope.also, *configuration.root("terraform", "var")]
+    start = [*scope.also, *_settings(configuration, ""), *configuration.root("var")]
     # Terraform stores all that a resource waits for, and later destroys in that order.
     keep = configuration.closure([node for node in scope.nodes if node.is_object], order=True)
     configuration.add_needs(
@@ -104,6 +109,8 @@ def cut(
     configuration.add_needs(keep, scope.nodes)
     skipped = _add_outputs(configuration, keep, scope, pinned, outputs)
     everything = _complete(configuration, statements, keep, scope)
+    unused_providers = _unused_providers(configuration, keep, scope)
+    configuration.add_needs(keep, values_of_requirements(configuration, unused_providers))
     _refuse_unsafe(configuration, keep, scope)
 
     own = {node for node in scope.nodes if node.is_object} | scope.removed
@@ -119,8 +126,25 @@ def cut(
         seen=everything - addresses - writes,
         create_first=_forced_to_create_first(configuration, keep),
         skipped_outputs=skipped,
-        unused_providers=_unused_providers(configuration, keep, scope),
+        unused_providers=unused_providers,
+        only_evaluates=scope.only_evaluates,
     )
+
+
+def _settings(configuration: Configuration, module: str) -> list[Node]:
+    """Return the settings that every copy of a module has."""
+    keys = configuration.module(module).keys("terraform")
+    return [Node(module, key) for key in keys if key != UNKNOWN_BLOCKS]
+
+
+def values_of_requirements(configuration: Configuration, nodes: Iterable[Node]) -> set[Node]:
+    """Return the variables and local values that the entries of `required_providers` read.
+
+    An unused entry stays in the copy, and its source or version may be computed.
+    """
+    required = (node for node in nodes if node.kind == "required")
+    read = (other for node in required for other, _ in configuration.edges(node))
+    return {node for node in read if node.kind in ("var", "local")}
 
 
 def _complete(
@@ -140,10 +164,7 @@ def _complete(
         for node in keep:
             kind = node.kind
             if kind == "module":
-                inner = node.called_module
-                more.update(
-                    Node(inner, key) for key in configuration.module(inner).keys("terraform")
-                )
+                more.update(_settings(configuration, node.called_module))
             elif kind == "argument":
                 more |= {node.call, Node(node.called_module, f"var.{node.parameter}")}
             elif kind == "passed":
@@ -158,7 +179,8 @@ def _unused_providers(configuration: Configuration, keep: set[Node], scope: Scop
     """Return the blocks, requirements and `providers` entries that no kept block seems to use.
 
     Only those for a provider that a kept block has. If one were missing and used after all,
-    Terraform would silently configure that provider from the environment.
+    Terraform would silently configure that provider from the environment. With a computed source,
+    any provider may be the one that a kept block has.
     """
     providers = configuration.providers
     sources = set(scope.sources)
@@ -167,12 +189,13 @@ def _unused_providers(configuration: Configuration, keep: set[Node], scope: Scop
             for name in item.providers:
                 sources.add(providers.source(node.module, name.partition(".")[0]))
     kept_modules = ["", *(call.called_module for call in keep if call.kind == "module")]
-    unused = set()
+    unused, may_be_any = set(), providers.has_computed_source
     for module in kept_modules:
         for key in configuration.module(module).keys("provider", "required", "passed"):
             node = Node(module, key)
             is_in_cut_call = node.kind == "passed" and node.call not in keep
-            if node not in keep and not is_in_cut_call and providers.source_of(node) in sources:
+            may_be_used = may_be_any or providers.source_of(node) in sources
+            if node not in keep and not is_in_cut_call and may_be_used:
                 unused.add(node)
     return unused
 

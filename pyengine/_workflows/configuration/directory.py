@@ -17,13 +17,13 @@ import msgspec
 from msgspec import Struct
 
 from pyengine._workflows.configuration.blocks import items_of
-from pyengine._workflows.configuration.items import Item, UnreadableError, kind_of
+from pyengine._workflows.configuration.items import UNKNOWN_BLOCKS, Item, UnreadableError, kind_of
 from pyengine._workflows.configuration.json_syntax import JsonFile
 from pyengine._workflows.configuration.language import find_unknown
 from pyengine._workflows.configuration.syntax import NativeFile, PathUse
 from pyengine.module_directory import configuration_files
 
-_FORMAT: Final = 7  # of the cache
+_FORMAT: Final = 8  # of the cache
 _ITEMS: Final = msgspec.msgpack.Decoder(list[Item])
 
 
@@ -45,7 +45,7 @@ class File(Struct, frozen=True, array_like=True):
     path_uses: list[PathUse] = []
     # The item's key and the path pattern, for each call of a file function.
     read_files: list[tuple[str, str]] = []
-    # The first name that kl does not know, as a pair of the line of its block and the name.
+    # The first syntax that kl does not know, as a pair of its line and a description.
     unknown: list[tuple[int, str]] = []
     # The line at which parsing failed. Such a file has no items.
     bad_line: int | None = None
@@ -121,6 +121,11 @@ class ModuleDirectory:
                 found.setdefault(key, []).append(file)
         return found
 
+    @cached_property
+    def unknown_types(self) -> frozenset[str]:
+        """Return the block types that kl does not know. A reference may start with one."""
+        return frozenset(item.fact("unknown_type") or "" for item in self.items(UNKNOWN_BLOCKS))
+
     def was_edited(self) -> bool:
         """Return whether a file was saved, added or removed since it was read."""
         return self._stamps != self._read_stamps()
@@ -146,7 +151,7 @@ def read_file(name: str, source: bytes) -> File:
         parsed = JsonFile(source) if name.endswith(".json") else NativeFile(source)
         blocks = parsed.elements()
         items = [item for block in blocks for item in items_of(name, block)]
-        unknown = [(block.start, found) for block in blocks for found in find_unknown(block)]
+        unknown = list(find_unknown(blocks, items))
     except (UnreadableError, msgspec.DecodeError) as exc:
         offset = exc.offset if isinstance(exc, UnreadableError) else 0
         return File(name, digest, bad_line=source.count(b"\n", 0, offset) + 1)

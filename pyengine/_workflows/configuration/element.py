@@ -26,6 +26,11 @@ class Element(Protocol):
         """Return the text of an argument's value, without the quotes of a string."""
         ...
 
+    @property
+    def template(self) -> str:
+        """Return a template with the argument's value. A plain string stays as it is."""
+        ...
+
     def members(self, blocks: Sequence[str] = ()) -> list[Self]:
         """Return the nested elements. JSON does not mark blocks, so `blocks` lists their names."""
         ...
@@ -40,6 +45,10 @@ class Element(Protocol):
 
     def guesses(self) -> list[Reference]:
         """Return the references that only a plain text scan finds."""
+        ...
+
+    def unknown_calls(self) -> list[str]:
+        """Return the called functions whose namespace kl does not know."""
         ...
 
     def contains(self, text: bytes) -> bool:

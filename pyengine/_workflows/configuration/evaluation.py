@@ -164,6 +164,13 @@ class Values:
             version if isinstance(version, str) else UNKNOWN,
         )
 
+    def at_init(self, module: str, text: str) -> Value:
+        """Return the value of an expression in a module, as `init` has it.
+
+        `self` must be the root module's values.
+        """
+        return self._before_expansion(module).of(text)
+
     def of_body(self, body: hcl.Body) -> dict[str, Value]:
         """Return the arguments of a block that `pyengine.hcl` has read."""
         given = body.expressions or _json_arguments(body.literals())

@@ -27,6 +27,10 @@ FILE_CALL: Final = re.compile(rb"\b(file(?:exists|set|md5|base64\w*|sha\d+)?|tem
 IMPURE_CALL: Final = re.compile(
     rb"\b(timestamp|plantimestamp|uuid|bcrypt|templatestring|provider\s*::[\w\s:-]+?)\s*\("
 )
+# The call of a function in a namespace that kl does not know, such as `symbols::lib::f()`.
+UNKNOWN_CALL: Final = re.compile(
+    rb"(?<![\w:-])(?!(?:core|provider)\s*::)([\w-]++(?:\s*::\s*[\w-]++)+)\s*\("
+)
 # Expressions whose result depends on where the checkout or the home directory is.
 LOCATION: Final = re.compile(rb"\b(?:abspath|pathexpand)\s*\(|\bpath\s*\.\s*cwd\b")
 # A quick test with which blocks.py skips the three searches above, and its own search for
@@ -146,6 +150,16 @@ def template_code(text: bytes) -> bytes:
     """Return the interpolations and directives of a template."""
     template = text.decode(errors="replace")
     return "\n".join(template[start:end] for start, end in interpolations(template)).encode()
+
+
+def is_template(text: str) -> bool:
+    """Return whether a string has an interpolation or a directive."""
+    return "${" in text or "%{" in text
+
+
+def called_name(call: re.Match[bytes]) -> str:
+    """Return the function of an `UNKNOWN_CALL`."""
+    return b"".join(call[1].split()).decode()
 
 
 def provider_functions(text: bytes) -> list[str]:

@@ -45,8 +45,10 @@ class Untraced(NamedTuple):
     """A value that no plan records."""
 
     name: str
-    # Otherwise, it is the result of a function.
+    # Without either flag, it is the result of a function.
     is_ephemeral: bool = False
+    # It comes from syntax that kl does not know.
+    is_unknown: bool = False
 
 
 def files_in_leaf(item: Node, leaf: Leaf) -> Iterator[FileRead]:

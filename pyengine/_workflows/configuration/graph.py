@@ -14,8 +14,8 @@ from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node, child, covers, node_of, parent, show
 from pyengine._workflows.configuration.directory import ModuleDirectory
-from pyengine._workflows.configuration.installed import read_installed
-from pyengine._workflows.configuration.items import OBJECTS, Item, Reference
+from pyengine._workflows.configuration.installed import InstalledModule, read_installed
+from pyengine._workflows.configuration.items import OBJECTS, UNKNOWN_BLOCKS, Item, Reference
 from pyengine._workflows.configuration.provider_graph import ProviderGraph
 from pyengine.errors import KilolockError
 
@@ -80,13 +80,48 @@ class Configuration:
 
     @cached_property
     def unknown(self) -> str | None:
-        """Describe the first block type or setting that kl does not know, in any module."""
+        """Describe the first syntax that kl does not know (language.py), in any module."""
         for module in self.modules:
             for file in self.module(module).files:
-                for line, name in file.unknown:
+                for line, description in file.unknown:
                     path = Path(self.module_path(module), file.name)
-                    return f"kl does not know {name!r} at {path}:{line}"
+                    return f"kl does not know {description} at {path}:{line}"
         return None
+
+    def unknown_reads(self, node: Node) -> list[str]:
+        """Return the unknown names that an item uses, such as "symbols.lib" or "a::b::c"."""
+        types, names = self.module(node.module).unknown_types, []
+        for item in self.items(node):
+            names += item.unknown_calls
+            names += [each.key for each in item.needs if each.key.partition(".")[0] in types]
+        return names
+
+    def libraries(self) -> list[InstalledModule]:
+        """Return the entries of modules.json that belong to unknown blocks."""
+        return [library for module in self.modules for library in self.libraries_of(module)]
+
+    def libraries_of(self, module: str) -> list[InstalledModule]:
+        """Return what `init` has installed for the unknown blocks of a module.
+
+        OpenTofu lists the library of `symbols "a"` as "symbols:a", and those that it imports below
+        that key. modules.json may also have libraries whose block is gone.
+        """
+        directory, prefix = self.module(module), f"{module}." if module else ""
+        sources = [directory.sources[file.name] for file in directory.files_of(UNKNOWN_BLOCKS)]
+        found = []
+        for key, entry in self.installed.items() if sources else ():
+            kind, _, label = key.removeprefix(prefix).partition(".")[0].partition(":")
+            is_declared = any(label.encode() in source for source in sources)
+            if key.startswith(prefix) and kind in directory.unknown_types and label and is_declared:
+                found.append(entry)
+        return found
+
+    def location(self, node: Node) -> str:
+        """Return file and line of an item, or of its last override."""
+        directory = self.module(node.module)
+        name, start = directory.files_of(node.key)[-1].name, self.items(node)[-1].start
+        line = directory.sources[name].count(b"\n", 0, start) + 1
+        return f"{Path(self.module_path(node.module), name)}:{line}"
 
     def nodes(self, *kinds: str, below: str = "") -> list[Node]:
         """Return the nodes of some kinds, or of all kinds, in and below the module `below`."""
@@ -217,9 +252,10 @@ class Configuration:
 
     def resolve(self, module: str, reference: Reference, *, order: bool = False) -> list[Edge]:
         """Return the edges of a reference. A name that `for` binds has none."""
-        node = Node(module, reference.key)
-        if reference.key not in self.module(module):
-            return []
+        node, directory = Node(module, reference.key), self.module(module)
+        if reference.key not in directory:
+            is_unknown = reference.key.partition(".")[0] in directory.unknown_types
+            return [(Node(module, UNKNOWN_BLOCKS), ALL)] if is_unknown else []
         if not reference.key.startswith("module."):
             return [(node, self._attribute(node, reference) if node.is_object else ALL)]
         inner, name = node.called_module, self._attribute(node, reference)

@@ -14,6 +14,7 @@ from pyengine._workflows.configuration.expressions import CONFIGURATION
 from pyengine._workflows.configuration.file_reads import File, FileReads, Pattern, Read, Unknown
 from pyengine._workflows.configuration.file_sets import Listing
 from pyengine._workflows.configuration.graph import Configuration
+from pyengine._workflows.configuration.unknown_files import find_unknown_files
 from pyengine._workflows.configuration.variables import Variables
 from pyengine.provider.lockfile import LOCK_FILE
 
@@ -27,13 +28,16 @@ def users_of_file(configuration: Configuration, variables: Variables, path: Path
     by_node = defaultdict(list)
     for node, read in FileReads(configuration, variables).of_items():
         by_node[node].append(read)
-    return {
+    users = {
         node
         for node, reads in by_node.items()
         if any(map(_may_be_any_file, reads))
         or _find_listed(reads, [path])
         or _find_matching(configuration, _patterns(reads), [path])
     }
+    if path.resolve() in find_unknown_files(configuration):
+        users.update(filter(configuration.unknown_reads, configuration.nodes()))
+    return users
 
 
 def find_inputs(
@@ -52,6 +56,7 @@ def find_inputs(
         return set()
     directories = {configuration.module(module).path for module in configuration.modules}
     loaded = {*_declaring_files(configuration, nodes), *variables.files, *variables.unreadable}
+    loaded |= find_unknown_files(configuration, nodes)
 
     found, others = set(), []
     for path in paths:

@@ -9,6 +9,7 @@ call. Its key is Terraform's address, where one exists:
     required.aws             an entry of required_providers
     moved.main.tf:120        a block without a name
     terraform.backend        a setting; never cut
+    terraform.unknown        all blocks of a module whose type kl does not know
 """
 
 from typing import Final
@@ -17,6 +18,7 @@ from msgspec import Struct
 
 OBJECTS: Final = ("resource", "data")  # the kinds that a state stores
 STATEMENTS: Final = ("moved", "import", "removed")
+UNKNOWN_BLOCKS: Final = "terraform.unknown"
 _PREFIXES: Final = frozenset(
     (
         *STATEMENTS,
@@ -70,6 +72,11 @@ class Item(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
         """Return the called functions whose result may differ for the same arguments."""
         return (self.fact("impure") or "").split()
 
+    @property
+    def unknown_calls(self) -> list[str]:
+        """Return the called functions whose namespace kl does not know, such as "a::b::c"."""
+        return (self.fact("unknown_calls") or "").split()
+
     def fact(self, name: str) -> str | None:
         """Return something that parsing has noted about the item, or None if it does not apply.
 
@@ -83,6 +90,10 @@ class Item(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
         - "data" is the key of the data source in a check block.
         - "configured" is present if a provider block has arguments.
         - "providers" lists the keys of a module call's `providers` map.
+        - "unknown_calls" lists the called functions of an unknown namespace.
+        - "unknown_type" is the type of a block that kl does not know.
+
+        A provider's "source" is a template if it is computed (`expressions.is_template`).
         """
         for key, text in self.facts:
             if key == name:

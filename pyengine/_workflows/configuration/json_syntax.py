@@ -14,9 +14,12 @@ import msgspec
 
 from pyengine._workflows.configuration.expressions import (
     DOTTED,
+    UNKNOWN_CALL,
+    called_name,
     file_calls,
     may_name_configuration,
     reference_at,
+    template_code,
 )
 from pyengine._workflows.configuration.items import Reference, UnreadableError
 from pyengine._workflows.configuration.language import LABELS
@@ -108,6 +111,10 @@ class JsonElement:
     def value(self) -> str:
         return _unquoted(self.json).decode()
 
+    @property
+    def template(self) -> str:
+        return self.value
+
     def members(self, blocks: Sequence[str] = ()) -> list["JsonElement"]:
         found = []
         for part in self._listed(self._value):
@@ -133,6 +140,11 @@ class JsonElement:
 
     def guesses(self) -> list[Reference]:
         return []  # `references` is a plain scan already
+
+    def unknown_calls(self) -> list[str]:
+        tokens = _TOKEN.findall(self._source, self.start, self.end)
+        codes = (template_code(_unquoted(token)) for token in tokens if b"::" in token)
+        return [called_name(call) for code in codes for call in UNKNOWN_CALL.finditer(code)]
 
     def contains(self, text: bytes) -> bool:
         return text in self.text()

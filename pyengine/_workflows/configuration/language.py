@@ -1,13 +1,20 @@
 """The blocks and settings of Terraform's and OpenTofu's own language that kl understands.
 
-Anything else is a typo or newer syntax, and could change the meaning of any block.
+Anything else is a typo or newer syntax, and could change the meaning of any block. It is
+*unknown*, and never counts as absent:
+
+- A scoped plan falls back to the real directory, and nothing is skipped (`Configuration.unknown`).
+- A refresh lets the binary evaluate a provider block, with the unknown blocks only if it uses them.
+  provider_sources.py says which provider a block with a computed source belongs to.
+- A review names the unknown values, and binds the files that they may come from (unknown_files.py).
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 from pyengine._workflows.configuration.element import Element
-from pyengine._workflows.configuration.items import STATEMENTS
+from pyengine._workflows.configuration.expressions import is_template
+from pyengine._workflows.configuration.items import STATEMENTS, Item
 
 # The number of labels of each kind of block.
 LABELS: Final = {
@@ -32,7 +39,18 @@ _SETTINGS: Final = {
 _KNOWN: Final = {kind: frozenset(names.split()) for kind, names in _SETTINGS.items()}
 
 
-def find_unknown(block: Element) -> Iterator[str]:
+def find_unknown(blocks: Iterable[Element], items: Iterable[Item]) -> Iterator[tuple[int, str]]:
+    """Describe what kl does not know in a file, each with the offset of its block or item."""
+    for block in blocks:
+        yield from ((block.start, repr(name)) for name in _unknown_names(block))
+    for item in items:
+        if item.facts:
+            yield from ((item.start, f"the function {name}") for name in item.unknown_calls)
+            if is_template(item.fact("source") or ""):
+                yield item.start, f"the computed source of {item.key.removeprefix('required.')}"
+
+
+def _unknown_names(block: Element) -> Iterator[str]:
     """Yield the names in a top-level element that kl does not know."""
     is_top_level_type = block.name in LABELS and block.name != "provider_meta"
     if not is_top_level_type or not block.is_block:

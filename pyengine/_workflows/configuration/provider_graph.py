@@ -24,6 +24,7 @@ from msgspec import Struct
 
 from pyengine._workflows.configuration.addresses import Node, node_of, parent, show
 from pyengine._workflows.configuration.directory import ModuleDirectory
+from pyengine._workflows.configuration.expressions import is_template
 from pyengine._workflows.configuration.items import Item
 from pyengine.provider.address import parse_config_address, parse_source
 from pyengine.provider.errors import ProviderError
@@ -144,8 +145,17 @@ class ProviderGraph:
         """Return whether a provider block has no arguments for the provider."""
         return self._configuration.fact(block, "configured") is None
 
+    @property
+    def has_computed_source(self) -> bool:
+        """Return whether any source is computed, so that `resolve` may miss a block."""
+        required = self._configuration.nodes("required")
+        return any(is_template(self.source_of(node)) for node in required)
+
     def source(self, module: str, local: str) -> str:
-        """Return the source address of a provider, without the default registry."""
+        """Return the source address of a provider, without the default registry.
+
+        For a computed source, that is a template, which equals no address (provider_sources.py).
+        """
         if (module, local) not in self._sources:
             default = _BUILT_IN if local == "terraform" else local
             source = (

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from pyengine._workflows.configuration.addresses import Node, covers, enclosing, parent
 from pyengine._workflows.configuration.directory import File
 from pyengine._workflows.configuration.graph import ORDER, Configuration, Edge
-from pyengine._workflows.configuration.items import STATEMENTS
+from pyengine._workflows.configuration.items import STATEMENTS, UNKNOWN_BLOCKS
 
 
 class Dependents:
@@ -66,6 +66,8 @@ class Dependents:
         inside: list[str] = []
         if node.kind in ("module", "argument"):
             inside = [node.called_module]
+        elif node.key == UNKNOWN_BLOCKS:  # references use the types of these blocks
+            inside = [module]
         elif node.kind in ("provider", "required", "meta", "passed"):
             inside = [
                 inner

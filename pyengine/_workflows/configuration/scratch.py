@@ -23,7 +23,7 @@ from pyengine._workflows.configuration.data_files import matches
 from pyengine._workflows.configuration.directory import File, read_file
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.installed import write_installed
-from pyengine._workflows.configuration.items import FallbackError
+from pyengine._workflows.configuration.items import UNKNOWN_BLOCKS, FallbackError
 from pyengine._workflows.configuration.json_syntax import JsonFile
 from pyengine._workflows.configuration.shadow import ShadowTree
 from pyengine._workflows.configuration.syntax import Edit, NativeFile, blank, edited
@@ -211,7 +211,7 @@ class Scratch:
                 lines = [f"working_dir = {quoted(str(configuration.directory))}"]
             block = [f'{node.kind} "{node.type}" "{node.name}" {{', *lines, "}"]
             texts.setdefault((node.module, _OVERRIDE), []).extend(block)
-        limits = self._version_limits()
+        limits = {} if cut.only_evaluates else self._version_limits()
         plain = self._plain_files("")
         for version, module in limits.items():
             line = f'terraform {{ required_version = "{version}" }} # in {show(Node(module))}'
@@ -270,5 +270,8 @@ class Scratch:
             for key, module in self._configuration.installed.items()
             if key in self._kept
         ]
+        for module, keys in self._kept.items():
+            if UNKNOWN_BLOCKS in keys:
+                installed += self._configuration.libraries_of(module)
         if installed:
             write_installed(self.data, installed)

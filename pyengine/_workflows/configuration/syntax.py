@@ -8,13 +8,15 @@ import re
 import textwrap
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
-from functools import cache
+from functools import cache, cached_property
 from typing import TYPE_CHECKING, Final
 
 from pyengine import hcl
 from pyengine._workflows.configuration.expressions import (
     DOTTED,
     FILE_CALL,
+    UNKNOWN_CALL,
+    called_name,
     file_calls,
     may_name_configuration,
     reference_at,
@@ -37,6 +39,7 @@ _NAMED: Final = re.compile(rb"[\w-]+\.[\w-]+")
 _SAME_KEYS: Final = re.compile(
     rb"\{\s*for\s+([\w-]+)\s*,\s*(?!\1\s)[\w-]+\s+in\s+([\w-]+\.[\w-]+)\s*:\s*\1\s*=>"
 )
+_PLAIN_STRING: Final = re.compile(r'"[^"\\$%]*"')
 _WRAPPERS: Final = ("body", "expression", "collection_value", "object")
 
 
@@ -70,6 +73,11 @@ class NativeFile:
         """Return the `starts` in a range, and with `guesses` also the `other_starts`."""
         found = _between(self.starts, start, end)
         return found + _between(self.other_starts, start, end) if guesses else found
+
+    @cached_property
+    def call_starts(self) -> list[int]:
+        """Return the offsets at which a function call begins."""
+        return sorted(node.start_byte for node in self._found.get("call", ()))
 
     def index_key_at(self, start: int) -> tuple[int, int] | None:
         """Return the range of KEY, if `x.y[KEY]` begins at an offset."""
@@ -154,6 +162,11 @@ class NativeElement:
     def value(self) -> str:
         return self.expression.strip().strip('"')
 
+    @property
+    def template(self) -> str:
+        expression = self.expression.strip()
+        return self.value if _PLAIN_STRING.fullmatch(expression) else f"${{{expression}}}"
+
     def members(self, blocks: Sequence[str] = ()) -> list["NativeElement"]:  # noqa: ARG002
         inside = (node for node in self._children[1:] if node.type in _WRAPPERS)
         return [NativeElement(self._file, node) for outer in inside for node in _members(outer)]
@@ -198,6 +211,11 @@ class NativeElement:
 
     def guesses(self) -> list[Reference]:
         return self._references_at(self._file.other_starts)
+
+    def unknown_calls(self) -> list[str]:
+        starts = _between(self._file.call_starts, self.start, self.end)
+        calls = (UNKNOWN_CALL.match(self._file.text, start) for start in starts)
+        return [called_name(call) for call in calls if call]
 
     def contains(self, text: bytes) -> bool:
         return self._file.text.find(text, self.start, self.end) >= 0

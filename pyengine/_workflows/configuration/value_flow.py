@@ -25,7 +25,7 @@ from pyengine._workflows.configuration.function_reads import (
     untraced_calls,
 )
 from pyengine._workflows.configuration.graph import ALL, Configuration
-from pyengine._workflows.configuration.items import Reference
+from pyengine._workflows.configuration.items import UNKNOWN_BLOCKS, Reference
 from pyengine._workflows.configuration.remote_states import without_comments
 from pyengine._workflows.configuration.value_leaves import Leaf, Leaves, members_of, name_of
 from pyengine._workflows.configuration.value_parts import (
@@ -117,7 +117,20 @@ class ValueFlow:
                 found += files_in_leaf(node, leaf)
                 found += untraced_calls(node, leaf.text, is_tofu=self._configuration.is_tofu)
                 found += self._scan(node, leaf)
+                found += self._find_unknown(node, leaf.text)
         return found
+
+    def _find_unknown(self, node: Node, text: bytes) -> Iterator[_Target]:
+        """Yield the values from unknown syntax in some text of an item.
+
+        Such a value may pass on all that the unknown blocks of its module read.
+        """
+        configuration, blocks = self._configuration, Node(node.module, UNKNOWN_BLOCKS)
+        for name in configuration.unknown_reads(node) if configuration.unknown else ():
+            if name.encode() in b"".join(text.split()):
+                yield Untraced(f"{name} at {configuration.location(node)}", is_unknown=True)
+                if blocks in configuration:
+                    yield blocks, WHOLE
 
     def _scan_json(self, node: Node) -> Iterator[_Target]:
         """Follow all that an item in JSON mentions."""
@@ -131,6 +144,7 @@ class ValueFlow:
                 yield from self._follow(node.module, reference, wanted)
         for text in item_texts(self._configuration, node):
             yield from untraced_calls(node, text, is_tofu=self._configuration.is_tofu)
+            yield from self._find_unknown(node, text)
         if node.kind == "argument":  # it may read `each`
             yield node.call, WHOLE
 

@@ -22,10 +22,11 @@ from msgspec import Struct
 
 from pyengine._workflows.client import ServerClient
 from pyengine._workflows.configuration.addresses import Node, show
-from pyengine._workflows.configuration.cut import Cut, Scope, cut
+from pyengine._workflows.configuration.cut import Cut, Scope, cut, values_of_requirements
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.configuration.provider_graph import ProviderAddress, without_default_host
+from pyengine._workflows.configuration.provider_sources import ComputedSources
 from pyengine._workflows.configuration.providers import add_resources, find_problem
 from pyengine._workflows.configuration.scratch import Scratch
 from pyengine._workflows.configuration.variables import Variables
@@ -61,22 +62,28 @@ def evaluate_blocks(
     cannot be read.
     """
     configuration = _readable(root)
+    computed = _computed_sources(root, flags)
+    addresses = {provider: ProviderAddress.parse(provider) for provider in providers}
+    in_state = {address.source for address in addresses.values() if address}
     found: dict[str, ProviderBlock] = {}
     nodes: dict[str, Node] = {}
-    for provider in providers:
+    for provider, address in addresses.items():
         found[provider] = ProviderBlock(problem="the configuration has no such provider block")
-        address = ProviderAddress.parse(provider)
+        if address is None:
+            continue
+        blocks = computed.blocks_of(address)
         with suppress(KeyError):
-            items = configuration.providers.blocks_of_state(address) if address else []
-            blocks = [node for node in items if node.kind == "provider"]
-            if len(blocks) > 1:
-                found[provider] = ProviderBlock(
-                    problem=f"both {' and '.join(map(show, blocks))} match"
-                )
-            elif blocks:
-                nodes[provider] = blocks[0]
-            elif address:  # Terraform gives a default provider without a block no arguments
-                found[provider] = ProviderBlock(b"{}")
+            items = configuration.providers.blocks_of_state(address)
+            blocks += [node for node in items if node.kind == "provider"]
+        if len(blocks) > 1:
+            found[provider] = ProviderBlock(problem=f"both {' and '.join(map(show, blocks))} match")
+        elif blocks:
+            nodes[provider] = blocks[0]
+        elif doubt := computed.find_doubt(address, in_state):
+            found[provider] = ProviderBlock(problem=doubt)
+        elif not (address.module or address.alias):
+            # Terraform gives a default provider without a block no arguments.
+            found[provider] = ProviderBlock(b"{}")
     for evaluated in _evaluate(root, sorted(set(nodes.values())), flags):
         config = None if evaluated.problem else msgspec.json.encode(evaluated.values)
         for provider, node in nodes.items():
@@ -100,6 +107,7 @@ def store_blocks(
     -var-file flags. Returns the address of each block, with the reason if it cannot be stored.
     """
     blocks = _evaluate(root, _readable(root).nodes("provider"), flags)
+    computed = _computed_sources(root, flags)
 
     async def store(client: ServerClient) -> dict[str, str | None]:
         session = Session(client)
@@ -113,7 +121,11 @@ def store_blocks(
         schemas: dict[str, ProviderConfig] = {}
         stored: dict[str, str | None] = {}
         for block in blocks:
-            name = _address(root, block, sources)
+            written = computed.source_of(block.node)
+            if written is None:
+                stored[show(block.node)] = f"{computed.describe(block.node)}; {_BY_HAND}"
+                continue
+            name = _address(root, block, written, sources)
             address = parse_config_address(name)
             source = str(address.source)
             try:
@@ -199,13 +211,16 @@ def _readable(root: Module) -> Configuration:
     return root.configuration
 
 
-def _address(root: RootModule, block: _Evaluated, sources: Sequence[str]) -> str:
-    """Return the provider address of a block.
+def _computed_sources(root: Module, flags: Sequence[str]) -> ComputedSources:
+    return ComputedSources(root.configuration, terraform_flags.collect("plan", flags))
+
+
+def _address(root: RootModule, block: _Evaluated, source: str, sources: Sequence[str]) -> str:
+    """Return the provider address of a block with a source.
 
     The registry is taken from `sources`, which are those of the state and the lock file. If none of
     them matches, the binary's default registry applies.
     """
-    source = root.configuration.providers.source_of(block.node)
     full = str(parse_source(source, REGISTRIES[root.binary.is_tofu]))
     full = next((known for known in sources if without_default_host(known) == source), full)
     alias = ".".join(block.node.key.split(".")[2:])
@@ -237,7 +252,8 @@ def _evaluate(root: Module, nodes: Sequence[Node], flags: Sequence[str]) -> list
 def _plan(root: Module, nodes: Sequence[Node], flags: Sequence[str]) -> list[_Evaluated]:
     """Plan a resource for each provider block. Raises FallbackError and PlanFailedError."""
     configuration = root.configuration
-    chosen, flags = cut_with_flags(root, Scope(frozenset(), also=frozenset(nodes)), flags)
+    scope = Scope(frozenset(), also=frozenset(nodes), only_evaluates=True)
+    chosen, flags = cut_with_flags(root, scope, flags)
     # A block that reads a resource gets the values in the state, not the planned ones.
     pinned = {node for node in chosen.keep if node.kind == "resource"}
     named = {f"kl_provider_{number}": node for number, node in enumerate(nodes)}
@@ -269,7 +285,8 @@ def cut_with_flags(root: Module, scope: Scope, flags: Sequence[str]) -> tuple[Cu
     chosen = cut(configuration, root.statements, scope)
     # An unused variable is removed, not given a value: if it is used after all, the plan fails.
     declared = set(configuration.root("var"))
-    unused = declared - configuration.closure(chosen.keep - declared)
+    required = values_of_requirements(configuration, chosen.unused_providers)
+    unused = declared - configuration.closure((chosen.keep - declared) | required)
     chosen = replace(chosen, keep=chosen.keep - unused)
     return chosen, [*_variable_flags(flags, unused), *_PLAN_FLAGS]
 

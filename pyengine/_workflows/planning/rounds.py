@@ -363,7 +363,8 @@ class Workplace:
             )
         # `show -json` does not say whether a module's empty provider block is a mere placeholder.
         configuration = root.configuration
-        resources = [] if configuration.unreadable else configuration.nodes("resource")
+        is_unsure = configuration.unreadable or configuration.providers.has_computed_source
+        resources = [] if is_unsure else configuration.nodes("resource")
         return Pulled(document, {node: configuration.providers.of(node) for node in resources})
 
     def _run(self, attempt: Attempt, texts: Texts) -> None:

@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
+from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.configuration.checkout import Checkout
 from pyengine._workflows.configuration.evaluation import arguments
 from pyengine._workflows.migration.sources.directory import Directory
@@ -37,6 +38,7 @@ from pyengine.settings.project_file import DeclaredRoot
 from pyengine.textfile import decode_leniently
 
 _ROOT_NAME: Final = re.compile(r"(?a)(?!\.+$)[\w.-]+")
+_STATE_STORE: Final = Node("", "terraform.state_store")
 _BACKEND_KEY: Final = "terraform.backend"
 _VARIABLE_BLOCK: Final = """variable "{}" {{
   description = "The former Terraform workspace. It must match the state; see .kl.toml."
@@ -236,6 +238,9 @@ class OldRoot:
         for file in module.files:
             if file.bad_line:
                 raise CannotSwitchError(f"{file.name} has a syntax error, or is not UTF-8")
+        if _STATE_STORE in self.checkout:  # its state is not local, although it has no backend
+            where = self.checkout.location(_STATE_STORE)
+            raise CannotSwitchError(f"kl does not know the state_store at {where}")
         if len(module.items(_BACKEND_KEY)) > 1 or self._has_backend_in_unread_file():
             raise CannotSwitchError("it has several backend blocks, as in an override file")
 

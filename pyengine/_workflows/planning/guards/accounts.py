@@ -109,11 +109,14 @@ def _choose_samples(
     used = _find_used_providers(root, plan)
     if not (used or lost) or not root.state.read_version_no():
         return {}
+    # With a computed source, a data source may use any configuration.
+    may_use_any = root.configuration.providers.has_computed_source
     samples = {}
     for row in root.state.call("stored_providers", slice=root.state.slice_name):
         provider = row["provider"]
         is_used = provider in lost or ProviderAddress.parse(provider) in used
-        if is_used and provider not in found:
+        may_be_used = may_use_any and _has_account(provider)
+        if (is_used or may_be_used) and provider not in found:
             blocks = set(map(node_of, row["blocks"])) - planned
             configured = [node for node in blocks if node in root.configuration]
             if chosen := _choose_objects(root, configured):

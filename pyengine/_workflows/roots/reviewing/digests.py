@@ -29,6 +29,8 @@ from pyengine._workflows.configuration.checkout import Checkout
 from pyengine._workflows.configuration.directory import ModuleDirectory
 from pyengine._workflows.configuration.evaluation import Value, assigned_in_file
 from pyengine._workflows.configuration.graph import Configuration
+from pyengine._workflows.configuration.named_files import content_digest
+from pyengine._workflows.configuration.unknown_files import library_files
 from pyengine._workflows.roots.root import DiscoveredRoot
 from pyengine._workflows.roots.skipping.files import VariableFiles, files_digest, short_digests
 
@@ -85,12 +87,18 @@ def unkeyed_digests(root: DiscoveredRoot, checkout: Checkout | None) -> Iterator
 def module_digests(configuration: Configuration, key: bytes | None) -> dict[str, str]:
     """Return a digest of the configuration files of each installed module, by its address.
 
-    Local modules count, too, because a variable may select the source of a call.
+    Local modules count, too, because a variable may select the source of a call. So do the
+    libraries of unknown blocks, wherever the binary has found them.
     """
     digests = {}
     for module in filter(None, called_modules(configuration)):
         address = show(Node(module))
         files = [f"{file.digest.hex()} {file.name}" for file in configuration.module(module).files]
+        digests[address] = keyed_hash(key or b"", "module", address, *files)[:32]
+    for library in configuration.libraries():
+        address = show(Node(library.key))
+        paths = library_files(configuration, configuration.directory / library.dir)
+        files = [f"{(content_digest(path) or b'').hex()} {path.name}" for path in paths]
         digests[address] = keyed_hash(key or b"", "module", address, *files)[:32]
     return digests
 

@@ -37,6 +37,7 @@ class Reason(StrEnum):
     PROVIDER = "provider configuration"
     DEFERRED = "read during the apply"
     NOT_EVALUATED = "not evaluated"
+    UNKNOWN_SYNTAX = "unknown syntax"
     NEW_OUTPUTS = "if added after the review"
 
 
@@ -99,7 +100,9 @@ class _FreeInputs:
 
     def _of_read(self, read: AnyRead) -> Iterator[_Free]:
         """Yield what a read takes beyond its recorded inputs."""
-        if isinstance(read, Untraced):
+        if isinstance(read, Untraced) and read.is_unknown:
+            yield read.name, Reason.UNKNOWN_SYNTAX
+        elif isinstance(read, Untraced):
             yield read.name, Reason.EPHEMERAL if read.is_ephemeral else Reason.NOT_EVALUATED
         elif isinstance(read, FileRead):
             yield from self._of_file(read)

@@ -25,9 +25,10 @@ from pyengine._workflows.roots.skipping.pins import clones_of
 
 
 def release_digests(configuration: Configuration, key: bytes | None) -> dict[str, str]:
-    """Return a digest of the release of each downloaded module, by its address."""
+    """Return a digest of the release of each downloaded module or library, by its address."""
     digests = {}
-    for name in filter(None, called_modules(configuration)):
+    libraries = [each.key for each in configuration.libraries()]
+    for name in filter(None, [*called_modules(configuration), *libraries]):
         module = configuration.installed[name]
         # Terraform links to a module with an absolute path, which is as good as a local one.
         is_link = (configuration.data / "modules" / name).is_symlink()

@@ -19,6 +19,7 @@ from pathlib import Path
 
 from pyengine._workflows.configuration.addresses import enclosing
 from pyengine._workflows.configuration.checkout import Checkout
+from pyengine._workflows.configuration.cut import values_of_requirements
 from pyengine._workflows.configuration.installed import (
     MANIFEST,
     InstalledModule,
@@ -26,6 +27,7 @@ from pyengine._workflows.configuration.installed import (
     write_installed,
 )
 from pyengine._workflows.configuration.shadow import ShadowTree
+from pyengine._workflows.configuration.unknown_files import find_unknown_files
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.reporter import Reporter
 from pyengine._workflows.roots.root import DiscoveredRoot
@@ -277,12 +279,17 @@ def _init_digest(root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[
     block_digests = []
     for node in checkout.nodes("module", "required", "terraform"):
         block_digests += [item.digest for item in checkout.items(node)]
+    # A requirement can be computed, and a symbol library can import another.
+    computed = values_of_requirements(checkout, checkout.nodes("required"))
+    for node in sorted(checkout.closure(computed)):
+        block_digests += [item.digest for item in checkout.items(node)]
+    libraries = sorted(find_unknown_files(checkout))
 
     written_files = (root.directory / LOCK_FILE, data / RECORD, data / MANIFEST)
     installed = (data, runnable_packages(binary), links_to_copy(binary))
     modules = (checkout.installed, list(pins.downloads(checkout, checkout.variables)))
     facts = (binary.release, modules, block_digests, sorted(checkout.providers.installable))
-    contents = [_read(path) for path in (*written_files, *backend_files)]
+    contents = [_read(path) for path in (*written_files, *backend_files, *libraries)]
     return hashlib.sha256(
         repr((facts, init_flags, variables, contents, installed)).encode()
     ).digest()

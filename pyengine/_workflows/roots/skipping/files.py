@@ -19,6 +19,7 @@ from pyengine._workflows.configuration.data_files import repository_of
 from pyengine._workflows.configuration.declarations import TABLE_VARIABLES
 from pyengine._workflows.configuration.named_files import content_digest
 from pyengine._workflows.configuration.tree import configuration_directories
+from pyengine._workflows.configuration.unknown_files import find_unknown_files
 from pyengine.module_directory import configuration_files
 
 # The name and the digest of each variable file, in Terraform's order.
@@ -50,7 +51,10 @@ def short_digests(checkout: Checkout, variables: VariableFiles) -> dict[str, str
 
 
 def _files_by_directory(checkout: Checkout) -> dict[str, list[tuple[bytes, bytes | None]]]:
-    """Return the names and digests of the files of the root, its tests and its local modules."""
+    """Return the names and digests of the files of the root, its tests and its local modules.
+
+    The files that unknown blocks may read count, too.
+    """
     found = {"tests": list(_files_in(checkout.directory / "tests", {}))}
     for module in checkout.modules:
         if module not in checkout.remote:
@@ -64,6 +68,10 @@ def _files_by_directory(checkout: Checkout) -> dict[str, list[tuple[bytes, bytes
         for path, _ in configuration_directories(top, lambda _: None):
             if files := list(_files_in(path, {})):
                 found[os.path.relpath(path, checkout.directory)] = files
+
+    for path in sorted(find_unknown_files(checkout)):
+        name = os.path.relpath(path.parent, checkout.directory.resolve())
+        found.setdefault(f"./{name}", []).append((os.fsencode(path.name), content_digest(path)))
     return found
 
 
