@@ -43,7 +43,8 @@ async def migrate(
     """Apply new migrations, and all functions and views. After an error, nothing has changed.
 
     Another session's long query can hold a lock that we need, and others would queue behind us. So
-    we give up after `lock_timeout_ms` and try again, for `wait_seconds` in all.
+    we give up after `lock_timeout_ms` and try again, for `wait_seconds` in all. An attempt takes no
+    lock while a transaction that is known to be in its way is still open.
     """
     files = tree.load() if sql is None else sql
     statements = tree.order(files.functions)
@@ -55,13 +56,19 @@ async def migrate(
                 await migrate(make_conninfo(conninfo, **conninfo_to_dict(other)), sql=files)
 
         holders: dict[str, str] = {}
+        # The transactions that were open when an attempt began to take locks, and then failed.
+        suspects: set[str] = set()
 
         async def attempt() -> Outcome:
             holders.update(await _blockers.find_holders(conn))
             async with conn.transaction():
                 await db.apply_settings(conn)
                 await conn.execute(f"set local lock_timeout = {lock_timeout_ms}")
-                return await _install(conn, files, statements)
+                advice = await _become_owner(conn, files)
+                if not await _blockers.outwait(conn, suspects, lock_timeout_ms / 1000):
+                    raise _failed("another transaction is still open", _LOCK_TIMEOUT)
+                suspects.update(holders)
+                return await _install(conn, files, statements, advice)
 
         try:
             return await retried(attempt, when=_is_contention, seconds=wait_seconds)
@@ -93,13 +100,20 @@ async def _other_databases(conn: db.Connection) -> list[str]:
     return []
 
 
-async def _install(conn: db.Connection, sql: SqlTree, statements: list[Statement]) -> Outcome:
+async def _become_owner(conn: db.Connection, sql: SqlTree) -> tuple[str, ...]:
+    """Create the roles, and act as kl_owner. Return the advice for `Outcome`."""
     await conn.execute(
         "set local search_path = pg_catalog, pg_temp; set local check_function_bodies = off;"
         " set local client_min_messages = warning"
     )
     advice = await prepare(conn, sql.functions[tree.ROLES])
     await conn.execute("set local role kl_owner")
+    return advice
+
+
+async def _install(
+    conn: db.Connection, sql: SqlTree, statements: list[Statement], advice: tuple[str, ...]
+) -> Outcome:
     applied: tuple[str, ...] = ()
     if is_format_1 := await format_1.set_aside(conn):
         first = dict(list(sql.migrations.items())[: format_1.MIGRATIONS])

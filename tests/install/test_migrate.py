@@ -206,6 +206,33 @@ def test_the_blocking_session_is_named(database: Database) -> None:
 
 
 @pytest.mark.variant
+@pytest.mark.parametrize(("source", "attempts"), [("kl.inventory", 0), ("kl_internal.tokens", 1)])
+def test_an_open_transaction_does_not_make_the_installer_stop_writers(
+    database: Database, source: str, attempts: int
+) -> None:
+    """Only an attempt shows whether a reader of a table is in the way."""
+    ours = tree.load()
+    # A sequence counts the attempts that have locked out writers, because it ignores a rollback.
+    migration = "select nextval('public.attempts'); alter table kl_internal.tokens add note text;"
+    release = SqlTree(ours.migrations | {"migrations/9999_note.sql": migration}, ours.functions)
+    with database.connect("postgres") as conn, database.connect("postgres") as reader:
+        conn.execute("create sequence public.attempts; grant all on public.attempts to kl_owner")
+        with reader.transaction():
+            reader.execute(f"select from {source}".encode())
+            with pytest.raises(KilolockError, match=f"process {reader.info.backend_pid} "):
+                _migrate(database, release, wait_seconds=2, lock_timeout_ms=50)
+        assert conn.execute("select nextval('public.attempts') - 1").fetchone() == (attempts,)
+    assert _migrate(database, release).applied == ("9999_note",)
+
+
+@pytest.mark.variant
+def test_a_backup_does_not_stop_an_installation_that_alters_no_table(database: Database) -> None:
+    with database.connect("postgres", autocommit=False) as backup:
+        backup.execute("lock table kl_internal.states, kl_internal.objects in access share mode")
+        assert _migrate(database, wait_seconds=0).applied == ()
+
+
+@pytest.mark.variant
 def test_an_analyst_cannot_stop_the_installation(database: Database) -> None:
     with database.connect("kl_query") as analyst:
         # Everybody may take advisory locks. An earlier release waited for this one.
