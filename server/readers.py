@@ -48,6 +48,7 @@ REPORTS: Final = frozenset(
         "inventory_gaps",
         "known_path",
         "last_refreshes",
+        "list_activity",
         "list_current_drift",
         "list_deleted_states",
         "list_drift",

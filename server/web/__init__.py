@@ -5,6 +5,7 @@ from typing import Final
 from sanic import Blueprint
 
 from server.web import (
+    activity,
     changes,
     drift,
     impact,
@@ -35,6 +36,7 @@ _VIEWS: Final = {
     "/ui/resource": resource.show_resource,
     "/ui/impact": impact.show_impact,
     "/ui/downstream": impact.show_downstream,
+    "/ui/activity": activity.show_activity,
     "/ui/runs": runs.show_runs,
     "/ui/drift": drift.show_drift,
     "/ui/policies": policies.show_policies,

@@ -36,6 +36,7 @@ _templates.globals |= {
     "url": text.url,
     "sections": [  # with the key that follows "g" in the keyboard shortcut
         ("States", "/ui", "s"),
+        ("Activity", "/ui/activity", "a"),
         ("Inventory", "/ui/inventory", "i"),
         ("Runs", "/ui/runs", "r"),
         ("Drift", "/ui/drift", "d"),

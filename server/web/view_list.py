@@ -7,7 +7,7 @@ from typing import Any, Final
 ANALYST_VIEWS: Final = (
     *("inventory", "inventory_history", "resource_changes", "resources", "resource_history"),
     *("resource_references", "states", "state_versions", "drift", "findings", "incomplete_states"),
-    *("type_attributes", "unmanaged", "listings"),
+    *("type_attributes", "unmanaged", "listings", "activity"),
 )
 _OPERATIONAL: Final = (
     *("apply_runs", "drift_rules", "error_codes", "events", "functions", "holders", "installation"),

@@ -48,8 +48,11 @@ begin
                     v.*, v_server.name || '_' || v.name as parent,
                     -- Sort the combined changes newest first, as kl_internal.listed_changes does,
                     -- so that a query for the latest changes can stop at its limit.
-                    case v.name when 'resource_changes' then 'order by created_at desc' end
-                        as ordering
+                    case v.name
+                        when 'resource_changes' then 'order by created_at desc'
+                        when 'activity'
+                            then 'order by created_at desc, state_id desc, version_no desc'
+                    end as ordering
                 from kl_internal.state_views as v
             loop
                 execute format(

@@ -22,7 +22,7 @@ declare
         'incomplete_notices', 'query_notices', 'inventory_at', 'inventory_gaps', 'list_findings',
         'begin_check', 'list_policies', 'policy_rows', 'run_policy', 'unchecked_values',
         'count_unmanaged', 'list_unmanaged', 'list_unmanaged_rules', 'unmanaged_gaps',
-        'name_notices', 'nearest_type', 'typed_view',
+        'name_notices', 'nearest_type', 'typed_view', 'list_activity',
         'drift_history', 'known_path', 'list_current_drift'  -- see compatibility/
     ];
     v_for_secrets constant text[] := array['reveal'];

@@ -66,7 +66,8 @@ def test_signing_in(guarded: Server) -> None:
 @pytest.mark.parametrize("permission", ["outputs:read", "metrics:read", "state:write"])
 def test_a_token_that_may_view_nothing_is_refused(guarded: Server, permission: str) -> None:
     token = _token(guarded, permission)
-    for page in ("", "/held", "/drift", "/outputs", "/versions", "/find?q=a", "/drift?state=other"):
+    pages = ("", "/held", "/drift", "/outputs", "/versions", "/find?q=a", "/drift?state=other")
+    for page in (*pages, "/activity"):
         response = _get(guarded, f"/ui{page}", token)
         assert response.status_code == 403, page
         assert "does not have the permission state:view" in response.text

@@ -23,6 +23,7 @@ VIEWS = {
     "changes": "/ui/changes?name=payments/prod&to=v20",
     "a resource": f"/ui/resource?state=payments/prod&address={CLUSTER}",
     "impact": f"/ui/impact?state=payments/prod&address={CLUSTER}",
+    "activity": "/ui/activity",
     "runs": "/ui/runs",
     "a state with failures": "/ui/state?name=edge/dns",
     "drift": "/ui/drift",
@@ -32,6 +33,7 @@ VIEWS = {
 }
 # These look like the ones above, so axe-core need not check them.
 VARIANTS = {
+    "activity with hostile filters": f"/ui/activity?prefix={NASTY}&author={quote(HOSTILE)}",
     "sorted states": "/ui?sort=-terraform",
     "inventory with hostile tags": f"/ui/inventory?tag.{quote(HOSTILE)}=(any)",
     "an empty inventory": "/ui/inventory?at=2001-01-01",

@@ -36,7 +36,7 @@ READS: Final = frozenset(
     backend_states count_mirror import_findings imported_revisions imports_at
     incomplete_notices is_failure_announced is_mirror_failure_announced refresh_source
     count_unmanaged list_unmanaged list_unmanaged_rules state_prefix unmanaged_gaps
-    once_configured supersedes_file
+    once_configured supersedes_file list_activity
     clean_commits is_locked last_runs mere_reverts outputs_losing_changes unread_objects
     inventory_at moved_away dropped_objects slice_members changed_owners
     """.split()  # noqa: SIM905 - one name per line would hide the rest of the module

@@ -1,0 +1,101 @@
+"""The latest changes of all states."""
+
+import re
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final, NamedTuple
+from uuid import UUID
+
+from pyengine.errors import KilolockError
+from server.web.reader import Reader
+from server.web.routing import Arguments, Page
+from server.web.text import read_number
+
+_PAGE_CHANGES: Final = 100
+_FILTERS: Final = ("prefix", "author", "since", "until")
+_AGE: Final = re.compile(r"([0-9]{1,5})([mhd])")
+_UNITS: Final = {"m": timedelta(minutes=1), "h": timedelta(hours=1), "d": timedelta(days=1)}
+_CHANGES: Final = """
+    select change.*, now() as read_at
+    from kl.list_activity(
+        p_prefix => %(prefix)s, p_author => %(author)s, p_since => %(since)s, p_until => %(until)s,
+        p_limit => %(most)s, p_until_state_id => %(state_id)s,
+        p_until_version_no => %(version_no)s, p_as_of => %(as_of)s
+    ) as change
+"""
+
+
+class _Position(NamedTuple):
+    """The last row of the previous page. Unlike an offset, it stays valid when changes arrive."""
+
+    until: datetime | None
+    state_id: UUID | None = None
+    version_no: int | None = None
+    # When the first page was read.
+    as_of: datetime | None = None
+
+
+async def show_activity(reader: Reader, arguments: Arguments) -> Page:
+    """Show one page of the changes that match the filters, newest first."""
+    filters = {name: arguments.get(name, "") for name in _FILTERS}
+    now = datetime.now(UTC)
+    position = _Position(_read_time("until", filters["until"], now))
+    if "before" in arguments:
+        position = _read_position(arguments["before"])
+    changes = await reader.rows(
+        _CHANGES,
+        prefix=filters["prefix"],
+        author=filters["author"] or None,
+        since=_read_time("since", filters["since"], position.as_of or now),
+        most=_PAGE_CHANGES + 1,
+        **position._asdict(),
+    )
+    has_more = len(changes) > _PAGE_CHANGES
+    return "activity.html", {
+        "changes": changes[:_PAGE_CHANGES],
+        "filters": filters,
+        "is_first": "before" not in arguments,
+        "next": _format_position(changes[_PAGE_CHANGES - 1], position.as_of) if has_more else None,
+    }
+
+
+def _read_time(name: str, given: str, now: datetime) -> datetime | None:
+    """Parse an age such as 24h, or an ISO 8601 date or time. The default time zone is UTC."""
+    given = given.strip()
+    if not given:
+        return None
+    try:
+        if age := _AGE.fullmatch(given):
+            return now - int(age[1]) * _UNITS[age[2]]
+        # A "+" that is typed into a URL arrives as a space.
+        return _read_iso_time(re.sub(r"(:[0-9.]+) ([0-9:]+)$", r"\1+\2", given))
+    except (ValueError, OverflowError):
+        raise KilolockError(
+            "invalid_request",
+            f"{name} must be an age such as 24h, a date such as 2026-07-01, or a time such as "
+            f'2026-07-01T14:30+02:00, not "{given}"',
+        ) from None
+
+
+def _read_iso_time(given: str) -> datetime:
+    moment = datetime.fromisoformat(given)
+    return moment.astimezone(UTC) if moment.tzinfo else moment.replace(tzinfo=UTC)
+
+
+def _format_position(change: Any, as_of: datetime | None) -> str:  # noqa: ANN401 - a row of _CHANGES
+    created_at, read_at = (
+        moment.astimezone(UTC).isoformat().replace("+00:00", "Z")
+        for moment in (change.created_at, as_of or change.read_at)
+    )
+    return f"{created_at}_{change.state_id}_{change.version_no}_{read_at}"
+
+
+def _read_position(given: str) -> _Position:
+    try:
+        until, state_id, version_no, as_of = given.split("_")
+        return _Position(
+            _read_iso_time(until), UUID(state_id), read_number(version_no), _read_iso_time(as_of)
+        )
+    except (ValueError, OverflowError):
+        raise KilolockError(
+            "invalid_request", "before is not valid; start again at the first page"
+        ) from None
