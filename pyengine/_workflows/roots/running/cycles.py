@@ -1,8 +1,18 @@
 """Check the outcomes of root modules that read each other, once all of them have ended.
 
-No order is right for such a cycle, so a root is usually planned on the others' stored outputs. That
-is exact unless those outputs change. A plan then marks the whole cycle as incomplete. An apply runs
-the roots again that came too early.
+The rule: a root's result counts only if the root has seen every change that it reads. In a cycle,
+no order ensures that, so each root runs on the others' stored outputs, and is checked afterwards.
+
+For example, `dns` reads the output `address` of `web`, and `web` reads the output `zone` of `dns`.
+An edit of `web` changes `address`. `web` is then a *writer* that `dns`, its *reader*, has not seen:
+
+- A plan marks both roots as incomplete, because `dns` may change `zone` in turn.
+- An apply runs `dns` again, if `dns` ended before `web` and had nothing to do.
+- If `dns` has already applied changes, it becomes incomplete instead. No root is applied twice, so
+  the repetition ends.
+
+If the edit changes nothing that `dns` reads, both results stand. A data source of `dns` that may
+find a changed object of `web` counts as such a read.
 
 The exception is a root that `after` in .kl.toml puts behind another root of its cycle. It waits for
 that root, and so sees its planned or applied outputs.
@@ -106,10 +116,7 @@ class Cycles:
             outcome.mark_incomplete(f"it is in a cycle, and may see the changes of {names}")
 
     def _run_again(self, unseen: _Unseen) -> None:
-        """Run the roots again that have missed a change, unless they have applied changes already.
-
-        Those become incomplete instead. No root is applied twice, so the repetition ends.
-        """
+        """Run the roots again that have missed a change, or mark them as incomplete."""
         outcomes = self.progress.outcomes
         for root, writers in unseen.items():
             # This loop may already have withdrawn a writer's outcome.
