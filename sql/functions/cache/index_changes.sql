@@ -112,7 +112,9 @@ create or replace view kl_internal.indexed_changes as
 select indexed.*
 from kl_internal.change_index as indexed
 where case
-    when indexed.state_id in (select state.id from kl_internal.permitted_states as state) and (
+    when exists (
+        select from kl_internal.permitted_states as state where state.id = indexed.state_id
+    ) and (
         (
             (
                 select jsonb_object_agg(queued.state_id, queued.versions)

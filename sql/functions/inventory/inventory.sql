@@ -23,7 +23,7 @@ left join kl_internal.agreed_locations as agreed
     and agreed.state_name = object.state_name  -- lets the planner push down a name filter
 left join kl_internal.predecessors as link
     on link.state_id = object.state_id and link.id = object.id
-left join kl_internal.state_versions as version
+left join kl_internal.changing_versions as version
     on version.state_id = object.state_id and version.version_no = object.opened_no
 -- Infer the account and region from the other objects of the provider configuration, if
 -- shares_location allows that. The test is here, and not in the join with agreed_locations: as a

@@ -27,7 +27,7 @@ Raises: KL101, KL102.';
 
 create or replace function kl.inventory_gaps(p_at timestamptz)
 returns table (state_id uuid, state_name text, cause text)
-language plpgsql stable
+language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
@@ -40,23 +40,7 @@ begin
     -- of the gaps in the whole history.
     perform set_config('kl.periods_checked', 'on', true);
     for state_id, state_name, cause in
-        select
-            newest.state_id, newest.state_name,
-            case when newest.pruned then 'pruned' else 'encrypted' end
-        from (
-            select distinct on (version.state_id)
-                version.state_id, version.state_name, version.pruned, version.encrypted
-            from kl.state_versions as version
-            where version.created_at <= p_at
-                and (version.state_deleted_at is null or version.state_deleted_at > p_at)
-            order by version.state_id, version.version_no desc
-        ) as newest
-        where (newest.pruned or newest.encrypted) and exists (
-            -- Skip a purged state, all of whose versions are pruned (delete_state.sql).
-            select
-            from kl.state_versions as kept
-            where kept.state_id = newest.state_id and not kept.pruned
-        )
+        select gap.* from kl_internal.unreadable_states(p_at) as gap
         union all
         select oldest.state_id, oldest.state_name, 'unknown history'
         from kl.state_versions as oldest
@@ -92,3 +76,70 @@ comment on function kl.inventory_gaps(timestamptz) is
 
 cause: pruned, encrypted, or unknown history before the oldest stored version.
 Raises: KL101, KL102.';
+
+-- The states that existed at p_at, and whose version of that time is pruned or encrypted. Purged
+-- states, all of whose versions are pruned, are left out (delete_state.sql).
+create or replace function kl_internal.unreadable_states(p_at timestamptz)
+returns table (state_id uuid, state_name text, cause text)
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+-- Plan each call anew. A cached plan would keep an old value of kl.local, the setting that makes
+-- views skip other databases.
+set plan_cache_mode = force_custom_plan
+set enable_nestloop = on  -- the caller may turn it off
+set jit = off
+as $$
+declare
+    -- Only kl.state_versions has the versions in other databases, and omits those that a deleted
+    -- state shares with a later import. The states v_listed are therefore searched in that view,
+    -- which reads all their versions. Null means all states.
+    v_listed uuid[];
+begin
+    if not exists (select from kl_internal.placed_environments as placed) then
+        v_listed := array(select repeat.deleted_id from kl_internal.repeated_imports() as repeat);
+        return query
+        select state.id, state.name, case when newest.pruned then 'pruned' else 'encrypted' end
+        from (
+            select state.id, state.name, kl_internal.version_at(stored, p_at) as version_no
+            from kl_internal.permitted_states as state
+            join kl_internal.states as stored on stored.id = state.id
+            where state.id <> all (v_listed) and (state.deleted_at <= p_at) is not true
+                and not state.pruned_versions @> state.version_no
+                and (
+                    exists (
+                        select
+                        from kl_internal.version_of(state.id, upper(state.pruned_versions)) as kept
+                        where not isempty(state.pruned_versions) and kept.created_at > p_at
+                    ) or state.id in (
+                        select version.state_id
+                        from kl_internal.state_versions as version
+                        where version.encrypted
+                    )
+                )
+            offset 0  -- looks up the version only for these states
+        ) as state
+        cross join lateral kl_internal.version_of(state.id, state.version_no) as newest
+        where newest.pruned or newest.encrypted;
+        if v_listed = '{}' then
+            return;
+        end if;
+    end if;
+    return query
+    select
+        newest.state_id, newest.state_name,
+        case when newest.pruned then 'pruned' else 'encrypted' end
+    from (
+        select distinct on (version.state_id)
+            version.state_id, version.state_name, version.pruned, version.encrypted
+        from kl.state_versions as version
+        where (v_listed is null or version.state_id = any (v_listed)) and version.created_at <= p_at
+            and (version.state_deleted_at is null or version.state_deleted_at > p_at)
+        order by version.state_id, version.version_no desc
+    ) as newest
+    where (newest.pruned or newest.encrypted) and exists (
+        select
+        from kl.state_versions as kept
+        where kept.state_id = newest.state_id and not kept.pruned
+    );
+end;
+$$;

@@ -121,14 +121,16 @@ from (
     select computed.* from kl_internal.unindexed_changes as computed
 ) as written
 -- Even the joins that always match are outer joins, so that they do not lower the row estimate.
-left join kl_internal.known_periods() as known on known.state_id = written.state_id
+left join kl_internal.known_periods as known
+    on known.state_id = written.state_id
+    and known.state_name = written.state_name  -- lets the planner push down a name filter
 left join kl_internal.objects as object
     on object.state_id = written.state_id and object.id = written.new_id
 left join kl_internal.blocks as block
     on block.state_id = written.state_id and block.digest = object.block
-left join kl_internal.state_versions as opening
+left join kl_internal.changing_versions as opening
     on opening.state_id = written.state_id and opening.version_no = written.version_no
-left join kl_internal.state_versions as ending
+left join kl_internal.changing_versions as ending
     on ending.state_id = written.state_id and ending.version_no = object.closed_no
 left join kl_internal.predecessors as link
     on link.state_id = written.state_id and link.id = written.new_id

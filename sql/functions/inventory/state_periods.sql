@@ -1,90 +1,102 @@
 -- The periods of time in which the history views include each state. In these comments, a "source"
 -- is the state file in another backend from which a state was imported.
 
--- Return the periods in which the history may show each state's objects. That is all time, except:
+-- The periods in which the history may show each state's objects. That is all time, except:
 -- - while the state was deleted;
 -- - while its current version was one that is pruned or encrypted;
 -- - while another import of the same source is shown instead (kl_internal.repeated_imports).
 -- A null valid_from or valid_to means that the period has no start or no end.
-create or replace function kl_internal.known_periods()
-returns table (state_id uuid, valid_from timestamptz, valid_to timestamptz)
-language plpgsql stable rows 200
+create or replace view kl_internal.known_periods as
+select state.id as state_id, state.name as state_name, known.valid_from, known.valid_to
+from kl_internal.states as state
+left join (
+    select repeated.state_id, range_agg(repeated.period) as periods
+    from kl_internal.repeated_periods as repeated
+    group by repeated.state_id
+) as repeated on repeated.state_id = state.id
+cross join lateral kl_internal.readable_periods(
+    state.id, state.deleted_at, state.pruned_versions, repeated.periods
+) as known
+order by known.valid_from;  -- a sort materializes the rows, so no nested loop recomputes them
+
+-- One state's rows of kl_internal.known_periods. The first three arguments are its columns, and
+-- p_repeated has its kl_internal.repeated_periods, or is null.
+create or replace function kl_internal.readable_periods(
+    p_state_id   uuid,
+    p_deleted_at timestamptz,
+    p_pruned     int8multirange,
+    p_repeated   tstzmultirange
+)
+returns table (valid_from timestamptz, valid_to timestamptz)
+language plpgsql stable rows 1
 security definer  -- analysts call it through views
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
+set enable_seqscan = off  -- a cached plan may date from when the table was small
 set jit = off
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
 begin
     return query
-    with excluded (state_id, period) as (
-        select state.id, tstzmultirange(case
-            when state.deleted_at is null then 'empty' else tstzrange(state.deleted_at, null)
-        end)
-        from kl_internal.states as state
+    with excluded (period) as (
+        select tstzrange(p_deleted_at, null) where p_deleted_at is not null
         union all
         -- If a state was deleted and later undeleted, exclude the time in between.
-        select undone.state_id, tstzmultirange(tstzrange(undone.deleted_at, undone.occurred_at))
+        select tstzrange(undone.deleted_at, undone.occurred_at)
         from (
-            select event.*, lag(event.occurred_at) over (
-                partition by event.state_id order by event.id
-            ) as deleted_at
+            select
+                event.kind, event.occurred_at,
+                lag(event.occurred_at) over (order by event.id) as deleted_at
             from kl_internal.events as event
-            where event.kind in ('delete', 'undelete')
+            where event.state_id = p_state_id and event.kind in ('delete', 'undelete')
         ) as undone
         where undone.kind = 'undelete' and undone.deleted_at < undone.occurred_at
         union all
-        select unreadable.state_id, tstzmultirange(unreadable.period)
-        from kl_internal.unreadable_periods as unreadable
+        select tstzrange(least(began.created_at, ended.created_at), ended.created_at)
+        from kl_internal.unreadable_versions(p_state_id, p_pruned) as series
+        cross join lateral kl_internal.version_of(p_state_id, lower(series.versions)) as began
+        left join lateral kl_internal.version_of(p_state_id, upper(series.versions)) as ended
+            on true
         union all
-        select repeated.state_id, repeated.period from kl_internal.repeated_periods as repeated
-    ),
-    known (state_id, period) as (
-        select
-            excluded.state_id,
-            unnest(tstzmultirange(tstzrange(null, null)) - range_agg(excluded.period))
-        from excluded
-        group by excluded.state_id
+        select unnest(p_repeated)
     )
-    select known.state_id, lower(known.period), upper(known.period) from known;
+    select lower(known.period), upper(known.period)
+    from unnest(tstzmultirange(tstzrange(null, null)) - (
+        select coalesce(range_agg(excluded.period), '{}') from excluded
+    )) as known (period);
 end;
 $$;
 
--- The periods in which a pruned or encrypted version was current.
-create or replace view kl_internal.unreadable_periods as
-select series.state_id, tstzrange(least(began.created_at, ended.created_at), ended.created_at)
-    as period
-from (
-    select state.id as state_id, unnest(state.pruned_versions + (
-        select coalesce(range_agg(int8range(version.version_no, version.version_no, '[]')), '{}')
-        from kl_internal.state_versions as version
-        where version.state_id = state.id and version.encrypted
-    )) as versions
-    from kl_internal.states as state
-) as series
-cross join lateral kl_internal.version_of(series.state_id, lower(series.versions)) as began
-left join lateral kl_internal.version_of(series.state_id, upper(series.versions)) as ended on true;
+-- The ranges of a state's versions that are pruned (p_pruned) or encrypted. Inlined.
+create or replace function kl_internal.unreadable_versions(p_state_id uuid, p_pruned int8multirange)
+returns table (versions int8range)
+language sql stable
+as $$
+    select unnest(
+        coalesce(range_agg(int8range(version.version_no, version.version_no, '[]')), '{}')
+            + p_pruned
+    )
+    from kl_internal.state_versions as version
+    where version.state_id = p_state_id and version.encrypted;
+$$;
 
 -- The states that had earlier versions than the oldest one in Kilolock. Of two imports of one
 -- source, only the one that begins earlier is included. Purged states are omitted.
 create or replace view kl_internal.unknown_histories as
 select oldest.state_id, oldest.created_at as known_from
-from (
-    select version.state_id, version.created_at
-    from kl_internal.state_versions as version
-    where kl_internal.begins_midway(version)
-    -- "offset 0" keeps the search for repeated imports below from running if no row matches here.
-    offset 0
-) as oldest
-where oldest.state_id not in (
-    select case
-        when deleted.created_at < repeat.repeated_from then repeat.new_id else repeat.deleted_id
-    end
-    from kl_internal.repeated_imports() as repeat
-    join kl_internal.state_versions as deleted
-        on deleted.state_id = repeat.deleted_id and deleted.version_no = 1
-    union all
-    select purged.id from kl_internal.purged_states as purged
-);
+from kl_internal.state_versions as oldest
+-- The CASE keeps the search for repeated imports from running if no state begins midway.
+where oldest.version_no = 1 and case when kl_internal.begins_midway(oldest) then
+    not exists (select from kl_internal.purged_states as purged where purged.id = oldest.state_id)
+    and oldest.state_id not in (
+        select case
+            when deleted.created_at < repeat.repeated_from then repeat.new_id else repeat.deleted_id
+        end
+        from kl_internal.repeated_imports() as repeat
+        join kl_internal.state_versions as deleted
+            on deleted.state_id = repeat.deleted_id and deleted.version_no = 1
+    )
+end;
 
 -- Return the "repeated imports": each deleted state whose source was imported again, into a new
 -- state that the caller may read. To avoid counting objects twice, the history shows only the new

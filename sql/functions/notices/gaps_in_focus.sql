@@ -57,7 +57,9 @@ begin
     end if;
     if p_has_past then
         v_gaps := v_gaps || array(
-            select row(gap.*)::kl_internal.encrypted_gaps from kl_internal.past_gaps as gap
+            select row(gap.*)::kl_internal.encrypted_gaps
+            from kl_internal.past_gaps as gap
+            where p_states is null or gap.state_name = any (p_states)
         );
     end if;
     if v_gaps <> '{}' then

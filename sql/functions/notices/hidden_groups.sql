@@ -35,6 +35,9 @@ begin
         return;
     end if;
     v_state_ids := kl_internal.states_in_focus(p_environment, p_states);
+    if v_has_backlog then
+        v_state_ids := kl_internal.states_that_may_hide(v_state_ids);
+    end if;
     -- Count the objects if resource_cache is not up to date, or if there are few states or objects.
     v_counts := v_has_backlog or cardinality(v_state_ids) <= 3
         or kl_internal.has_few_objects(p_types);
@@ -69,6 +72,30 @@ begin
     join kl_internal.states as state on state.id = affected.id
     join kl_internal.named_environments as environment on environment.id = state.environment_id;
 end;
+$$;
+
+-- p_state_ids without the states in cache_backlog that have no hidden strings. After an upgrade all
+-- states are there, and grouping their objects would mask each one. This test masks only the
+-- objects with incomplete marks (masking/contents.sql).
+create or replace function kl_internal.states_that_may_hide(p_state_ids uuid[])
+returns uuid[]
+language sql stable
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = on  -- the caller may turn it off
+set jit = off
+as $$
+    select array(
+        select state.id
+        from unnest(p_state_ids) as state (id)
+        where state.id not in (select batch.state_id from kl_internal.cache_backlog as batch)
+            or exists (
+                select
+                from kl_internal.contents as content
+                where content.state_id = state.id and content.closed_no is null
+                    and content.hidden_cause is not null
+                offset 0  -- keeps the planner from testing the objects of all states
+            )
+    );
 $$;
 
 -- The groups of kl_internal.object_groups that may have hidden strings in p_attributes. If p_counts

@@ -30,17 +30,14 @@ select
     state.id as state_id, state.name as state_name, state.environment_id,
     'encrypted in history' as cause, null::bigint as objects,
     'none; only OpenTofu can read these versions, with their key' as remedy,
-    format('between versions %s and %s', encrypted.first_no, encrypted.last_no) as detail,
+    format('between versions %s and %s', min(version.version_no), max(version.version_no))
+        as detail,
     false as affects_present, true as affects_history, null::text[] as attributes
-from (
-    select version.state_id, min(version.version_no) as first_no, max(version.version_no) as last_no
-    from kl_internal.state_versions as version
-    where version.encrypted
-    group by version.state_id
-) as encrypted
-join kl_internal.permitted_states as state on state.id = encrypted.state_id
-where (encrypted.last_no < state.version_no or state.deleted_at is not null)
-    and state.id not in (select purged.id from kl_internal.purged_states as purged)
+from kl_internal.permitted_states as state
+join kl_internal.state_versions as version on version.state_id = state.id and version.encrypted
+where not state.pruned_versions @> state.version_no  -- or else the state is purged
+group by state.id, state.name, state.environment_id, state.version_no, state.deleted_at
+having max(version.version_no) < state.version_no or state.deleted_at is not null
 
 union all
 

@@ -25,9 +25,7 @@ Locks: state row. Raises: KL001, KL101, KL102, KL201, KL206, KL303.';
 create or replace view kl_internal.purged_states as
 select state.id
 from kl_internal.states as state
-join kl_internal.state_versions as version
-    on version.state_id = state.id and version.version_no = state.version_no
-where state.deleted_at is not null and version.pruned;
+where state.pruned_versions @> state.version_no;
 
 -- One row for each deleted state, which describes the deletion as if it were one more version,
 -- without objects. The history views use it as the version that ended the state's last objects.

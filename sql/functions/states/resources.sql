@@ -98,7 +98,8 @@ from kl_internal.permitted_states as s
 left join kl_internal.deletions as deletion on deletion.state_id = s.id
 left join kl_internal.unrepeated_periods() as counted on counted.state_id = s.id
 join kl_internal.contents as c on c.state_id = s.id and c.mode <> 'output' and c.opened_no > 0
-left join kl_internal.state_versions as e on e.state_id = c.state_id and e.version_no = c.closed_no
+left join kl_internal.changing_versions as e
+    on e.state_id = c.state_id and e.version_no = c.closed_no
 where case
     when c.created_at >= counted.valid_to
         or coalesce(e.created_at, s.deleted_at) <= counted.valid_from then null

@@ -7,8 +7,8 @@ select
     v.output_count, v.encrypted, v.pruned, v.created_at,
     v.version_no = s.version_no and s.deleted_at is null as is_current,
     v.id, v.encrypted as opaque, s.deleted_at as state_deleted_at,
-    v.version_no = 1 and v.state_id in (
-        select unknown.state_id from kl_internal.unknown_histories as unknown
+    v.version_no = 1 and exists (
+        select from kl_internal.unknown_histories as unknown where unknown.state_id = v.state_id
     ) as follows_unknown_history
 from kl_internal.permitted_states as s
 join kl_internal.state_versions as v on v.state_id = s.id
