@@ -175,7 +175,11 @@ async def _finish_restore(conn: db.Connection) -> None:
 
 async def _renew_derived(conn: db.Connection, *, gains_shapes: bool) -> None:
     """Install the catalog's shapes, and discard what an earlier release has derived from states."""
-    await conn.execute("delete from kl_internal.claims; delete from kl_internal.claimed_versions")
+    await conn.execute("delete from kl_internal.claims; delete from kl_internal.claim_backlog")
+    await conn.execute(
+        "insert into kl_internal.claim_backlog (state_id, environment_id, first_no)"
+        " select state.id, state.environment_id, 1 from kl_internal.states as state"
+    )
     await _catalog.install(conn)
     if gains_shapes:
         await conn.execute("select kl_internal.flag_stored_untraced()")

@@ -36,6 +36,19 @@ as $$
     offset 0;
 $$;
 
+-- The last version that is not a refresh, or a row of nulls.
+create or replace function kl_internal.last_write(p_state_id uuid)
+returns kl_internal.state_versions
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select version.*
+    from kl_internal.state_versions as version
+    where version.state_id = p_state_id and version.source <> 'refresh'
+    order by version.version_no desc
+    limit 1;
+$$;
+
 -- Construct the origin of a new version: the kind of write (its source), the client's operation,
 -- the run, and the digest of the request, by which a retry is recognized. Inlined.
 create or replace function kl_internal.new_origin(

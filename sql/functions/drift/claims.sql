@@ -3,10 +3,12 @@
 -- aws_route claims one route of its route table. Claims are computed from unmasked values, so
 -- masking does not affect them. The argument and the element are stored only as digests.
 --
--- Claims are indexed on demand, so that not every write pays for them. A transaction that needs
--- claims first indexes the objects written since the last indexing. An object row never changes, so
--- its claims stay valid, and kl_internal.claims_on checks whether the row is still current. Two
--- transactions may index the same object. Duplicate claims are harmless, so neither waits.
+-- Claims are indexed on demand, so that not every write pays for them. A write only adds a row to
+-- the queue claim_backlog. A transaction that needs claims first indexes the objects that its
+-- environment has queued, and deletes exactly the rows of the queue that it has seen. An object row
+-- never changes, so its claims stay valid, and kl_internal.claims_on checks whether the row is
+-- still current. Two transactions may index the same object. Duplicate claims are harmless, so
+-- neither waits.
 
 -- Bring the claims of a state's environment up to date, if the state has any shared argument.
 create or replace function kl_internal.index_claims(p_state_id uuid)
@@ -16,6 +18,11 @@ set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- a cached plan may date from when the table was small
 set jit = off
 as $$
+declare
+    v_environment_id constant uuid := (
+        select state.environment_id from kl_internal.states as state where state.id = p_state_id
+    );
+    v_queued         record;
 begin
     if not exists (
         select
@@ -26,16 +33,43 @@ begin
     ) then
         return;
     end if;
-    perform kl_internal.index_state_claims(array(
-        select state.id
-        from kl_internal.states as own
-        join kl_internal.states as state on state.environment_id = own.environment_id
-        where own.id = p_state_id and state.deleted_at is null
-    ));
+    select
+        array_agg(queued.state_id) filter (where queued.is_live) as live_states,
+        array_agg(queued.state_id) filter (where queued.is_live is not true) as deleted_states,
+        array_agg(queued.batch) filter (where queued.is_live is not true) as deleted_batches
+    into v_queued
+    from (
+        select queued.state_id, queued.batch, (
+            select state.deleted_at is null
+            from kl_internal.states as state
+            where state.id = queued.state_id
+        ) as is_live
+        from kl_internal.claim_backlog as queued
+        where queued.environment_id = v_environment_id
+        offset 0  -- computes is_live once
+    ) as queued;
+    perform kl_internal.index_state_claims(v_queued.live_states);
+    -- A deleted state only leaves the queue. kl.undelete_state queues it again.
+    perform kl_internal.dequeue_claims(v_queued.deleted_states, v_queued.deleted_batches);
 end;
 $$;
 
--- Insert the claims of the objects that these states have written since they were last indexed.
+-- Queue the objects that a state has opened from version p_first_no on.
+create or replace function kl_internal.queue_claims(p_state_id uuid, p_first_no bigint)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+as $$
+begin
+    insert into kl_internal.claim_backlog (state_id, environment_id, first_no)
+    select state.id, state.environment_id, p_first_no
+    from kl_internal.states as state
+    where state.id = p_state_id;
+end;
+$$;
+
+-- Insert the claims of the objects that these states have queued.
 create or replace function kl_internal.index_state_claims(p_state_ids uuid[])
 returns void
 language plpgsql volatile
@@ -45,45 +79,50 @@ set enable_hashjoin = on  -- the caller may turn it off
 set jit = off
 as $$
 declare
-    v_state record;
-    v_types text[];
+    v_queued record;
+    v_types  text[];
 begin
-    for v_state in
-        select state.id, state.version_no, indexed.version_no as indexed_no
-        from kl_internal.states as state
-        cross join lateral (
-            select coalesce(max(claimed.version_no), 0)
-            from kl_internal.claimed_versions as claimed
-            where claimed.state_id = state.id
-        ) as indexed (version_no)
-        where state.id = any (p_state_ids) and state.version_no > indexed.version_no
+    for v_queued in
+        select queued.state_id, min(queued.first_no) as first_no, array_agg(queued.batch) as batches
+        from kl_internal.claim_backlog as queued
+        where queued.state_id = any (p_state_ids)
+        group by queued.state_id
     loop
         if v_types is null then
             v_types := array(select distinct owner.type from kl_internal.shared_owners as owner);
         end if;
-        perform kl_internal.insert_claims(v_state.id, array(
+        perform kl_internal.insert_claims(v_queued.state_id, array(
             select object.id
             from kl_internal.objects as object
-            where object.state_id = v_state.id
-                and object.opened_no > v_state.indexed_no and object.opened_no <= v_state.version_no
+            where object.state_id = v_queued.state_id and object.opened_no >= v_queued.first_no
                 -- "is true" keeps this a hashed subplan, which reads no blocks if no object is new.
                 and (object.block in (
                     select block.digest
                     from kl_internal.blocks as block
-                    where block.state_id = v_state.id and block.type = any (v_types)
+                    where block.state_id = v_queued.state_id and block.type = any (v_types)
                 )) is true
         ));
-        -- Record up to which version the state is indexed. Leave an old record that another
-        -- transaction has locked: only the highest version counts.
-        delete from kl_internal.claimed_versions as claimed
-        where claimed.ctid = any (array(
-            select older.ctid
-            from kl_internal.claimed_versions as older
-            where older.state_id = v_state.id and older.version_no < v_state.version_no
-            for update skip locked
-        ));
-        insert into kl_internal.claimed_versions values (v_state.id, v_state.version_no);
+        perform kl_internal.dequeue_claims(array[v_queued.state_id], v_queued.batches);
     end loop;
+end;
+$$;
+
+-- Delete rows of the queue. Leave those that another transaction has locked, which does the same.
+create or replace function kl_internal.dequeue_claims(p_state_ids uuid[], p_batches uuid[])
+returns void
+language plpgsql volatile strict
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- a cached plan may date from when the table was small
+as $$
+begin
+    delete from kl_internal.claim_backlog as done
+    where done.ctid = any (array(
+        select seen.ctid
+        from kl_internal.claim_backlog as seen
+        -- "is true" keeps the index scan from trying each pair of a state and a batch.
+        where seen.state_id = any (p_state_ids) and (seen.batch = any (p_batches)) is true
+        for update skip locked
+    ));
 end;
 $$;
 

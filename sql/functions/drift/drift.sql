@@ -111,24 +111,31 @@ select
     kl_internal.attributes_of(state.id, drift.before_id) as previous_attributes,
     drift.found_at as detected_at, found_in.serial as detected_at_serial,
     found_in.id as detected_at_version_id, drift.run_id as refresh_run_id,
-    coalesce(drift.settled_by, case when state.deleted_at is not null then 'delete' end)
-        as settled_by,
-    drift.ended_at as settled_at,
+    drift.ended_by as settled_by, drift.ended_at as settled_at,
     case when drift.settled_by <> 'accepted' then drift.settled_no end as settled_version_no,
     coalesce(drift.actor, settled_in.actor) as settled_actor, drift.reason, state.id as state_id,
     drift.path
 from kl_internal.permitted_states as state
 join (
-    -- Report the open drift of a deleted state as ended at the state's deletion. Deleted states
-    -- have their own branch, so that queries of other states can use the index of open drift.
-    select drift.*, drift.settled_at as ended_at, false as is_deleted
+    -- Report the open drift of a deleted state as ended at the state's deletion. It has a branch of
+    -- its own, so that a condition on settled_at or settled_by reaches the indexes of the first
+    -- branch, and the second never reads findings that have ended.
+    select
+        drift.*, drift.state_id as joined_id, drift.settled_at as ended_at,
+        drift.settled_by as ended_by, false as ends_with_state
     from kl_internal.drift as drift
     union all
-    select drift.*, coalesce(drift.settled_at, deleted.deleted_at), true
+    select drift.*, deleted.id, deleted.deleted_at, 'delete', true
     from kl_internal.states as deleted
-    join kl_internal.drift as drift on drift.state_id = deleted.id
+    cross join lateral (
+        select drift.*
+        from kl_internal.drift as drift
+        where drift.open_state = deleted.id
+        offset 0  -- keeps the planner from starting with all findings of a state
+    ) as drift
     where deleted.deleted_at is not null
-) as drift on drift.state_id = state.id and drift.is_deleted = (state.deleted_at is not null)
+) as drift on drift.joined_id = state.id
+    and drift.ends_with_state = (state.deleted_at is not null and drift.settled_at is null)
 left join kl_internal.state_versions as found_in
     on found_in.state_id = drift.state_id and found_in.version_no = drift.found_no
 left join kl_internal.state_versions as settled_in
@@ -154,12 +161,17 @@ returns setof kl.drift
 language sql stable
 as $$
     select drift.*
-    from kl.drift as drift
-    where (p_state is null or drift.state_id = (select kl.state_id(p_state)))
-        -- Call kl.state_id in a condition of its own, so that an unknown state raises an error even
-        -- if the view has no rows.
-        and (p_state is null or (select kl.state_id(p_state)) is not null)
-        and (p_all or drift.drift_kind in ('changed', 'deleted', 'tolerated'))
+    from (
+        select listed.* from kl.drift as listed where p_state is null
+        -- One state has a branch of its own, because "p_state is null or ..." could use no index.
+        union all
+        select own.*
+        from kl.drift as own
+        where own.state_id = (select kl.state_id(p_state) where p_state is not null)
+            -- This raises the error for an unknown state even if the view has no rows.
+            and (select kl.state_id(p_state) where p_state is not null) is not null
+    ) as drift
+    where p_all or drift.drift_kind in ('changed', 'deleted', 'tolerated')
     order by drift.state_name, drift.state_id, drift.is_older, drift.path;
 $$;
 

@@ -76,12 +76,17 @@ returns setof kl.findings
 language sql stable
 as $$
     select finding.*
-    from kl.findings as finding
-    where (p_state is null or finding.state_id = (select kl.state_id(p_state)))
-        -- Call kl.state_id in a condition of its own, so that an unknown state raises an error even
-        -- if the view has no rows.
-        and (p_state is null or (select kl.state_id(p_state)) is not null)
-        and (p_all or finding.drift_kind in ('changed', 'deleted', 'tolerated'))
+    from (
+        select listed.* from kl.findings as listed where p_state is null
+        -- One state has a branch of its own, because "p_state is null or ..." could use no index.
+        union all
+        select own.*
+        from kl.findings as own
+        where own.state_id = (select kl.state_id(p_state) where p_state is not null)
+            -- This raises the error for an unknown state even if the view has no rows.
+            and (select kl.state_id(p_state) where p_state is not null) is not null
+    ) as finding
+    where p_all or finding.drift_kind in ('changed', 'deleted', 'tolerated')
     order by
         finding.state_name, finding.state_id, finding.path, finding.argument collate "C",
         finding.finding_id;

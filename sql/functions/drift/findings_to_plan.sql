@@ -158,12 +158,10 @@ set search_path = pg_catalog, pg_temp
 as $$
     select greatest(
         (
-            select event.occurred_at
+            select max(event.occurred_at)
             from kl_internal.events as event
             where event.state_id = p_state_id and event.kind = 'lock'
                 and event.detail #>> '{lock,Operation}' = 'OperationTypeApply'
-            order by event.id desc
-            limit 1
         ),
         (
             select max(run.started_at)

@@ -36,12 +36,7 @@ declare
     -- its owner was removed after this time. Earlier removals are disregarded, because that refresh
     -- has already stored their effect.
     v_last_at  constant timestamptz := (
-        select run.started_at
-        from kl_internal.refresh_runs as run
-        where run.state_id = v_state_id and run.status = 'succeeded' and run.to_no is not null
-            and run.slice = ''
-        order by run.finished_at desc
-        limit 1
+        select run.started_at from kl_internal.last_stored_refresh(v_state_id, '') as run
     );
 begin
     -- Update kl_internal.claims, the index in which owners are looked up.

@@ -17,7 +17,7 @@ select
     ) as columns,
     c.relname in (
         'resource_cache', 'identifier_cache', 'cache_backlog',
-        'change_index', 'location_counts', 'change_backlog', 'claims', 'claimed_versions'
+        'change_index', 'location_counts', 'change_backlog', 'claims', 'claim_backlog'
     ) as is_cache
 from pg_class as c
 join pg_attribute as k
@@ -166,6 +166,9 @@ begin
     perform kl_internal.invalidate_states(array(
         select s.id from kl_internal.states as s where s.environment_id = p_environment_id
     ));
+    perform kl_internal.queue_claims(s.id, 1)
+    from kl_internal.states as s
+    where s.environment_id = p_environment_id;
     analyze kl_internal.states, kl_internal.state_versions, kl_internal.objects,
         kl_internal.blocks, kl_internal.dependency_sets;
     -- Recompute which values are sensitive in each state that reads another with

@@ -80,13 +80,8 @@ declare
     v_equal constant bigint[] := array(
         select version.version_no from kl_internal.versions_with(p_state_id, p_digests) as version
     );
-    v_last  kl_internal.state_versions%rowtype;
+    v_last  constant kl_internal.state_versions := kl_internal.last_write(p_state_id);
 begin
-    select version.* into v_last
-    from kl_internal.state_versions as version
-    where version.state_id = p_state_id and version.source <> 'refresh'
-    order by version.version_no desc
-    limit 1;
     return case
         when v_last.version_no = any (v_equal) then false
         -- A migration sends its source's serial plus one.
@@ -150,9 +145,17 @@ as $$
         and version.operation is distinct from 'migration destination state'
         and (version.encrypted or version.pruned or exists (
             select
-            from kl_internal.objects as object
-            where object.state_id = p_state_id and p_paths @> object.path
-                and version.version_no in (object.opened_no, object.closed_no)
+            from (
+                select opened.path
+                from kl_internal.objects as opened
+                where opened.state_id = p_state_id and opened.opened_no = version.version_no
+                union all
+                select closed.path
+                from kl_internal.objects as closed
+                where closed.state_id = p_state_id and closed.closed_no = version.version_no
+                offset 0  -- forces index lookups, instead of a scan of all objects of the state
+            ) as changed
+            where p_paths @> changed.path
         ))
     order by version.version_no desc
     limit 1;

@@ -191,8 +191,8 @@ as $$
     update kl_internal.apply_runs as run
     set status = 'expired', finished_at = clock_timestamp()
     from expired
-    where run.state_id = p_state_id and run.id::text = expired.holder and not expired.waits
-        and run.status = 'running';
+    where run.state_id = p_state_id and run.id = kl_internal.uuid_or_null(expired.holder)
+        and not expired.waits and run.status = 'running';
 $$;
 
 -- Raise an error if another holder has an active reservation that conflicts with writing p_writes.

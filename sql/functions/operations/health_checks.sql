@@ -37,7 +37,7 @@ begin
             (1, 'settings', 'committed writes survive a crash'),
             (2, 'vacuum', 'dead rows and old transactions are cleaned up'),
             (3, 'locks', 'no lock is older than a day'),
-            (4, 'versions', 'all state versions are complete'),
+            (4, 'versions', 'the current version of each state is complete'),
             (5, 'tokens', 'no long-lived token expires in the next two weeks'),
             (6, 'backup', 'no backup is overdue'),
             (7, 'places', 'all environments are connected'),
@@ -138,20 +138,38 @@ as $$
     where r.slice is not null and not r.waits and r.created_at < now() - interval '1 day';
 $$;
 
--- Check each version against the stored digests of its objects. Unlike kl verify, this does not
--- recompute the digest of every object.
+-- Check each state's current version against the stored digests of its objects. Unlike kl verify,
+-- this neither reads the history nor recomputes the digest of every object.
 create or replace function kl_internal.version_problems()
 returns table (status text, message text, command text)
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
     select
-        'critical', format('%s v%s is corrupt: %s', s.name, min(d.version_no), min(d.problem)),
-        format('kl verify %s', kl_internal.shell_word(kl_internal.short_name(s)))
-    from kl_internal.states as s
-    cross join lateral kl_internal.damaged_versions(s) as d
-    where s.deleted_at is null
-    group by s.id;
+        'critical', format('%s v%s is corrupt: %s', state.name, state.version_no, found.problem),
+        format('kl verify %s', kl_internal.shell_word(kl_internal.short_name(state)))
+    from kl_internal.states as state
+    left join lateral kl_internal.version_of(state.id, state.version_no) as version on true
+    cross join lateral (
+        select
+            coalesce(bit_xor(kl_internal.digest_bits(object.digest)), 0) as digest,
+            count(*) filter (where not starts_with(object.address, 'output.')) as objects,
+            count(*) filter (where starts_with(object.address, 'output.')) as outputs
+        from kl_internal.objects as object
+        where object.state_id = state.id and object.closed_no is null
+    ) as stored
+    cross join lateral (
+        select case
+            when version.version_no is null then 'the version is missing'
+            when (version.digest, version.object_count, version.output_count)
+                <> (stored.digest, stored.objects, stored.outputs)
+                then 'the version has missing or extra objects'
+            when version.encrypted
+                and not kl_internal.is_encrypted_whole(state.id, state.version_no, version.rest_no)
+                then 'the encrypted document does not match its digest'
+        end
+    ) as found (problem)
+    where state.deleted_at is null and state.version_no > 0 and found.problem is not null;
 $$;
 
 create or replace function kl_internal.output_problems()

@@ -58,11 +58,7 @@ begin
     select m.name, m.help, s.labels, m.value
     from states as s
     join kl_internal.state_versions as v on v.state_id = s.id and v.version_no = s.version_no
-    left join lateral (
-        select max(r.finished_at) as refreshed_at
-        from kl_internal.refresh_runs as r
-        where r.state_id = s.id and r.to_no is not null and r.slice = ''  -- excludes dry runs
-    ) as r on true
+    left join lateral kl_internal.last_stored_refresh(s.id, '') as r on true
     cross join lateral (
         values
             ('kilolock_state_objects', 'Resource objects in a state', v.object_count::float8),
@@ -74,7 +70,7 @@ begin
             (
                 'kilolock_state_refreshed_timestamp_seconds',
                 'When a refresh of a state last succeeded',
-                extract(epoch from r.refreshed_at)::float8
+                extract(epoch from r.finished_at)::float8
             ),
             (
                 'kilolock_state_mirrored_timestamp_seconds',
@@ -83,7 +79,9 @@ begin
                     select extract(epoch from comparison.compared_at)::float8
                     from kl_internal.source_comparisons as comparison
                     where comparison.state_id = s.id and comparison.mirror is not null
-                        and comparison.revision is not null and kl_internal.awaits_mirror(s.id)
+                        and comparison.revision is not null
+                        -- With s.id, the planner would call this first, for every state.
+                        and kl_internal.awaits_mirror(comparison.state_id)
                 )
             )
     ) as m (name, help, value)

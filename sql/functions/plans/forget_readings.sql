@@ -54,11 +54,10 @@ begin
     -- Remove the objects from the addresses that each slice's last kl refresh has read (confirmed).
     update kl_internal.refresh_runs as run
     set confirmed = run.confirmed - v_paths
-    where run.state_id = p_state_id and run.id in (
-        select distinct on (last_run.slice) last_run.id
-        from kl_internal.refresh_runs as last_run
-        where last_run.state_id = p_state_id and last_run.confirmed is not null
-        order by last_run.slice, last_run.to_no desc
-    );
+    where run.state_id = p_state_id and run.id = any (array(
+        select last_run.id
+        from kl_internal.last_stored_refreshes(p_state_id) as last_run
+        where last_run.confirmed is not null
+    ));
 end;
 $$;

@@ -25,6 +25,14 @@ as $$
 declare
     v_state_id uuid := (kl_internal.find_state(p_state, 'state:read', p_slice)).id;
     v_began_at timestamptz := now() - p_elapsed;
+    -- The last version before this apply began. The dates of versions never decrease.
+    v_from_no  bigint := coalesce((
+        select version.version_no
+        from kl_internal.state_versions as version
+        where version.state_id = v_state_id and version.created_at <= v_began_at
+        order by version.version_no desc
+        limit 1
+    ), 0);
     v_versions bigint[];
 begin
     -- A long apply saves several times. All versions of an overlapping run count, even those that
@@ -32,7 +40,7 @@ begin
     with recent as materialized (
         select version.version_no, version.run_id
         from kl_internal.state_versions as version
-        where version.state_id = v_state_id and version.created_at > v_began_at
+        where version.state_id = v_state_id and version.version_no > v_from_no
     ),
     overlapping_runs as (
         select recent.run_id from recent

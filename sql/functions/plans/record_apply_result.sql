@@ -38,6 +38,11 @@ begin
     from kl_internal.apply_runs as run
     where run.state_id = v_state.id and run.principal = v_principal
         and run.info -> 'invocation' = p_info -> 'invocation'
+        -- Repeat that condition in the form of apply_runs_invocation_idx.
+        and (
+            coalesce(nullif(run.info ->> 'invocation', ''), run.id::text) = p_info ->> 'invocation'
+            or p_info ->> 'invocation' = ''
+        )
         and run.info -> 'root' is not distinct from p_info -> 'root'
     order by run.started_at desc
     limit 1;

@@ -39,10 +39,9 @@ returns table (address text, path text, block uuid, needed_no bigint)
 language sql stable
 as $$
     with last_refreshes as materialized (
-        select distinct on (run.slice) run.from_no, run.to_no, run.confirmed
-        from kl_internal.refresh_runs as run
-        where run.state_id = p_state_id and run.confirmed is not null
-        order by run.slice, run.to_no desc
+        select run.from_no, run.to_no, run.confirmed
+        from kl_internal.last_stored_refreshes(p_state_id) as run
+        where run.confirmed is not null
     ),
     missing as materialized (
         select drift.path

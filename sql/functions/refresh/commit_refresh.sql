@@ -226,17 +226,25 @@ language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_head kl_internal.document_head;
+    v_head    kl_internal.document_head;
+    v_version kl_internal.state_versions;
 begin
     -- Keep the serial if no object changes, because a new serial makes saved plans stale.
     if p_found.closed = '{}' and p_found.restored = '{}' then
         v_head.serial := p_base.serial;
     end if;
-    return kl_internal.write_version(
+    v_version := kl_internal.write_version(
         p_run.state_id,
         kl_internal.new_origin(p_source => 'refresh', p_run_id => p_run.id::text),
         p_found.closed, p_scopes => '{}', p_head => v_head
     );
+    if p_run.slice <> '' then
+        update kl_internal.state_versions as version
+        set is_slice_refresh = true
+        where version.state_id = p_run.state_id and version.version_no = v_version.version_no
+        returning version.* into v_version;
+    end if;
+    return v_version;
 end;
 $$;
 

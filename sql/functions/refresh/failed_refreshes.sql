@@ -9,16 +9,18 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_state_id uuid := (kl_internal.find_state(p_state, 'state:read')).id;
+    v_state_id     uuid := (kl_internal.find_state(p_state, 'state:read')).id;
+    v_succeeded_at timestamptz := (
+        select run.finished_at from kl_internal.last_stored_refresh(v_state_id, p_slice) as run
+    );
 begin
-    return coalesce((
-        select run.is_announced
+    return exists (
+        select
         from kl_internal.refresh_runs as run
-        where run.state_id = v_state_id and run.slice = p_slice
-            and (run.is_announced or run.to_no is not null)
-        order by run.finished_at desc
-        limit 1
-    ), false);
+        where run.state_id = v_state_id and run.slice = p_slice and not run.dry_run
+            and run.status in ('failed', 'cancelled') and run.is_announced
+            and run.finished_at > coalesce(v_succeeded_at, '-infinity')
+    );
 end;
 $$;
 
@@ -63,7 +65,8 @@ language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_state kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:write');
+    v_state    kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:write');
+    v_began_at timestamptz := clock_timestamp() - p_elapsed;
 begin
     insert into kl_internal.refresh_runs (
         state_id, from_no, actor, principal, slice, status, finished_at, error_summary
@@ -76,7 +79,8 @@ begin
         from kl_internal.refresh_runs as run
         where run.state_id = v_state.id and run.slice = p_slice and not run.dry_run
             and run.status in ('failed', 'cancelled')
-            and run.started_at > clock_timestamp() - p_elapsed
+            and run.started_at > v_began_at
+            and run.finished_at > v_began_at  -- for the index
     );
 end;
 $$;

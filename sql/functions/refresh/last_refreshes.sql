@@ -16,46 +16,18 @@ returns table (
 language sql stable
 as $$
     select
-        state.short_name, state.object_count, state.encrypted, result.refreshed_at,
-        array(
-            select distinct run.slice
-            from kl.refresh_runs as run
-            where run.state_id = state.state_id and run.slice is not null
-                and run.to_version_no is not null
-            order by run.slice
-        ),
-        case
-            when state.encrypted then 'encrypted'
-            when result.drift_failed_version_no is not null then 'outdated'
-            when state.object_count = 0 then 'covered'  -- nothing can drift
-            -- Results that are newer than the last run count as covered. They come from a state
-            -- file that a client uploaded with "refresh" as its kind of operation. Such an upload
-            -- adds no row to kl.refresh_runs.
-            when result.refreshed_at > coalesce(last_run.finished_at, '-infinity') then 'covered'
-            when last_run.status is null then 'never refreshed'
-            when last_run.status = 'succeeded' then 'covered'
-            when last_run.status = 'superseded' then 'superseded'
-            else 'failed'
-        end,
-        last_run.finished_at
-    from kl.states as state
-    left join lateral (
-        select freshness.last_refresh_at as refreshed_at, freshness.drift_failed_version_no
-        from kl.freshness as freshness
-        where freshness.state_id = state.state_id and not state.encrypted
-        offset 0  -- forces a lookup for each state
-    ) as result on true
-    left join lateral (
-        select run.status, run.finished_at
-        from kl.refresh_runs as run
-        where run.state_id = state.state_id and run.slice is null and not run.dry_run
-            and run.status <> 'running'
-        order by run.finished_at desc
-        limit 1
-    ) as last_run on true
-    where (p_state is null or state.state_id = (select kl.state_id(p_state)))
-        -- This raises the error for an unknown state even if kl.states has no rows.
-        and (p_state is null or (select kl.state_id(p_state)) is not null)
+        state.short_name, state.object_count, state.encrypted, state.refreshed_at, state.slices,
+        state.coverage, state.attempted_at
+    from (
+        select listed.* from kl.refresh_coverage as listed where p_state is null
+        -- One state has a branch of its own, because "p_state is null or ..." could use no index.
+        union all
+        select own.*
+        from kl.refresh_coverage as own
+        where own.state_id = (select kl.state_id(p_state) where p_state is not null)
+            -- This raises the error for an unknown state even if the view has no rows.
+            and (select kl.state_id(p_state) where p_state is not null) is not null
+    ) as state
     order by state.short_name collate "C";
 $$;
 
@@ -70,3 +42,102 @@ of a mirrored state had changed or was locked), "never refreshed", "encrypted" o
 later write could not update the drift). attempted_at: when the last refresh of the whole state
 ended, successful or not. Dry runs do not count.
 Raises: KL001, KL101, KL102, KL201, KL206.';
+
+-- This is a view of kl, and reads no other one, so that connect_databases.sql extends it with the
+-- environments in other databases. Each subquery reads one end of an index.
+create or replace view kl.refresh_coverage
+with (security_barrier)
+as
+select
+    state.id as state_id, state.name as state_name,
+    environment.state_prefix || state.name as short_name, environment.public_id as env_public_id,
+    version.object_count, version.encrypted, result.refreshed_at,
+    case
+        when version.encrypted then 'encrypted'
+        when state.drift_failed_no is not null then 'outdated'
+        when version.object_count = 0 then 'covered'  -- nothing can drift
+        -- Results that are newer than the last run count as covered. They come from a state file
+        -- that a client uploaded with "refresh" as its kind of operation. Such an upload adds no
+        -- row to kl.refresh_runs.
+        when result.refreshed_at > coalesce(last_run.finished_at, '-infinity') then 'covered'
+        when last_run.status is null then 'never refreshed'
+        when last_run.status = 'succeeded' then 'covered'
+        when last_run.status = 'superseded' then 'superseded'
+        else 'failed'
+    end as coverage,
+    last_run.finished_at as attempted_at,
+    (
+        select max(run.finished_at)
+        from kl_internal.refresh_runs as run
+        where run.state_id = state.id and run.slice = '' and run.to_no is not null
+    ) as succeeded_at,
+    (
+        select max(run.renewed_at)
+        from kl_internal.refresh_runs as run
+        where run.state_id = state.id and run.slice = '' and run.status = 'running'
+            and run.renewed_at >= now() - interval '15 seconds'  -- as in kl.refresh_runs
+    ) is not null as is_running,
+    array(
+        select run.slice
+        from kl_internal.last_stored_refreshes(state.id) as run
+        -- Most states have no such run, and this lookup is cheaper than the call.
+        where run.slice <> '' and (
+            select max(sliced.slice)
+            from kl_internal.refresh_runs as sliced
+            where sliced.state_id = state.id and sliced.to_no is not null
+        ) <> ''
+        order by run.slice
+    ) as slices
+from kl_internal.visible_states as state
+left join kl_internal.named_environments as environment on environment.id = state.environment_id
+cross join lateral (
+    select version.object_count, version.encrypted
+    from kl_internal.state_versions as version
+    where version.state_id = state.id and version.version_no = state.version_no
+    offset 0  -- forces an index lookup, whatever the row estimates
+) as version
+left join lateral (
+    select coalesce(refresh.refreshed_at, refresh.created_at) as refreshed_at
+    from kl_internal.state_versions as refresh
+    where refresh.state_id = state.id and refresh.source = 'refresh'
+        and not refresh.is_slice_refresh and not version.encrypted
+    order by refresh.version_no desc
+    limit 1
+) as result on true
+left join lateral (
+    (
+        select run.status, run.finished_at
+        from kl_internal.refresh_runs as run
+        where run.state_id = state.id and run.slice = '' and not run.dry_run
+            and run.to_no is not null
+        order by run.finished_at desc
+        limit 1
+    )
+    union all
+    (
+        select run.status, run.finished_at
+        from kl_internal.refresh_runs as run
+        where run.state_id = state.id and run.slice = '' and not run.dry_run
+            and run.status in ('failed', 'cancelled', 'superseded')
+        order by run.finished_at desc
+        limit 1
+    )
+    union all
+    (
+        select 'failed', killed.renewed_at
+        from kl_internal.refresh_runs as killed
+        where killed.state_id = state.id and killed.slice = '' and not killed.dry_run
+            and killed.status = 'running' and killed.renewed_at < now() - interval '15 seconds'
+        order by killed.renewed_at desc
+        limit 1
+    )
+    order by finished_at desc
+    limit 1
+) as last_run on true;
+
+comment on view kl.refresh_coverage is
+'One row for each state, with how recent and complete its drift findings are.
+
+refreshed_at, coverage, attempted_at and slices are as in kl.last_refreshes. succeeded_at: when the
+last run of the whole state that wrote a version ended. Unlike refreshed_at, it ignores state files
+that were uploaded as a refresh. is_running: a refresh of the whole state is running now.';

@@ -6,29 +6,17 @@ as $$
 begin
     perform kl_internal.require_permission('state:read');
     return query
-    select
-        case when e.is_default then s.state_name else s.state end, r.refreshed_at
-    from kl.states as s
-    join kl_internal.environments as e on e.public_id = s.env_public_id
-    cross join lateral (
-        select
-            max(r.finished_at) filter (where r.to_version_no is not null) as refreshed_at,
-            coalesce(bool_or(r.status = 'running'), false) as is_running
-        from kl.refresh_runs as r
-        where r.state_id = s.state_id and r.slice is null
-    ) as r
-    where not s.encrypted and not r.is_running
-        and kl_internal.may('state:read', e.id, s.state_name)
+    select state.short_name, state.succeeded_at
+    from kl.refresh_coverage as state
+    join kl_internal.environments as environment on environment.public_id = state.env_public_id
+    where not state.encrypted and not state.is_running
+        and kl_internal.may('state:read', environment.id, state.state_name)
         and (
-            (s.object_count > 0 and (r.refreshed_at > now() - p_older_than) is not true)
+            (state.object_count > 0 and (state.succeeded_at > now() - p_older_than) is not true)
             -- After a write failed to update the drift, only a refresh makes it known again.
-            or s.state_id in (
-                select freshness.state_id
-                from kl.freshness as freshness
-                where freshness.drift_failed_version_no is not null
-            )
+            or state.coverage = 'outdated'
         )
-    order by r.refreshed_at nulls first, 1;
+    order by state.succeeded_at nulls first, 1;
 end;
 $$;
 

@@ -65,12 +65,9 @@ declare
     v_of_state constant timestamptz := kl_internal.last_departure(p_state_id, '');
     v_paths    kl_internal.paths;
 begin
-    if v_of_state is not null and not exists (
-        select
-        from kl_internal.state_versions as version
-        where version.state_id = p_state_id and version.created_at > v_of_state
-            and version.source <> 'refresh'
-    ) then
+    if v_of_state is not null
+        and ((kl_internal.last_write(p_state_id)).created_at > v_of_state) is not true
+    then
         return query select null, v_of_state, null::text[];
     end if;
 
@@ -96,13 +93,19 @@ returns timestamptz
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
-    select event.occurred_at
-    from kl_internal.events as event
-    where event.state_id = p_state_id and case event.kind
-        when 'lock' then event.detail #>> '{lock,Operation}' = 'migration source state'
-            and coalesce(event.detail ->> 'slice', '') in ('', p_slice)
-        when 'export' then (event.detail ->> 'is_departure')::boolean
-    end
-    order by event.id desc  -- max(occurred_at) would scan the events of all states by time
-    limit 1;
+    select greatest(
+        (
+            select max(event.occurred_at)
+            from kl_internal.events as event
+            where event.state_id = p_state_id and event.kind = 'lock'
+                and event.detail #>> '{lock,Operation}' = 'migration source state'
+                and coalesce(event.detail ->> 'slice', '') in ('', p_slice)
+        ),
+        (
+            select max(event.occurred_at)
+            from kl_internal.events as event
+            where event.state_id = p_state_id and event.kind = 'export'
+                and event.detail -> 'is_departure' = 'true'
+        )
+    );
 $$;

@@ -6,7 +6,8 @@ select
     a.error_summary, a.finished_at, a.person
 from kl_internal.visible_states as s
 cross join lateral (
-    select r.id, r.status, r.actor, r.git_commit, r.error_summary, r.finished_at, r.person
+    select
+        r.id, r.status, r.actor, r.git_commit, r.error_summary, r.finished_at, r.person, r.from_no
     from kl_internal.run_results as r
     where r.state_id = s.id and r.finished_at is not null and not r.is_edit
         and (r.status in ('committed', 'failed') or r.to_version_id is not null)
@@ -18,6 +19,8 @@ where a.status <> 'committed' and not exists (
     from kl_internal.state_versions as v
     where v.state_id = s.id and v.source = 'apply' and v.created_at > a.finished_at
         and v.run_id is distinct from a.id::text
+        and v.version_no > a.from_no  -- for the index
+    offset 0  -- forces an index lookup, whatever the row estimates
 );
 
 comment on view kl.failed_applies is

@@ -24,12 +24,7 @@ left join lateral (
 left join lateral (
     select coalesce(v.refreshed_at, v.created_at) as created_at, v.version_no, v.actor
     from kl_internal.state_versions as v
-    where v.state_id = s.id and v.source = 'refresh' and not exists (
-        select
-        from kl_internal.refresh_runs as p
-        where p.state_id = s.id and p.to_no = v.version_no and p.slice <> ''
-        offset 0  -- forces an index lookup, whatever the row estimates
-    )
+    where v.state_id = s.id and v.source = 'refresh' and not v.is_slice_refresh
     order by v.version_no desc
     limit 1
 ) as r on true;

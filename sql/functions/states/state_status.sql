@@ -80,7 +80,13 @@ begin
             from (
                 select r.*, extract(epoch from now() - r.started_at)::bigint as age_seconds
                 from kl.refresh_runs as r
-                where r.state_id = v_state_id and r.status = 'running'
+                where r.state_id = v_state_id and r.refresh_run_id = any (array(
+                    -- The view computes its status, so a condition on that could use no index.
+                    select run.id
+                    from kl_internal.refresh_runs as run
+                    where run.state_id = v_state_id and run.status = 'running'
+                        and run.renewed_at >= now() - interval '15 seconds'
+                ))
             ) as r
         ),
         'failed_apply', (
@@ -133,9 +139,9 @@ as $$
         (
             select to_json(r)
             from kl.refresh_runs as r
-            where r.state_id = p_state_id and r.to_version_no is not null and r.slice is null
-            order by r.to_version_no desc
-            limit 1
+            where r.state_id = p_state_id and r.refresh_run_id = (
+                select run.id from kl_internal.last_stored_refresh(p_state_id, '') as run
+            )
         ),
         (
             select to_json(json_populate_record(null::kl.refresh_runs, json_build_object(
@@ -144,7 +150,7 @@ as $$
             )))
             from kl_internal.state_versions as v
             where v.state_id = p_state_id and v.source = 'refresh' and v.version_no > 1
-                and not exists (
+                and not v.is_slice_refresh and not exists (
                     select
                     from kl_internal.refresh_runs as r
                     where r.state_id = v.state_id and r.to_no = v.version_no
