@@ -1,6 +1,16 @@
-"""The inputs of a plan: the values that reach its changes from outside its configuration.
+"""Look up the inputs of a plan: the values that reach its changes from outside its configuration.
 
-Their names are what a stop reports, and what `unbound_attributes` takes:
+The rule: a value is an input if it is known when the plan is made, and could differ at the apply
+without an edit of the configuration. A value that only the apply will know is not an input.
+
+For example, a plan creates `aws_vpc.main`, and sets `name = "${var.env}-${aws_vpc.main.id}"`. The
+review cannot show that name. But `var.env` is an input, so the apply stops if it has another value.
+The ID is not one, because the apply creates it. If the VPC existed already, its ID would be one.
+
+This file only returns the name and the value of what an expression reads. bound_inputs.py chooses
+the inputs to compare, and free_inputs.py names what is read but cannot be compared.
+
+The names of inputs are what a stop reports, and what `unbound_attributes` takes:
 
     var.tag
     module.web.data.aws_ami.base.id
@@ -87,7 +97,12 @@ class PlanInputs:
         return self._kept_attributes(read) if read.node.kind == "resource" else {}
 
     def partly_unknown(self, read: Read) -> list[str]:
-        """Return the outputs that are no input, although some instances may know them."""
+        """Return the names of the upstream outputs that cannot be bound in a loop over states.
+
+        All instances of a `terraform_remote_state` share one input for each output. If the output
+        of one upstream state is still unknown, `of` leaves out that input. The known values of the
+        other states are then not compared either, so the review must name them as free.
+        """
         instances = self._instances[read.node]
         if len(instances) < 2:
             return []
