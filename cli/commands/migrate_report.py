@@ -119,7 +119,8 @@ def print_import(
         )
         click.echo(f"Ignored {'; '.join(counts)}")
     if names and format_of(ctx) != "json":
-        if not batch.dry_run:
+        has_imported = any(result.outcome == "imported" for result in results)
+        if has_imported and not batch.dry_run:
             click.echo(
                 _BACKEND_SETTINGS.format(name=escaped(names[0]), address=addresses[names[0]])
             )

@@ -240,6 +240,17 @@ def test_a_differing_or_locked_destination_needs_force(migrate, service, name):
 
 
 @pytest.mark.variant
+def test_only_a_run_that_imports_says_how_to_switch(kl, service, name):
+    save("app/terraform.tfstate", ONE)
+    line = ("migrate", "from", "old", f"-prefix={name}", f"-state-url={service.url}")
+    assert b"Backend settings" in kl(*line).out
+    again = kl(*line)
+    assert again.exit_code == 0
+    assert b"Backend settings" not in again.out
+    assert b"kl migrate switch" not in again.out
+
+
+@pytest.mark.variant
 def test_the_report_says_what_to_do_next(kl, service, name):
     def read(label, backend, **config):
         values = instance({"backend": backend, "config": {"value": config}, "workspace": None})

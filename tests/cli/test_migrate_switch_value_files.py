@@ -174,6 +174,13 @@ def test_an_unnamed_copy_is_shown(repository):
     assert f"  {Path('../copy').resolve()} for acme-prod" in repository.run("switch", ".").lines
 
 
+def test_the_diff_shows_a_switch(repository, key):
+    write({"app/b.tf": backend(key, 'use_path_style = true\nsecret_key = "true"\n')})
+    diff = repository.run("switch", ".").out.decode()
+    assert "use_path_style = true" in diff
+    assert "secret_key = (sensitive)" in diff
+
+
 @pytest.mark.parametrize("name", ["encryption_key", "credentials", "client_certificate"])
 def test_the_diff_shows_no_credential_in_a_comment(repository, key, name):
     write({"app/b.tf": backend(key, f'# {name} = "SECRET"\n')})

@@ -35,6 +35,8 @@ _COMMENT: Final = re.compile(rb"(?:#|//)[^\r\n]*|/\*.*?\*/", re.DOTALL)
 _ASSIGNMENT: Final = re.compile(r'''(\b([\w-]+)"?\s*[=:]\s*)"(?:[^"\\]|\\.)*"''')
 # The arguments of an old backend whose values a diff shows. Any other may be a credential.
 _SHOWN: Final = {"region", "encrypt", "dynamodb_table", "use_lockfile"}.union(*ARGUMENTS.values())
+# A diff also shows a switch, such as `use_path_style = true`.
+_SWITCH: Final = re.compile(rb'[\w"-]+\s*[=:]\s*(?:true|false)')
 # "DO NOT EDIT" in the comments at the top of a file.
 _GENERATED: Final = re.compile(rb"(?i)\s*(?:(?:#|//|/?\*).*\n\s*)*?(?:#|//|/?\*).*do not edit")
 _HTTP: Final = re.compile(rb'[=:]\s*"http"\s*\Z')
@@ -207,7 +209,8 @@ class ConfigurationFile(TextFile):
         if not outer.is_block and not outer.members():  # a computed config
             self._conceal(self._value_start(outer), outer.end)
         for member in outer.members():
-            if member.name not in _SHOWN:
+            is_switch = _SWITCH.fullmatch(self.source, member.start, member.end)
+            if member.name not in _SHOWN and not is_switch:
                 self._conceal(member.start, member.end, f"{member.name} = ")
 
     def _conceal(self, start: int, end: int, head: str = "") -> None:
