@@ -20,6 +20,7 @@ from pyengine.state_url import StateUrl
 
 # An address, or the start of one such as a resource type.
 _ADDRESS: Final = re.compile(r"[._]|^(module|data|output)$")
+_NO_IMPORT: Final = "to import an object, use an import block or run terraform import"
 
 
 @dataclass
@@ -123,6 +124,8 @@ def translate(ctx: click.Context, args: list[str]) -> list[str]:
         name = spelling.old.split()
         if args[: len(name)] == name:
             line = _split(ctx, spelling, args[len(name) :])
+            if spelling.old == "import" and _several_arguments(line):
+                raise click.UsageError(_NO_IMPORT, ctx)
             if spelling.applies(line):
                 return [*spelling.new.split(), *_rewrite(spelling, line)]
     return args

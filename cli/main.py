@@ -146,8 +146,12 @@ class Commands(Group):
             return super().resolve_command(ctx, args)
         from difflib import get_close_matches
 
+        from pyengine._workflows.terraform.own_commands import INSTEAD
+
         close = get_close_matches(name, _MODULES, 1)
         hint = f"; did you mean {close[0]}?" if close else ""
+        if name in INSTEAD:
+            hint = f"; {INSTEAD[name]}"
         raise click.UsageError(f"unknown command {name!r}{hint}", ctx)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:  # noqa: ARG002

@@ -78,6 +78,22 @@ def test_every_command_has_help(kl: Kl) -> None:
     assert "did you mean refresh?" in kl("refesh").err
 
 
+@pytest.mark.parametrize(
+    ("line", "advice"),
+    [
+        ("init -upgrade", "run terraform init"),
+        ("validate", "run terraform validate"),
+        ("destroy -auto-approve", "run kl apply -destroy"),
+        ("workspace list", "select it with -root"),
+        ("import aws_vpc.main vpc-123", "run terraform import"),
+    ],
+)
+def test_a_command_of_terraform_says_what_to_run_instead(kl, line, advice):
+    done = kl(*line.split())
+    assert done.exit_code == 2
+    assert advice in done.err
+
+
 def test_the_shell_completes_states_and_addresses(
     here: Kl, cli_database: Database, monkeypatch: pytest.MonkeyPatch
 ) -> None:

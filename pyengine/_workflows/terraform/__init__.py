@@ -7,5 +7,6 @@
   `shown_plan`. `state_changes` tells whether its apply must write the state.
 - `state_blocks` reads the state documents for `prior_state`.
 - `errors` parses the errors in its output, and `masking` removes known secrets from it.
+- `own_commands` says what to run instead of the commands that kl lacks.
 - `relay` serves large providers to Terraform, to shorten a plan.
 """
