@@ -29,7 +29,7 @@ async def request(places: Places, caller: db.Caller, route: str, body: dict[str,
         arguments = body | body["delta"]
         del arguments["delta"]
         document = msgspec.json.encode({"version": 4, "resources": arguments.pop("resources")})
-        objects = statefile.split(document).objects
+        objects = statefile.split(document, checks_forms=not arguments.get("edit")).objects
         assert objects is not None
         return msgspec.json.encode(await commit_delta(places, caller, objects, **arguments))
 

@@ -125,4 +125,5 @@ def _split(arguments: bytes) -> tuple[str, statefile.Objects | None]:
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as exc:
         raise KilolockError("invalid_request", f"the body is not a JSON object: {exc}") from exc
     document = msgspec.json.encode({"version": 4, "resources": resources})
-    return text, statefile.split(document).objects
+    # A refresh and an edit start from stored objects, and keep the fields that would be checked.
+    return text, statefile.split(document, checks_forms=False).objects

@@ -117,7 +117,7 @@ async def _copy_version(conn: db.Connection, state_id: UUID, version_id: UUID) -
         pieces = cursor.stream("select kl_format_1.document_pieces(%s)", (version_id,))
         async for (piece,) in pieces:
             body.write(piece)
-    document, closed = statefile.split(body.getvalue()), "{}"
+    document, closed = statefile.split(body.getvalue(), checks_forms=False), "{}"
     if document.objects is None:
         await states.stage_encrypted(conn, document.encrypted)
     else:

@@ -58,8 +58,12 @@ class Document(Struct, frozen=True):
     encrypted: bytes = b""
 
 
-def split(document: bytes) -> Document:
-    """Split a state document. Raises `invalid_request` if Terraform could not read it back."""
+def split(document: bytes, *, checks_forms: bool = True) -> Document:
+    """Split a state document. Raises `invalid_request` if Terraform could not read it back.
+
+    Turn off `checks_forms` for objects that are already stored. Earlier releases have stored fields
+    of the wrong form (_forms.py), and such a state must still open.
+    """
     try:
         text = compact(document)
         top = split_object(text)
@@ -72,7 +76,7 @@ def split(document: bytes) -> Document:
             return Document(_read_envelope(top, document), encrypted=document)
         if (version := bytes(top.pop("version", b"absent"))) != b"4":
             raise invalid(_describe_version(version, top))
-        objects = Objects(has_placeholders=PLACEHOLDER in text)
+        objects = Objects(has_placeholders=PLACEHOLDER in text, checks_forms=checks_forms)
         objects.add_resources(_resources(top.pop("resources", b"[]")) or ())
         objects.add_outputs(_outputs(top.pop("outputs", b"{}")) or {})
         objects.check_unique()

@@ -14,11 +14,13 @@ from msgspec import Raw, Struct
 
 from pyengine import sensitive_paths
 from pyengine.errors import KilolockError
+from pyengine.statefile._forms import FormChecker, is_module
 from pyengine.statefile._text import (
     PLACEHOLDER,
     encode,
     invalid,
     print_key,
+    read_key,
     restore,
     split_array,
     split_object,
@@ -76,7 +78,7 @@ class Row(NamedTuple):
 class Objects:
     """The objects of a document, a delta or a refresh, and their shared data."""
 
-    def __init__(self, *, has_placeholders: bool = False) -> None:
+    def __init__(self, *, has_placeholders: bool = False, checks_forms: bool = True) -> None:
         self.rows: list[Row] = []
         # Each digest with mode, type, name, module, provider, extra fields, configuration address.
         self.blocks: dict[str, tuple[str | None, ...]] = {}
@@ -84,6 +86,7 @@ class Objects:
         self.lists: dict[tuple[bytes, bytes], str] = {}
         self.marks: dict[tuple[str, bytes], str] = {}
         self._has_placeholders = has_placeholders
+        self._checker = FormChecker() if checks_forms else None
 
     def add_resources(self, resources: Iterable[Raw]) -> None:
         """Add the instances of resources."""
@@ -92,23 +95,38 @@ class Objects:
             address = block_address(block)
             config_address = _KEY.sub("", address)
             digest = self._keep_block(block, extra, config_address)
+            # A resource without instances is not stored, so its module does not matter.
+            if self._checker and block.module and block.instances and not is_module(block.module):
+                problem = f"invalid module {block.module!r}; use an address such as module.network"
+                raise _invalid_object(address, problem)
             for text in block.instances or ():
                 try:
                     one, body = _read_instance(text)
+                    if self._checker:
+                        self._checker.check_instance(
+                            one.schema_version,
+                            one.private,
+                            one.attributes_flat,
+                            one.create_before_destroy,
+                        )
+                    if self._has_placeholders:
+                        body = restore(body)
+                    if len(marks := restore(bytes(one.sensitive_attributes))) > 2:
+                        self._keep_marks(config_address, marks)
+                    self._add(digest, address, one, body)
                 except (msgspec.MsgspecError, KilolockError) as exc:
-                    raise invalid(f"{address}: {exc}", address=address) from exc
-                if self._has_placeholders:
-                    body = restore(body)
-                if len(marks := restore(bytes(one.sensitive_attributes))) > 2:
-                    self._keep_marks(config_address, marks)
-                self._add(digest, address, one, body)
+                    raise _invalid_object(address + _printed_key(text), exc) from exc
 
     def add_outputs(self, outputs: dict[str, Raw]) -> None:
         """Add outputs. They are objects as well, so they share history, conflicts and digests."""
         for name, output in outputs.items():
             block = ResourceBlock("output", "", name)
             digest = self._keep_block(block, b"", block_address(block))
-            if bytes(split_object(output).get("sensitive", ABSENT)) == b"true":
+            try:
+                fields = split_object(output)
+            except msgspec.ValidationError as exc:
+                raise _invalid_object(block_address(block), exc) from exc
+            if bytes(fields.get("sensitive", ABSENT)) == b"true":
                 self._keep_marks(block_address(block), b"[[]]")  # the whole value
             self._add(digest, block_address(block), Instance(), restore(bytes(output)))
 
@@ -142,12 +160,15 @@ class Objects:
             return None
         digest = self.lists.get(lists)
         if digest is None:
+            if self._checker and one.dependencies:
+                self._checker.check_dependencies(one.dependencies)
             digest = self.lists[lists] = _digest(*lists)
         return digest
 
     def _add(self, block: str, address: str, one: Instance, body: bytes) -> None:
         key = restore(_present(one.index_key))
         if key:
+            key = read_key(key)
             address += print_key(key)
         deposed = _text_or_none(one.deposed)
         provider = _text_or_none(one.provider)
@@ -179,9 +200,14 @@ def _read_block(text: Raw) -> tuple[ResourceBlock, bytes]:
         known = {
             name: fields.pop(name) for name in ResourceBlock.__struct_fields__ if name in fields
         }
-        block, extra = _block(encode(known)), restore(encode(fields)) if fields else b""
+        extra = restore(encode(fields)) if fields else b""
+        try:
+            block = _block(encode(known))
+        except msgspec.ValidationError as exc:
+            names = (bytes(known.get(name, b"?")).strip(b'"').decode() for name in ("type", "name"))
+            raise _invalid_object(".".join(names)[:200], exc) from exc
     if block.mode not in ("managed", "data"):
-        raise invalid(f"{block.type}.{block.name}: invalid mode {block.mode!r}")
+        raise _invalid_object(block_address(block), f"invalid mode {block.mode!r}")
     return block, extra
 
 
@@ -194,6 +220,11 @@ def _read_instance(text: Raw) -> tuple[Instance, bytes]:
         others = split_object(text)
         known = {name: others.pop(name) for name in Instance.__struct_fields__ if name in others}
         one = Instance(**known)
+    # Terraform ignores these two fields, so with any other form they are kept as unknown fields.
+    if one.provider and bytes(one.provider)[0] not in b'"n':
+        others["provider"], one.provider = one.provider, ABSENT
+    if one.depends_on and bytes(one.depends_on)[0] not in b"[n":
+        others["depends_on"], one.depends_on = one.depends_on, ABSENT
     if (paths := bytes(one.sensitive_attributes)) and not sensitive_paths.are_readable(paths):
         raise invalid(
             "invalid path in sensitive_attributes; each step must be a get_attr with a name, or an"
@@ -204,11 +235,11 @@ def _read_instance(text: Raw) -> tuple[Instance, bytes]:
         one.sensitive_attributes = Raw(
             b"[%s]" % b",".join(sorted(map(bytes, split_array(one.sensitive_attributes))))
         )
-    if bytes(one.identity_schema_version) == b"0" and not _present(one.identity):
+    if _present(one.identity_schema_version) == b"0" and not _present(one.identity):
         one.identity_schema_version = ABSENT  # newer releases write it always, older ones never
-    if (deposed := _present(one.deposed)) and len(msgspec.json.decode(deposed, type=str)) != 8:
-        raise invalid(f"invalid deposed key {deposed.decode()}")
-    if _present(one.status) not in (b"", b'""', b'"tainted"'):
+    if one.deposed and len((_text_or_none(one.deposed) or "").encode()) not in (0, 8):
+        raise invalid(f"invalid deposed key {bytes(one.deposed).decode()}")
+    if one.status and _present(one.status) not in (b"", b'""', b'"tainted"'):
         raise invalid(f"invalid status {bytes(one.status).decode()}")
     kept = one.index_key, one.deposed, one.provider, one.dependencies, one.depends_on
     one.index_key = one.deposed = one.provider = one.dependencies = one.depends_on = ABSENT
@@ -219,17 +250,33 @@ def _read_instance(text: Raw) -> tuple[Instance, bytes]:
     return one, body if len(body) > 2 else b'{"schema_version":0}'
 
 
+def _invalid_object(address: str, problem: object) -> KilolockError:
+    return invalid(f"{address}: {problem}", address=address)
+
+
+def _printed_key(instance: Raw) -> str:
+    """Return the key of an invalid instance as its address ends, or "" if it has no valid key."""
+    try:
+        return print_key(read_key(bytes(split_object(instance)["index_key"])))
+    except (msgspec.MsgspecError, KilolockError, KeyError):
+        return ""
+
+
 _instance = msgspec.json.Decoder(Instance).decode
+_text = msgspec.json.Decoder(str | None).decode
 _block = msgspec.json.Decoder(ResourceBlock).decode
 
 
 def _present(text: Raw) -> bytes:
     """Return the JSON of a field; empty for null, which means the same as absent."""
-    return b"" if bytes(text) == b"null" else bytes(text)
+    if not text:
+        return b""
+    content = bytes(text)
+    return b"" if content == b"null" else content
 
 
 def _text_or_none(text: Raw) -> str | None:
-    return msgspec.json.decode(text, type=str) or None if _present(text) else None
+    return _text(text) or None if text else None
 
 
 def _digest(*parts: bytes) -> str:

@@ -23,11 +23,19 @@ _CHARACTERS: Final = re.compile(
 PLACEHOLDER: Final = b"@" + secrets.token_hex(12).encode()
 
 
+def read_key(key: bytes) -> bytes:
+    """Return an instance key as a string or an integer. Terraform drops a number's fraction."""
+    if key[:1] == b'"' or key.lstrip(b"-").isdigit():
+        return key
+    try:
+        return b"%d" % int(float(key))
+    except (ValueError, OverflowError) as exc:
+        raise invalid(f"invalid index_key {key.decode()[:40]}") from exc
+
+
 def print_key(key: bytes) -> str:
-    """Print an instance key as Terraform does."""
+    """Print a result of `read_key` as Terraform does."""
     if key[:1] != b'"':
-        if not key.lstrip(b"-").isdigit():
-            raise invalid(f"invalid index_key {key.decode()[:40]}")
         return f"[{key.decode()}]"
     text = key.decode()
     if text.isascii() and text.isprintable() and "\\" not in text and "{" not in text:

@@ -209,7 +209,8 @@ def _read_commit(body: bytes) -> tuple[types.Commit, statefile.Head, statefile.O
         }
         text = msgspec.json.encode(fields)
     try:
-        document = statefile.split(text)
+        # kl.commit_delta lets an edit change only the attributes of a stored object.
+        document = statefile.split(text, checks_forms=not given.edit)
     except KilolockError as exc:
         exc.details.setdefault("pointer", pointer)
         raise

@@ -1,6 +1,8 @@
 """kl mirror on untidy sources: what it takes, what it records, and when it fails."""
 
+import json
 import sys
+from pathlib import Path
 from uuid import uuid4
 
 import pytest
@@ -13,6 +15,7 @@ from tests.support.daemons import daemon_directory
 from tests.support.documents import instance, lock_info, resource, state
 from tests.support.mirroring import Mirror
 from tests.support.switching import block, write
+from tests.support.writing import put
 
 pytestmark = pytest.mark.slow
 
@@ -366,3 +369,20 @@ def test_a_failure_is_posted_when_it_begins(mirror, monkeypatch):
             mirror.run("source", exit_code=1)
         assert len(texts) == 3
         assert "t0p" not in "".join(texts)
+
+
+def test_a_file_that_terraform_cannot_load_is_recorded(mirror):
+    mirror.save("good.tfstate", HISTORY[0])
+    mirror.save("edited.tfstate", state(1, resource("a", instance(schema_version="1"))))
+    assert "terraform_data.a: schema_version" in mirror.run("source").err
+    assert mirror.findings() == {"edited": "not imported"}
+    assert mirror.stored("good") == [HISTORY[0]]
+    assert "terraform_data.a: schema_version" in mirror.update(exit_code=1).err
+
+
+def test_a_stored_state_that_terraform_cannot_load_is_exported(mirror):
+    document = state(1, resource("a", instance(dependencies=["not an address"])))
+    put(mirror.server.database, f"{mirror.prefix}/old", document, checks_forms=False)
+    mirror.migrate("to", "exported")
+    [exported] = Path("exported/old").iterdir()
+    assert json.loads(exported.read_bytes()) == document

@@ -319,7 +319,7 @@ def test_a_refresh_prints_no_secrets(both: Kl, stub: Refreshing, tmp_path: Path)
     broken = widget("c", old | {"private": "planted!"})
     config, options = {"region": "eu", "token": "planted"}, (SOURCE, "-allow-literal-secrets")
     for serial, more in enumerate(([broken], [])):
-        stub.put(widget("a"), widget("b", old), *more, serial=serial)
+        stub.put(widget("a"), widget("b", old), *more, serial=serial, checks_forms=False)
         assert _configure(both, stub.name, tmp_path, config, *options)[0] == 0
         for option in ("-dry-run", "-json", "-actor=ann"):
             done = both("refresh", stub.name, option)

@@ -82,7 +82,7 @@ ACCEPTED: dict[str, Json | bytes] = {
     "keys of both kinds": state(5, resource("r", instance(index_key=0), instance(index_key="0"))),
     "two blocks": state(5, *(resource("r", instance(index_key=key)) for key in range(2))),
     "ephemeral dependency": _object(dependencies=["ephemeral.random_password.p", "a.b"]),
-    "odd dependency": _object(dependencies=["", "a b", 'module.m["a.b"].x.y']),
+    "odd dependency": _object(dependencies=["a . b", 'module.m["a.b"].x.y']),
     "odd sensitive paths": _object(sensitive_attributes=[None, [{"type": "index", "value": None}]]),
     "output with more": _output(value="x", type="string", deprecated="use y"),
     "half a surrogate pair": _replace(_object(attributes={"x": "HALF"}), "HALF", "\\ud800"),

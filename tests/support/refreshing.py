@@ -83,9 +83,12 @@ class Refreshing:
         scenario = {"schema": SCHEMA, "log": str(self._log), **scenario}
         install_stub(self.mirror, scenario, source=source, version=version or self.version)
 
-    def put(self, *resources: Json, serial: int = 1, source: str = "import") -> None:
+    def put(
+        self, *resources: Json, serial: int = 1, source: str = "import", checks_forms: bool = True
+    ) -> None:
         """Write the next version of the state."""
-        put(self.database, self.name, state(serial, *resources), source=source)
+        document = state(serial, *resources)
+        put(self.database, self.name, document, source=source, checks_forms=checks_forms)
 
     def configure(self, provider: str, config: Json) -> None:
         """Store the configuration of a provider."""

@@ -37,7 +37,7 @@ _instances = st.fixed_dictionaries(
         "attributes_flat": st.dictionaries(texts, texts, max_size=2),
         "sensitive_attributes": st.lists(st.lists(_steps, min_size=1, max_size=2), max_size=3),
         "status": st.just("tainted"),
-        "private": texts,
+        "private": st.sampled_from(["", "e30=", "e3\n0="]),
         "identity": members,
         "provider": st.just(BUILTIN + '.al["eu"]'),
         "dependencies": st.lists(

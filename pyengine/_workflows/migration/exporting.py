@@ -91,7 +91,7 @@ async def _is_superseded(transfer: Transfer, revision: Revision) -> bool:
         file = await asyncio.to_thread(transfer.read, revision)
     except InvalidStateError:
         return False
-    document = await asyncio.to_thread(statefile.split, file.document)
+    document = await asyncio.to_thread(statefile.split, file.document, checks_forms=False)
     arguments: dict[str, object] = {
         "state": transfer.result.state,
         "serial": document.head.serial,
@@ -116,7 +116,7 @@ async def _record_export(transfer: Transfer, document: bytes) -> None:
     An export needs only `state:read`. Without the record, the server is merely stricter with that
     migration.
     """
-    head = (await asyncio.to_thread(statefile.split, document)).head
+    head = (await asyncio.to_thread(statefile.split, document, checks_forms=False)).head
     result = transfer.result
     arguments = {"state": result.state, "location": result.location, "serial": head.serial}
     try:

@@ -10,7 +10,7 @@ version.
 
 from asyncio import to_thread
 from dataclasses import dataclass, field
-from typing import Final
+from typing import ClassVar, Final
 
 import msgspec
 
@@ -43,6 +43,8 @@ _IN_USE: Final = (
 @dataclass(frozen=True)
 class StateImport(Transfer):
     """The import of one state. Methods fill in `result`, and raise on failure."""
+
+    checks_forms: ClassVar[bool] = True
 
     is_mirror: bool
     # Also import the earlier revisions.

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime
 from hashlib import sha256
-from typing import NamedTuple
+from typing import ClassVar, NamedTuple
 
 import msgspec
 from msgspec import Struct
@@ -100,6 +100,8 @@ class Transfer:
     key: str
     result: TransferResult
     dry_run: bool
+    # Whether `read` refuses a field of the wrong form. An export must read back whatever is stored.
+    checks_forms: ClassVar[bool] = False
 
     async def pull(self, version: str) -> StateFile:
         """Read a version from Kilolock."""
@@ -108,14 +110,16 @@ class Transfer:
         await self.client.call("require_access", arguments)
         pieces = self.client.read_state(self.result.state, {"version": version, "slice": ""})
         document = b"".join([piece async for piece in pieces])
-        return StateFile(document, await to_thread(_fingerprint, document))
+        return StateFile(document, await to_thread(_fingerprint, document, checks_forms=False))
 
     def read(self, revision: Revision, *, parse: bool = True) -> StateFile:
         """Read a revision from the store. Raises InvalidStateError."""
         content = self.store.read(self.key, revision)
         try:
             document = textfile.decode(content, "the file").encode()
-            return StateFile(document, _fingerprint(document) if parse else None)
+            if not parse:
+                return StateFile(document, None)
+            return StateFile(document, _fingerprint(document, checks_forms=self.checks_forms))
         except KilolockError as exc:
             error = EmptyStateError if _is_empty(content) else InvalidStateError
             raise error(exc.message) from exc
@@ -150,9 +154,9 @@ def _is_empty(content: bytes) -> bool:
     return not has_content and "resources" not in fields
 
 
-def _fingerprint(document: bytes) -> bytes:
+def _fingerprint(document: bytes, *, checks_forms: bool) -> bytes:
     """Hash a document, ignoring white space and the order of its objects."""
-    split = statefile.split(document)
+    split = statefile.split(document, checks_forms=checks_forms)
     digests = sorted(row.digest for row in split.objects.rows) if split.objects else []
     return sha256(msgspec.json.encode((split.head, digests))).digest()
 
