@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final
 
 from pyengine._workflows.configuration.addresses import addresses
+from pyengine._workflows.terraform.key_spellings import other_spellings
 from pyengine.errors import KilolockError
 
 if TYPE_CHECKING:  # `kl status` needs none of these
@@ -80,7 +81,9 @@ class Runs:
         writes, reads, seen = cut.writes, cut.reads, cut.seen
         if not options.takes_lock:
             writes, reads, seen = set(), set(), writes | reads | seen
-        hidden = {"hidden": options.hidden} if options.hidden else {}  # an older server refuses it
+        spellings = [other for address in options.hidden for other in other_spellings(address)]
+        # An older server refuses this argument.
+        hidden = {"hidden": [*options.hidden, *spellings]} if options.hidden else {}
         self._state.create_slice(
             name,
             writes=addresses(writes) or [f"output.{name}"],  # it needs an address

@@ -80,6 +80,24 @@ as $$
     select pg_catalog.translate(p_path, E'\x01\x02', '[.');
 $$;
 
+-- An address with each character outside ASCII as an escape, for comparisons only. Whether a recent
+-- character in a key is escaped depends on the release of Terraform or Python that printed it, so
+-- two addresses can name the same object.
+create or replace function kl_internal.ascii_address(p_address text)
+returns text
+language sql immutable parallel safe
+set search_path = pg_catalog, pg_temp
+as $$
+    select case when octet_length(p_address) = length(p_address) then p_address else (
+        select string_agg(case
+            when ascii(letter.text) < 128 then letter.text
+            when ascii(letter.text) < 65536 then '\u' || lpad(to_hex(ascii(letter.text)), 4, '0')
+            else '\U' || lpad(to_hex(ascii(letter.text)), 8, '0')
+        end, '' order by letter.no)
+        from string_to_table(p_address, null) with ordinality as letter (text, no)
+    ) end;
+$$;
+
 -- What "[" becomes in a path. Inlined, as are the next two.
 create or replace function kl_internal.path_bracket()
 returns text

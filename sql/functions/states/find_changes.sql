@@ -140,14 +140,14 @@ language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
     with staged as materialized (
-        select s.digest, s.address, p.path, b.mode, b.config_path, s.body
+        select s.digest, s.address, s.deposed, p.path, b.mode, b.config_path, s.body
         from kl_internal.staged_objects as s
         cross join lateral (select kl_internal.object_path(s.address, s.deposed)) as p (path)
         join kl_internal.blocks as b on b.state_id = p_state_id and b.digest = s.block
         where s.xact = pg_current_xact_id() and not p_slice.writes @> p.path
     ),
     stored as (
-        select o.id, o.address, o.path, b.mode, o.body
+        select o.id, o.address, o.deposed, o.path, b.mode, o.body
         from kl_internal.objects as o
         join kl_internal.blocks as b on b.state_id = o.state_id and b.digest = o.block
         where o.state_id = p_state_id and not p_slice.writes @> o.path
@@ -171,7 +171,11 @@ as $$
             not (p_slice.reads + p_slice.seen) @> coalesce(s.path, o.path)
                 and (o.id is not null or p_slice.taken @> s.path) as taken
         from staged as s
-        full join stored as o on o.path = s.path
+        -- Ignore the spelling of a key. Otherwise an unchanged object would count as created, and
+        -- the state would have it twice.
+        full join stored as o
+            on kl_internal.ascii_address(o.address) = kl_internal.ascii_address(s.address)
+            and coalesce(o.deposed, '') = coalesce(s.deposed, '')
         cross join lateral (
             select kl_internal.object_values(o.body), kl_internal.object_values(s.body)
         ) as v (old, new)

@@ -261,6 +261,22 @@ begin
                 t.source = t.target
                 or o.id not in (select m.id from moved as m where m.id is not null)
             )
+        union all
+        -- Terraform cannot load a state that has one instance under two spellings of its key.
+        select m.source, m.target, 'the destination already exists, with other escapes in its key'
+        from moved as m
+        join (
+            select object.id, object.address
+            from (
+                select distinct kl_internal.config_path(m.new_address)
+                from moved as m
+                where m.target ~ '[^ -~]|\\'
+            ) as block (config_path)
+            cross join lateral kl_internal.instances_of(p_to_id, block.config_path) as instance
+            cross join lateral kl_internal.object_of(p_to_id, instance.id) as object
+        ) as o on kl_internal.ascii_address(o.address) = kl_internal.ascii_address(m.new_address)
+        where o.address <> m.new_address
+            and o.id not in (select m.id from moved as m where m.id is not null)
     )
     select
         array_agg(m.id), array_agg(m.new_address),

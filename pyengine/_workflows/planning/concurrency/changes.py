@@ -15,6 +15,7 @@ from typing import Any, Final
 
 from pyengine._workflows.configuration.addresses import is_root_output
 from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.terraform.key_spellings import other_spellings
 from pyengine._workflows.terraform.plan import Plan, PlannedChange
 from pyengine._workflows.text import cell, shorten
 from pyengine.errors import KilolockError
@@ -107,13 +108,25 @@ def loses_sensitive(root: RootModule, plan: Plan, change: PlannedChange) -> bool
 def describe_objects(changes: Iterable[PlannedChange]) -> list[dict[str, Any]]:
     """Return the objects of some changes in the form that the SQL functions take."""
     return [
-        {
-            "address": change.address,
-            "deposed": change.deposed or None,
-            "moved_from": change.moved_from,
-        }
+        entry
         for change in changes
+        for entry in describe_object(change.address, change.deposed, change.moved_from)
     ]
+
+
+def describe_object(
+    address: str, deposed: str | None, moved_from: str | None = None
+) -> list[dict[str, Any]]:
+    """Return the entries of one object for `describe_objects`.
+
+    The server looks for an object at `address` and at `moved_from`, and reports it as `address`. So
+    each other spelling of its key gets an entry of its own, as if the object had moved from there.
+    """
+    places = other_spellings(address)
+    if moved_from:
+        places += [moved_from, *other_spellings(moved_from)]
+    entry = {"address": address, "deposed": deposed or None, "moved_from": None}
+    return [entry | {"moved_from": place} for place in places] or [entry]
 
 
 def _name_run(row: dict[str, Any]) -> str:

@@ -24,6 +24,7 @@ from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import Round
 from pyengine._workflows.planning.state_client import Feature
 from pyengine._workflows.terraform import flags as terraform_flags
+from pyengine._workflows.terraform.key_spellings import has_recent_character
 
 # The server might spell such a key differently, and would then drop the instance's change.
 _ESCAPED_KEY: Final = re.compile(r"\\|\$\$\{|%%\{")
@@ -139,7 +140,9 @@ def find_keyed_data(root: RootModule, readers: set[Node]) -> set[Node]:
 
 def has_plain_key(address: str) -> bool:
     """Return whether an address is that of a resource instance, as the server spells it."""
-    return "[" in address and not _ESCAPED_KEY.search(address) and node_of(address).kind != "data"
+    if _ESCAPED_KEY.search(address) or has_recent_character(address):
+        return False
+    return "[" in address and node_of(address).kind != "data"
 
 
 class Locking:

@@ -20,6 +20,7 @@ from pyengine._workflows.planning.keys.cells import Cell, has_unknown, read_cell
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.round_options import RoundOptions
 from pyengine._workflows.planning.rounds import PlanFailedError, scratch_workplace
+from pyengine._workflows.terraform.key_spellings import has_recent_character
 from pyengine._workflows.terraform.plan_file import UNREADABLE
 
 # Terraform escapes these in an address, and kl does not predict how.
@@ -183,4 +184,4 @@ def instance_address(unit: Node, key: str) -> str:
 
 
 def _is_plain(key: str) -> bool:
-    return key.isprintable() and not _NEEDS_ESCAPE.search(key)
+    return key.isprintable() and not _NEEDS_ESCAPE.search(key) and not has_recent_character(key)

@@ -15,7 +15,7 @@ from typing import Any
 
 from msgspec import UNSET, UnsetType
 
-from pyengine._workflows.planning.concurrency.changes import name_changes
+from pyengine._workflows.planning.concurrency.changes import describe_object, name_changes
 from pyengine._workflows.planning.state_client import StateClient
 from pyengine._workflows.planning.summary import ChangeRecord
 from pyengine._workflows.roots.reviewing.review_file import Review, ReviewedRoot
@@ -73,9 +73,10 @@ def was_applied(state: StateClient, reviewed: ReviewedRoot) -> bool:
     if reviewed.version_id is UNSET:
         return False
     objects = [
-        {"address": change.address, "deposed": change.deposed or None}
+        entry
         for change in reviewed.changes
         if change.kind in ("resource", "output")
+        for entry in describe_object(change.address, change.deposed)
     ]
     try:
         rows = state.call(
@@ -112,12 +113,7 @@ def _still_changed(changes: Iterable[ChangeRecord], reviewed: ReviewedRoot) -> l
         writes_values = change.kind in ("resource", "output") and change.actions != ("no-op",)
         is_reviewed = change.address in earlier_addresses
         if writes_values and is_reviewed:
-            objects.append(
-                {
-                    "address": change.address,
-                    "deposed": change.deposed or None,
-                    # Another run may have made the reviewed move already.
-                    "moved_from": change.moved_from or earlier_addresses[change.address],
-                }
-            )
+            # Another run may have made the reviewed move already.
+            moved_from = change.moved_from or earlier_addresses[change.address]
+            objects += describe_object(change.address, change.deposed, moved_from)
     return objects
