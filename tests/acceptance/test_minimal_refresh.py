@@ -5,6 +5,8 @@ from dataclasses import replace
 import pytest
 
 from tests.support.branches import Engineer, Team
+from tests.support.disk import REQUIRED, install_disk, use_account
+from tests.support.scoped_plans import run
 
 pytestmark = pytest.mark.slow
 
@@ -13,6 +15,18 @@ WRAPPER = """#!/usr/bin/env bash
 if [[ $* == *-minimal-refresh* && $* == *-refresh=false* ]]; then exit 1; fi
 for each; do [[ $each == -minimal-refresh ]] || kept+=("$each"); done
 exec %s "${kept[@]}"
+"""
+# Terraform 1.17 reads no object in a plan that only creates and deletes, and neither does this.
+WITHOUT_READS = """#!/usr/bin/env bash
+unset TF_CLI_ARGS_apply
+exec %s "${@/#-minimal-refresh/-refresh=false}"
+"""
+KEYS = """
+resource "disk_item" "item" {
+  for_each = toset(split(" ", "%s"))
+  name     = each.key
+  size     = 1
+}
 """
 FILE = 'resource "local_file" "a" {\n filename = "${path.module}/${1}.log"\n content = "old"\n}'
 
@@ -33,3 +47,33 @@ def test_only_a_full_refresh_spares_the_next_one(folder, backend, tmp_path):
     del variables["TF_CLI_ARGS_plan"]
     assert "planned 1 of 2" in main.kl("plan -changed -refresh")
     assert "planned 0 of 2" in main.kl("plan -changed -refresh")
+
+
+@pytest.mark.parametrize(
+    ("edited", "left"),
+    [
+        pytest.param(KEYS % "kept new", ["kept", "new"], id="another key"),
+        pytest.param(KEYS % "kept", ["kept"], id="no key", marks=pytest.mark.costly),
+        pytest.param("", [], id="no block", marks=pytest.mark.costly),
+    ],
+)
+def test_a_deleted_object_is_no_witness_of_the_account(terraform, tmp_path, edited, left):
+    own = install_disk(terraform)
+    terraform.write(REQUIRED + KEYS % "kept old")
+    terraform("init")
+    terraform.apply()
+    terraform.write(REQUIRED + edited)
+    wrapper = tmp_path / "terraform"
+    wrapper.write_text(WITHOUT_READS % terraform.program[0])
+    wrapper.chmod(0o755)
+    minimal = replace(terraform, program=(str(wrapper),))
+    minimal.variables["TF_CLI_ARGS_apply"] = "-minimal-refresh"
+    line = "apply -changed -auto-approve -allow-removed"
+
+    other = use_account(minimal, "other")
+    assert "probably for another account" in run(minimal, line, 1).err
+    assert list(other.iterdir()) == []
+
+    use_account(minimal, "own")
+    run(minimal, line)
+    assert sorted(path.stem for path in own.iterdir()) == left

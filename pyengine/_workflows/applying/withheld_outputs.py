@@ -89,7 +89,10 @@ class WithheldOutputs:
             differing = _nodes(name for name, _ in inputs.items() - manifest.output_inputs.items())
             self._give_up(differing, "its files or variables may differ from the saved plan's")
 
-        flags = ["-no-color", *terraform_flags.without(flags, "-json", "-no-color")]
+        flags = [
+            "-no-color",
+            *terraform_flags.without(flags, *terraform_flags.JSON_OUTPUT, "-no-color"),
+        ]
         for _ in range(_ROUNDS):
             self._give_up(self._edited(), _SUPERSEDED)
             if not self._pending:

@@ -57,6 +57,20 @@ def _with_other_provider(root: RootModule, plan: Plan, slice_name: str) -> set[N
     for row in rows:
         stored = ProviderAddress.parse(row["provider"])
         for node in map(node_of, row["blocks"]):
-            if plan.providers.get(node, stored) != stored:
+            if (planned_provider(root, plan, node) or stored) != stored:
                 found.add(node)
     return found
+
+
+def planned_provider(root: RootModule, plan: Plan, node: Node) -> ProviderAddress | None:
+    """Return the provider configuration of a planned block.
+
+    `show -json` is ambiguous for an empty provider block in a module, so kl resolves that itself.
+    """
+    if node in plan.providers or plan.is_tested:
+        return plan.providers.get(node)
+    configuration = root.configuration
+    is_planned_resource = node.kind == "resource" and node in plan.evaluated
+    if is_planned_resource and not configuration.unreadable and node in configuration:
+        return configuration.providers.of(node)
+    return None

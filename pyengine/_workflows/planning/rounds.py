@@ -87,7 +87,7 @@ class Round:
     # None if Terraform planned the real directory.
     cut: Cut | None = None
     options: RoundOptions = ORDINARY
-    # With -minimal-refresh, no provider has read the objects that the plan leaves unchanged.
+    # With -minimal-refresh, no provider has read the objects that the plan keeps or removes.
     is_minimal: bool = False
 
     @property
@@ -328,7 +328,11 @@ class Workplace:
             has_changes = has_changes or plan.has_drift or self._code == CHANGES
         is_minimal = terraform_flags.refreshes_minimally(self._flags)
         if is_minimal:
-            read = (change.address for change in plan.managed if change.actions != ("no-op",))
+            read = (
+                change.address
+                for change in plan.managed
+                if change.actions != ("no-op",) and not change.is_removal
+            )
             plan = replace(plan, state=plan.state.only_with(read))
         return Round(self.run, self._output, has_changes, plan, set(), is_minimal=is_minimal)
 

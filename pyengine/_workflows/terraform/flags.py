@@ -9,12 +9,14 @@ from typing import Final
 from pyengine.errors import KilolockError
 
 VARIABLES: Final = ("TF_CLI_ARGS", "TF_CLI_ARGS_plan", "TF_CLI_ARGS_apply")
+# OpenTofu refuses these two together, and each of its runs overwrites the file of -json-into.
+JSON_OUTPUT: Final = ("-json", "-json-into")
 _TARGETING: Final = ("-target", "-target-file", "-exclude", "-exclude-file", "-invoke")
 _FILES_OF_PLAN: Final = ("-out", "-generate-config-out")
-# With this flag of Terraform 1.17, a plan refreshes only the objects that it would change.
+# With this flag of Terraform 1.17, a plan refreshes only objects that it would update or replace.
 _MINIMAL_REFRESH: Final = "-minimal-refresh"
 # `terraform plan` refuses these.
-_ONLY_OF_APPLY: Final = ("-auto-approve", "-backup", "-state-out")
+_ONLY_OF_APPLY: Final = ("-auto-approve", "-backup", "-state-out", "-suppress-forget-errors")
 # A plan file has the result of these. Any other flag, even an unknown one, is also for the apply.
 _ONLY_OF_PLAN: Final = (
     *(*_TARGETING, *_FILES_OF_PLAN),
@@ -23,6 +25,7 @@ _ONLY_OF_PLAN: Final = (
 _WITH_VALUE: Final = (
     *("-var", "-var-file", "-replace", "-lock-timeout", "-parallelism", "-backend-config"),
     *(*_TARGETING, *_FILES_OF_PLAN, "-state", "-state-out", "-backup"),
+    *("-json-into", "-deprecation"),
 )
 # These flags would widen or narrow the scope.
 _REFUSED: Final = (*_TARGETING, *_FILES_OF_PLAN, "-destroy", "-refresh-only", "-state")
@@ -112,7 +115,7 @@ def narrows_plan(flags: Sequence[str]) -> bool:
 
 
 def refreshes_minimally(flags: Sequence[str]) -> bool:
-    """Return whether a plan refreshes, but reads no object that it leaves unchanged."""
+    """Return whether a plan refreshes, but reads no object that it keeps unchanged or removes."""
     is_ordinary = is_on(flags, "-refresh", default=True) and not is_on(flags, "-refresh-only")
     return is_ordinary and is_on(flags, _MINIMAL_REFRESH)
 

@@ -157,9 +157,10 @@ def _shown_providers(configuration: Json) -> dict[Node, ProviderAddress | None]:
             provider = configuration.get("provider_config", {}).get(block["provider_config_key"])
             if not provider:
                 continue
-            # A module's empty default configuration looks the same as one that it inherits.
+            # A module's empty block, with or without an alias, looks the same whether it is a
+            # configuration of its own, or a placeholder for one that is inherited or passed.
             is_in_root_module = "module_address" not in provider
-            if is_in_root_module or "alias" in provider or "expressions" in provider:
+            if is_in_root_module or "expressions" in provider:
                 found[node_of(block["address"], name)] = ProviderAddress(
                     node_of(provider.get("module_address", "")).module,
                     without_default_host(provider["full_name"]),

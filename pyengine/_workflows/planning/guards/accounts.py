@@ -9,6 +9,7 @@ A provider configuration is "lost" here if a refresh looked for its objects, and
 """
 
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from itertools import chain
 from typing import Final
 
@@ -16,11 +17,12 @@ from pyengine._workflows.configuration.addresses import Node, node_of, show
 from pyengine._workflows.configuration.cut import Scope, cut
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.configuration.provider_graph import ProviderAddress
+from pyengine._workflows.planning.outdated import planned_provider
 from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import PlanFailedError, Round, plan_cut, plan_directory
 from pyengine._workflows.terraform import flags as terraform_flags
-from pyengine._workflows.terraform.plan import Plan
+from pyengine._workflows.terraform.plan import Plan, PlannedChange
 from pyengine._workflows.text import shorten
 
 # These providers say nothing about an account. Their objects exist only in the state, disappear
@@ -41,9 +43,9 @@ def find_wrong_account(root: RootModule, last: Round, request: Request) -> str |
     samples = {}
     if last.is_minimal or last.options.targets:
         # The blocks of such a plan also have instances that it has not read.
-        samples = _choose_samples(root, last.plan, set(), lost)
+        samples = _choose_samples(root, last.plan, set(), lost, _unread_deletions(last))
     elif last.cut:
-        samples = _choose_samples(root, last.plan, last.cut.keep, lost)
+        samples = _choose_samples(root, last.plan, last.cut.keep, lost, [])
 
     sample = list(chain.from_iterable(samples.values()))
     if sample:
@@ -76,6 +78,17 @@ def _forgotten(plan: Plan) -> set[Node]:
     return {change.node for change in plan.changes if change.actions == ("forget",)}
 
 
+def _unread_deletions(last: Round) -> list[PlannedChange]:
+    """Return the deletions of objects that Terraform has not looked for.
+
+    In the wrong account, such a deletion would succeed, and the object would only leave the state.
+    """
+    if not last.is_minimal:
+        return []
+    deletions = (change for change in last.plan.managed if change.actions == ("delete",))
+    return [change for change in deletions if not change.deposed]
+
+
 def _has_account(text: str) -> bool:
     """Like `is_cloud`, for an address from a state. A legacy address counts as a cloud."""
     provider = ProviderAddress.parse(text)
@@ -90,7 +103,7 @@ def is_cloud(provider: ProviderAddress) -> bool:
 def _find_used_providers(root: RootModule, plan: Plan) -> set[ProviderAddress]:
     """Return the cloud providers that make a plan's changes, or supply data for them."""
     configuration = root.configuration
-    used = {plan.providers.get(change.node) for change in plan.managed}
+    used = {planned_provider(root, plan, change.node) for change in plan.managed}
     changing = [change.node for change in plan.changes if change.node in configuration]
     data_sources = [node for node in configuration.closure(changing) if node.kind == "data"]
     used.update(map(configuration.providers.of, data_sources))
@@ -98,28 +111,34 @@ def _find_used_providers(root: RootModule, plan: Plan) -> set[ProviderAddress]:
 
 
 def _choose_samples(
-    root: RootModule, plan: Plan, planned: set[Node], lost: set[str]
+    root: RootModule,
+    plan: Plan,
+    planned: set[Node],
+    lost: set[str],
+    unread: Sequence[PlannedChange],
 ) -> dict[str, list[str]]:
     """Return the addresses of a few unplanned objects to read, by provider configuration.
 
     Only configurations that are lost or that the changes use need a sample, and only if the plan
-    has found none of their objects.
+    has found none of their objects. The objects of the `unread` deletions are the sample of a
+    configuration that has no other block.
     """
     found = plan.state.found_providers(_forgotten(plan))
     used = _find_used_providers(root, plan)
-    if not (used or lost) or not root.state.read_version_no():
+    if not (used or lost or unread) or not root.state.read_version_no():
         return {}
     # With a computed source, a data source may use any configuration.
     may_use_any = root.configuration.providers.has_computed_source
     samples = {}
     for row in root.state.call("stored_providers", slice=root.state.slice_name):
         provider = row["provider"]
+        blocks = set(map(node_of, row["blocks"]))
+        deleted = [change.address for change in unread if node_of(change.stored_address) in blocks]
         is_used = provider in lost or ProviderAddress.parse(provider) in used
-        may_be_used = may_use_any and _has_account(provider)
+        may_be_used = (may_use_any or bool(deleted)) and _has_account(provider)
         if (is_used or may_be_used) and provider not in found:
-            blocks = set(map(node_of, row["blocks"])) - planned
-            configured = [node for node in blocks if node in root.configuration]
-            if chosen := _choose_objects(root, configured):
+            configured = [node for node in blocks - planned if node in root.configuration]
+            if chosen := _choose_objects(root, configured) or deleted[:_SAMPLE_SIZE]:
                 samples[provider] = chosen
     return samples
 
@@ -153,15 +172,15 @@ def _choose_objects(root: RootModule, blocks: Iterable[Node]) -> list[str]:
 
 def _refresh(root: RootModule, sample: Sequence[str], plan: Plan, flags: Sequence[str]) -> Plan:
     """Read some objects with the providers of the configuration. Raises PlanFailedError."""
-    args = terraform_flags.without(flags, "-replace", "-json")
+    args = terraform_flags.without(flags, "-replace", "-destroy", *terraform_flags.JSON_OUTPUT)
     targets = list(sample)
     for change in plan.managed:
         if change.moved_from:  # Terraform refuses targets that leave out a pending move
             targets += [change.moved_from, change.address]
     args += ["-refresh-only", "-lock=false", *(f"-target={address}" for address in targets)]
-    try:
-        scope = Scope(frozenset(map(node_of, sample)))
-        last = plan_cut(root, cut(root.configuration, root.statements, scope), set(), args, None)
-    except FallbackError:
-        last = plan_directory(root, args)
-    return last.plan
+    scope = Scope(frozenset(map(node_of, sample)))
+    if all(node in root.configuration for node in scope.nodes):
+        with suppress(FallbackError):
+            reduced = cut(root.configuration, root.statements, scope)
+            return plan_cut(root, reduced, set(), args, None).plan
+    return plan_directory(root, args).plan

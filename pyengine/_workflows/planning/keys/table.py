@@ -20,6 +20,7 @@ from pyengine._workflows.planning.keys.cells import Cell, has_unknown, read_cell
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.round_options import RoundOptions
 from pyengine._workflows.planning.rounds import PlanFailedError, scratch_workplace
+from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.key_spellings import has_recent_character
 from pyengine._workflows.terraform.plan_file import UNREADABLE
 
@@ -153,7 +154,8 @@ class Table:
             raise FallbackError("the validation of a variable reads an object")
 
         named = {f"kl_{number}": column for number, column in enumerate([_CONTROL, *columns])}
-        flags = [*self._flags, "-lock=false", "-json"]  # with -json, Terraform renders no values
+        flags = terraform_flags.without(self._flags, *terraform_flags.JSON_OUTPUT)
+        flags += ["-lock=false", "-json"]  # with -json, Terraform renders no values
         options = RoundOptions(takes_lock=False, has_providers=False)
         with scratch_workplace(root, chosen, set(), flags, options) as (workplace, scratch):
             try:
