@@ -8,8 +8,8 @@ import re
 import pytest
 
 from tests.support.branches import APPLY, PAUSE, Team
-from tests.support.scoped_plans import effects, full_plan, kl, run, write_version
-from tests.support.terraform import OLD_BINARIES, Folders
+from tests.support.scoped_plans import UNTESTED_RELEASE, effects, full_plan, kl, run, write_version
+from tests.support.terraform import OLD_BINARIES, Folders, programs, require_opentofu_1_12
 
 pytestmark = pytest.mark.slow
 
@@ -67,8 +67,17 @@ def test_the_oldest_binaries_evaluate_keys(binary, tmp_path, service):
 
 @pytest.mark.costly
 def test_an_untested_release_evaluates_keys(terraform):
-    untested = "from pyengine._workflows.terraform import plan_file; plan_file._TESTED.clear()"
-    assert edit_one_grant(terraform, BY_KEY, untested)[0] == CHAIN
+    assert edit_one_grant(terraform, BY_KEY, UNTESTED_RELEASE)[0] == CHAIN
+
+
+@pytest.mark.costly
+@pytest.mark.parametrize("folder", ["tofu"] if "tofu" in programs() else [], indirect=True)
+def test_keys_are_evaluated_with_json_into(terraform, tmp_path):
+    require_opentofu_1_12(terraform)
+    log = tmp_path / "apply.log"
+    terraform.variables["TF_CLI_ARGS_apply"] = f"-json-into {log}"
+    assert edit_one_grant(terraform, BY_KEY)[0] == CHAIN
+    assert "0 added, 1 changed, 0 destroyed" in log.read_text()
 
 
 @pytest.mark.costly

@@ -10,6 +10,7 @@ from tests.support.guarded import Guarded
 from tests.support.proxy import losing_answers
 from tests.support.scoped_plans import applied, inputs, install_providers, kl, run, write_version
 from tests.support.service import running_server
+from tests.support.terraform import programs, require_opentofu_1_12
 from tests.support.waiting import wait_for
 
 TWO = 'R "a" { input = {{1=>2}} }\nR "b" { input = {{1=>2}} }'
@@ -51,6 +52,28 @@ def test_modes_and_flags_of_terraform(terraform, backend):
     run(terraform, "plan -out=saved -detailed-exitcode", 2)
     terraform("apply", "saved")
     assert "2 destroyed" in run(terraform, "apply -destroy -auto-approve").out
+    assert inputs(backend) == {}
+
+
+@pytest.mark.slow
+def test_only_the_apply_gets_suppress_forget_errors(terraform, backend):
+    applied(terraform, TWO)
+    newer = wrapped(
+        terraform,
+        "command=$1; for each; do shift; if [ $each = -suppress-forget-errors ];"
+        ' then echo $command >>calls; else set -- "$@" "$each"; fi; done',
+    )
+    run(newer, "apply -destroy -auto-approve -suppress-forget-errors")
+    assert (terraform.folder / "calls").read_text().split() == ["apply"]
+    assert inputs(backend) == {}
+
+
+@pytest.mark.costly
+@pytest.mark.parametrize("folder", ["tofu"] if "tofu" in programs() else [], indirect=True)
+def test_a_destruction_that_forgets_an_object_can_succeed(terraform, backend):
+    require_opentofu_1_12(terraform)
+    terraform.apply('resource "terraform_data" "kept" {\nlifecycle { destroy = false }\n}')
+    run(terraform, "apply -destroy -auto-approve -suppress-forget-errors")
     assert inputs(backend) == {}
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from pyengine._workflows.roots.outcome import Output
 from pyengine._workflows.roots.reviewing.preview import PlannedState
-from pyengine._workflows.terraform import plan_file
+from pyengine._workflows.terraform import releases
 from pyengine._workflows.terraform.errors import reports_error
 from pyengine._workflows.terraform.plan_file import read_plan
 from pyengine._workflows.terraform.shown_plan import read_shown
@@ -106,7 +106,7 @@ def test_both_readers_give_the_same_previews(local, monkeypatch):
     shown = b"[command]show\n%s::debug::stdout: {}\n" % local("show", "-json", "saved").encode()
     known, unknown = previewed(_read(local))
     assert known["numbers"]["value"] == ["0.1", "0.5", 2**64, 12345678901234567891, "0.1"]
-    monkeypatch.setattr(plan_file, "_TESTED", {})
+    monkeypatch.setattr(releases, "_PLAN_FILES", {})
     untested, untested_unknown = previewed(_read(local, lambda: shown))
     assert untested_unknown == unknown
     if " v1.5." in local("version"):  # its `show -json` rounds a large power of two

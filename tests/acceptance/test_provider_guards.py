@@ -3,6 +3,7 @@
 import pytest
 
 from tests.support.scoped_plans import (
+    UNTESTED_RELEASE,
     effects,
     full_plan,
     is_native,
@@ -76,8 +77,24 @@ def test_providers_are_resolved_as_terraform_does(terraform, text):
 
 def test_show_json_gives_no_false_provider_for_an_inherited_default(terraform):
     write_version(terraform, f"{_call('m')}-- m/main.tf --\n{_A}", 1)
-    untested = "from pyengine._workflows.terraform import plan_file; plan_file._TESTED.clear()"
-    assert is_native(run(terraform, "plan -target=module.m", fault=untested).err)
+    assert is_native(run(terraform, "plan -target=module.m", fault=UNTESTED_RELEASE).err)
+
+
+def test_an_untested_release_keeps_the_scope_with_an_empty_aliased_block(terraform):
+    with_receipts(terraform, PROXY)
+    notices = run(terraform, "plan -changed -explain", fault=UNTESTED_RELEASE).err
+    assert "planned 1 of 2 blocks (native-slice)" in notices
+    assert "is an untested release, so kl reads each plan through show -json" in notices
+    assert "untested" not in run(terraform, "plan -changed -explain").err
+
+
+@pytest.mark.costly
+def test_an_untested_release_stores_a_newly_passed_provider(terraform):
+    text = PROXY.replace("{{1=>2}}", "1").replace("terraform.dr", "terraform.{{dr=>west}}")
+    with_receipts(terraform, _WEST + text)
+    notices = run(terraform, "plan -changed", fault=UNTESTED_RELEASE).err
+    assert is_native(notices)
+    assert "another provider configuration for module.m.terraform_data.a" in notices
 
 
 # The search for a provider block ends at a module's own block, even if that is empty.

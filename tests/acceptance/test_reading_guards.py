@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from tests.support.scoped_plans import (
+    UNTESTED_RELEASE,
     applied,
     commit,
     install_providers,
@@ -203,9 +204,7 @@ R "a" {
     write_version(terraform, text, 1)
     install_providers(terraform, "local")
     terraform("init")
-    # An untested release makes kl use show -json.
-    untested = "from pyengine._workflows.terraform import plan_file; plan_file._TESTED.clear()"
-    for fault in (None, untested):
+    for fault in (None, UNTESTED_RELEASE):
         run(terraform, "plan -changed -summary=summary.md", fault=fault)
         summary = (terraform.folder / "summary.md").read_text()
         assert "**1 to add, 1 to invoke**" in summary

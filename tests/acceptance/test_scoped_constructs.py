@@ -1,6 +1,5 @@
 """What the language has, one construct at a time: a scoped plan says what the full one says."""
 
-import json
 from pathlib import Path
 
 import pytest
@@ -11,7 +10,7 @@ from tests.support.constructs import TERRAFORM
 from tests.support.constructs_opentofu import ENCRYPTION, OPENTOFU, OPENTOFU_1_12
 from tests.support.scoped_plans import differences, edited, kl, plan_scope
 from tests.support.service import Backend
-from tests.support.terraform import Folders, Terraform, programs
+from tests.support.terraform import Folders, Terraform, programs, require_opentofu_1_12
 
 pytestmark = [pytest.mark.slow, pytest.mark.opentofu]
 
@@ -45,9 +44,7 @@ def test_constructs_of_opentofu(tofu: Terraform, construct: Construct) -> None:
 
 @pytest.mark.parametrize("construct", OPENTOFU_1_12.values(), ids=OPENTOFU_1_12)
 def test_constructs_of_opentofu_1_12(tofu: Terraform, construct: Construct) -> None:
-    version = json.loads(tofu("version", "-json"))["terraform_version"]
-    if tuple(map(int, version.split(".")[:2])) < (1, 12):
-        pytest.skip(f"OpenTofu {version} does not have them")
+    require_opentofu_1_12(tofu)
     _compare(tofu, construct)
 
 

@@ -1,5 +1,6 @@
 """Which tests count as repeats on an older PostgreSQL, and so leave `make test` or `.ci/run`."""
 
+import re
 import subprocess
 import sys
 
@@ -41,3 +42,12 @@ def test_make_test_uses_only_the_newest_postgresql(tmp_path):
 def test_ci_repeats_a_main_test_and_keeps_a_test_of_an_old_terraform(tmp_path):
     repeats = {f"test_main[pg{version}]" for version in VERSIONS}
     assert selected(tmp_path, "-m", "not costly") == repeats | {"test_old_terraform[1.5.7]"}
+
+
+def test_the_tests_for_the_newest_opentofu_exist():
+    """Only `.ci/run --all` would notice a renamed one."""
+    script = (ROOT / ".ci/test-newest-tofu").read_text()
+    listed = re.findall(r"(\S+\.py)::(\w+)", script)
+    assert listed
+    for file, name in listed:
+        assert f"def {name}(" in (ROOT / "tests" / file).read_text()

@@ -360,5 +360,7 @@ def test_dev_overrides_get_the_usual_init(second):
 def test_an_untested_release_or_another_platform_gets_the_usual_init(second, change):
     real = second.repository.terraform.program[0]
     second.before_binary(f"""[ "$*" = version ] && {{ {real} version | sed '{change}'; exit; }}""")
-    second.repository.plan("-only b")
+    done = second.repository.plan("-only b -explain")
+    is_explained = "untested release, so init verifies the cached providers" in done.out + done.err
+    assert is_explained == ("^on" not in change)
     assert second.skipped("b") == USUAL

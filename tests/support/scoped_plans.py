@@ -31,6 +31,10 @@ resource "terraform_data" "a" { input = {{1=>2}} }
 resource "terraform_data" "b" { input = [terraform_data.a.output, {{1=>2}}] }
 resource "terraform_data" "other" { input = {{1=>2}} }
 """
+# With this `fault` for `run`, kl knows no release's plan files, and so uses show -json.
+UNTESTED_RELEASE = (
+    "from pyengine._workflows.terraform import releases; releases._PLAN_FILES.clear()"
+)
 
 
 def block_of(address: str) -> str:

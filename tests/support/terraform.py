@@ -1,6 +1,7 @@
 """The real terraform in folders of its own, with nothing of this machine's configuration."""
 
 import atexit
+import json
 import os
 import re
 import shutil
@@ -14,6 +15,8 @@ from dataclasses import dataclass, field
 from functools import cache
 from itertools import count
 from pathlib import Path
+
+import pytest
 
 from tests.support.forking import forked
 from tests.support.service import Backend
@@ -172,6 +175,13 @@ class Terraform:
             CHECKPOINT_DISABLE="1",
             **self.variables,
         )
+
+
+def require_opentofu_1_12(tofu: Terraform) -> None:
+    """Skip the test on an older OpenTofu."""
+    version = json.loads(tofu("version", "-json"))["terraform_version"]
+    if tuple(map(int, version.split(".")[:2])) < (1, 12):
+        pytest.skip(f"OpenTofu {version} does not have this feature")
 
 
 class Folders:

@@ -5,6 +5,7 @@
   record with the backend block and the [[root]] tables.
 - `plan_file` reads a plan into the types of `plan` and `prior_state`, either directly or through
   `shown_plan`. `state_changes` tells whether its apply must write the state.
+- `releases` lists the releases whose plan files and `init` kl knows.
 - `state_blocks` reads the state documents for `prior_state`.
 - `errors` parses the errors in its output, and `masking` removes known secrets from it.
 - `own_commands` says what to run instead of the commands that kl lacks.

@@ -2,8 +2,8 @@
 
 The file is a zip whose entry `tfplan` is protobuf (see tfplan.proto). Reading it takes a
 millisecond, while `terraform show -json` starts every provider again. But the format is internal.
-So kl falls back to that command (see `shown_plan`) for the plan of an untested release, one with an
-unknown action, or an encrypted one.
+So kl falls back to that command (see `shown_plan`) for the plan of an untested release (see
+`releases`), one with an unknown action, or an encrypted one.
 """
 
 import zipfile
@@ -23,11 +23,10 @@ from pyengine._workflows.configuration.provider_graph import ProviderAddress
 from pyengine._workflows.terraform import tfplan_pb2 as proto
 from pyengine._workflows.terraform.plan import Plan, PlannedChange, differing_attributes
 from pyengine._workflows.terraform.prior_state import PriorState
+from pyengine._workflows.terraform.releases import has_known_plan_file
 from pyengine._workflows.terraform.shown_plan import read_shown
 from pyengine._workflows.terraform.state_blocks import Pulled, read_sensitive_outputs
 
-# The first and the last minor release of 1.x whose format is known to match tfplan.proto.
-_TESTED: Final = {"terraform": (5, 16), "tofu": (9, 12)}
 UNREADABLE: Final = (zipfile.BadZipFile, DecodeError, LookupError, ValueError, TypeError)
 _FORMAT: Final = 3
 _parse_provider: Final = cache(ProviderAddress.parse)
@@ -57,7 +56,7 @@ def read_plan(
         stored = parts.read("tfstate-prev")
         state = PriorState.from_documents(parts.read("tfstate"), stored)
         plan = proto.Plan.FromString(parts.read("tfplan"))
-        return _read_protobuf(plan, state, stored, "tofu" if tofu else "terraform")
+        return _read_protobuf(plan, state, stored, tofu=tofu)
 
     # Fall back to `show -json`, but keep the parts of the file that were readable.
     types = {}  # `show -json` omits the type of a partly unknown output
@@ -69,11 +68,11 @@ def read_plan(
     return read_shown(show(), state, types, pulled)
 
 
-def _read_protobuf(plan: proto.Plan, state: PriorState, stored: bytes, binary: str) -> Plan:
+def _read_protobuf(plan: proto.Plan, state: PriorState, stored: bytes, *, tofu: bool) -> Plan:
     """Convert a decoded plan. Raises one of `UNREADABLE` if its format cannot be trusted."""
-    major, minor, _ = map(int, plan.binary_version.split("."))
-    oldest, newest = _TESTED[binary]
-    if plan.format_version != _FORMAT or major != 1 or not oldest <= minor <= newest:
+    product = "OpenTofu" if tofu else "Terraform"
+    is_known = has_known_plan_file(f"{product} v{plan.binary_version}")
+    if plan.format_version != _FORMAT or not is_known:
         raise ValueError("untested format")
 
     entries = [*plan.resource_changes] + [
@@ -87,7 +86,7 @@ def _read_protobuf(plan: proto.Plan, state: PriorState, stored: bytes, binary: s
         if entry.change.action not in (proto.Change.DELETE, proto.Change.FORGET):
             providers[node] = _parse_provider(entry.provider)
 
-    invocations = [action.address for action in plan.invocations] if binary == "terraform" else []
+    invocations = [] if tofu else [action.address for action in plan.invocations]
     state = state.without_imports(change.address for change in changes if change.is_import)
     return Plan(
         changes=changes,

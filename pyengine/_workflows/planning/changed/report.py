@@ -31,6 +31,7 @@ from pyengine._workflows.planning.request import NOT_REFRESHED, Request
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import Round
 from pyengine._workflows.planning.verification import compare, report_differences
+from pyengine._workflows.terraform.releases import has_known_plan_file
 from pyengine._workflows.text import shorten
 from pyengine.errors import KilolockError
 from pyengine.wording import count
@@ -84,6 +85,11 @@ def notices(changed: ChangedResult, last: Round, request: Request) -> Iterator[s
         whole = changed.reservation.reasons if changed.reservation else {}
         for node, why in sorted(whole.items()):
             yield RoutineNotice(f"  {show(node)}: an apply locks all instances, because {why}")
+    if explain and not has_known_plan_file(root.binary.release):
+        yield RoutineNotice(
+            f"{root.binary.release} is an untested release, so kl reads each plan through"
+            " show -json, which is slower and may plan more"
+        )
     share = f"{planned + len(deleted)} of {len(objects) + len(deleted)} blocks"
     kind = "scoped plan" if last.cut else "unscoped plan"
     yield RoutineNotice(f"{root.binary.name} planned {share} ({last.lane if explain else kind})")

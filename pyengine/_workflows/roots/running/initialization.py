@@ -54,6 +54,7 @@ def initialize(
     flags: Sequence[str],
     *,
     exists: bool,
+    explain: bool = False,
 ) -> None:
     """Leave the data directory initialized for the root's own state, or raise.
 
@@ -73,7 +74,7 @@ def initialize(
     is_current = _read(_stamp_file(root)) == _init_digest(root, binary, flags)
     if not is_current or root.recorded_backend() is None or terraform_flags.init_upgrades():
         lock.take(fcntl.LOCK_EX)
-        _initialize(reporter, root, binary, flags)
+        _initialize(reporter, root, binary, flags, explain=explain)
         lock.take(fcntl.LOCK_SH)
 
 
@@ -180,7 +181,12 @@ def _has_other_backend(root: DiscoveredRoot, binary: TerraformBinary) -> bool:
 
 
 def _initialize(
-    reporter: Reporter, root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[str]
+    reporter: Reporter,
+    root: DiscoveredRoot,
+    binary: TerraformBinary,
+    flags: Sequence[str],
+    *,
+    explain: bool,
 ) -> None:
     """Run `init`, check that it has recorded the root's state, and write the stamp."""
     reporter.notice(f"running {binary.name} init")
@@ -203,7 +209,9 @@ def _initialize(
             raise KilolockError("terraform_failed", f"{binary.name} init failed")
 
     try:
-        install_providers(reporter, _checkout(root), binary, init, terraform_flags.of_init())
+        install_providers(
+            reporter, _checkout(root), binary, init, terraform_flags.of_init(), explain=explain
+        )
     finally:  # after a failure, the user is likely to try a plain `init`
         settle_links(reporter, binary)
 

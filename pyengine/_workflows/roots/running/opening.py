@@ -109,7 +109,7 @@ class _Module(RootModule):
         return prefix + kl_command_in(self.directory, self._shell, *args)
 
 
-def open_root(root: DiscoveredRoot, repository: Repository) -> RootModule:
+def open_root(root: DiscoveredRoot, repository: Repository, *, explain: bool = False) -> RootModule:
     """Change into a root and initialize it. The caller must call `runs.close()`."""
     settings = repository.servers.settings(root)
     # This must be the same binary that was hashed for the root's receipts.
@@ -125,5 +125,5 @@ def open_root(root: DiscoveredRoot, repository: Repository) -> RootModule:
     ]
     current = replace(root, checkout=repository.read_again(root))  # an apply may have added files
     exists = bool(repository.heads[root].version_no)
-    initialize(repository.reporter, current, binary, for_init, exists=exists)
+    initialize(repository.reporter, current, binary, for_init, exists=exists, explain=explain)
     return _Module(binary, settings, root, repository)

@@ -35,6 +35,7 @@ from pyengine._workflows.roots.running.root_packages import providers_of, remove
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.binary import TerraformBinary
 from pyengine._workflows.terraform.relay.plugins import allows_version
+from pyengine._workflows.terraform.releases import has_known_init
 from pyengine.errors import KilolockError
 from pyengine.provider.discovery import user_cache
 from pyengine.provider.lockfile import LOCK_FILE, package_hash, read_lock_file
@@ -43,8 +44,6 @@ from pyengine.provider.lockfile import LOCK_FILE, package_hash, read_lock_file
 Init = Callable[[Mapping[str, str]], None]
 
 _LOG: Final = logging.getLogger("kilolock.init")
-# The minor releases of 1.x whose `init` is known to treat an attached provider as described above.
-_TESTED: Final = {"Terraform": (5, 7, 8, 9, 10, 11, 13, 14, 15), "OpenTofu": (9, 11)}
 # These flags have no effect on which package `init` selects, unlike -upgrade and -plugin-dir.
 _HARMLESS_FLAGS: Final = (
     *("-backend-config", "-reconfigure", "-lock", "-lock-timeout", "-lockfile", "-get"),
@@ -64,14 +63,22 @@ def install_providers(
     binary: TerraformBinary,
     init: Init,
     user_flags: Sequence[str],
+    *,
+    explain: bool = False,
 ) -> None:
     """Run `init` in the binary's directory, which has the checkout's lock file or a copy of it.
 
-    `user_flags` has the flags that `init` takes from the environment.
+    `user_flags` has the flags that `init` takes from the environment. With `explain`, a notice
+    says if the binary's release prevents the links.
     """
     remove_broken_packages(binary)
     try:
         with plugin_cache(reporter, checkout, binary) as cache:
+            if explain and cache.verified and not has_known_init(binary.release):
+                reporter.notice(
+                    f"{binary.release} is an untested release, so init verifies the cached"
+                    " providers again, which is slower"
+                )
             packages = _choose_packages(cache.verified, checkout, binary, user_flags)
             if packages:
                 _init_with_links(packages, checkout, binary, init, cache.variables)
@@ -92,7 +99,7 @@ def _choose_packages(
     user_flags: Sequence[str],
 ) -> list[CachedPackage]:
     """Return the packages to link, as far as that can be known before `init`."""
-    if not verified or not _is_tested(binary.release):
+    if not verified or not has_known_init(binary.release):
         return []
     if terraform_flags.without(user_flags, *_HARMLESS_FLAGS):
         return []
@@ -109,11 +116,6 @@ def _may_have_test_modules(directory: Path) -> bool:
     """An attempt with links would be discarded for these, and download other providers twice."""
     files = [*directory.glob("*.t*test.*"), *directory.glob("tests/*.t*test.*")]
     return any(re.search(rb'\bmodule"?\s*[:{]', path.read_bytes()) for path in files)
-
-
-def _is_tested(release: str) -> bool:
-    found = re.fullmatch(r"(\w+) v1\.(\d+)\.\d+", release)
-    return found is not None and int(found[2]) in _TESTED[found[1]]
 
 
 def _can_link(package: CachedPackage, checkout: Checkout, binary: TerraformBinary) -> bool:

@@ -104,7 +104,7 @@ class RootTask:
             self.reporter.notice(f"planned, because {reason}")
 
         try:
-            module = open_root(self.root, self.repository)
+            module = open_root(self.root, self.repository, explain=self.request.explain)
             with closing(module.runs):
                 if not self.request.is_destroy:
                     self._read_check().check_downloads(module)
