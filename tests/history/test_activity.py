@@ -140,6 +140,8 @@ def test_deleted_pruned_and_encrypted_states_keep_their_rows(service):
     ]
     deleted = listed(service, "state_deleted_at", prefix="reused")
     assert [time is not None for (time,) in deleted] == [False, True]
+    service.call("prune_state", state="reused", keep="0s", apply=True)
+    assert listed(service, "state_deleted_at", prefix="reused") == [(None,)]
 
 
 @pytest.mark.variant

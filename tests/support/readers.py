@@ -50,7 +50,8 @@ def query_results(analyst: Connection) -> Iterator[tuple[str, str]]:
 def pages(server: Server) -> Iterator[tuple[str, str]]:
     """Yield the URL and the HTML of each page, for every state, version and address."""
     wanted: list[tuple[str, Json]] = [
-        (path, {}) for path in ("", "/held", "/drift", "/outputs", "/versions", "/find")
+        (path, {})
+        for path in ("", "/activity", "/held", "/drift", "/outputs", "/versions", "/find")
     ]
     versions = server.as_kl_server(f"{_VERSIONS} select v.name, v.no from v")
     for name in {name for name, _ in versions}:

@@ -18,7 +18,8 @@ comment on view kl.activity is
 'One row for each change of each state, also of a deleted one: when, by whom, and how large.
 
 As in kl.state_history, the versions that one run saved are one row, for the last of them. Refreshes
-that found nothing have no row. To get only the latest changes, call kl.list_activity.';
+that found nothing have no row, and neither has a deleted state whose versions are all pruned. To
+get only the latest changes, call kl.list_activity.';
 comment on column kl.activity.state_id is 'The ID of the state. Join views on it.';
 comment on column kl.activity.state_name is 'The name of the state within its environment.';
 comment on column kl.activity.short_name is 'The name that commands and functions accept.';
@@ -97,7 +98,8 @@ left join lateral (
     from kl_internal.size_of_change(save.state_id, save.version_no) as own
 ) as size (saves, added, changed, removed, changed_outputs) on true;
 
--- Whether a version was the last save of a change at the time p_as_of.
+-- Whether a version was the last save of a change at the time p_as_of. A state that was
+-- removed permanently has no changes.
 create or replace function kl_internal.ends_change(
     p_state_id   uuid,
     p_version_no bigint,
@@ -111,6 +113,9 @@ set enable_seqscan = off  -- a cached plan may date from when the table was smal
 set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
 begin
+    if exists (select from kl_internal.purged_states as purged where purged.id = p_state_id) then
+        return false;
+    end if;
     return exists (
         select
         from kl_internal.version_of(p_state_id, p_version_no) as version
@@ -182,11 +187,7 @@ begin
         select coalesce(nullif(run.info ->> 'invocation', ''), run.id::text), run.status
         from kl_internal.apply_runs as run
         where run.state_id = p_state_id and run.id = kl_internal.uuid_or_null(version.run_id)
-            -- kl.apply_runs omits both.
-            and version.source <> 'edit'
-            and not exists (
-                select from kl_internal.purged_states as purged where purged.id = p_state_id
-            )
+            and version.source <> 'edit'  -- kl.apply_runs omits edits
         offset 0  -- forces an index lookup, whatever the row estimates
     ) as run (invocation_id, status) on true
     where version.state_id = p_state_id and version.version_no = p_version_no;
