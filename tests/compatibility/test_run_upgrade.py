@@ -75,3 +75,25 @@ def test_only_unfinished_runs_stay_unfinished(newest_cluster, old_database):
             objects = [{"address": A}]
             (run,) = call(conn, "last_runs", state="prod", slice="team", objects=objects, actor="b")
             assert (run["run_id"], run["source"]) == (cut_off, {"uncommitted": ["a hash"]})
+
+
+def test_an_earlier_refresh_of_a_slice_does_not_count_for_the_state(newest_cluster, old_database):
+    refresh = (
+        "select version_no from kl.commit_refresh("
+        "'prod', (kl.begin_refresh('prod', p_slice => %s)).run_id, '{}', '{}', 1)"
+    )
+    with newest_cluster.clone(old_database(newest_cluster, RELEASE)) as database:
+        with database.connect("postgres") as conn:
+            call(conn, "create_slice", state="prod", slice="team", writes=[A])
+            (whole_no,) = conn.execute(refresh, [""]).fetchone()
+            conn.execute(refresh, ["team"])
+
+        asyncio.run(install.migrate(database.conninfo("postgres")))
+
+        with database.connect("postgres") as conn:
+            last = (
+                "select last_refresh_version_no from kl.freshness"
+                " where state_id = kl.state_id('prod')"
+            )
+            assert conn.execute(last).fetchall() == [(whole_no,)]
+            assert call(conn, "last_refreshes", state="prod")[0]["slices"] == ["team"]

@@ -103,18 +103,25 @@ Raises: KL001, KL101, KL102, KL201, KL206.';
 -- empty tag differs from no tag.
 create or replace function kl_internal.real_changes(p_changes jsonb)
 returns jsonb
-language sql immutable
+-- This is PL/pgSQL because a SQL function would be planned again for each finding.
+language plpgsql immutable
 set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
-    select coalesce(jsonb_agg(change.value order by change.no), '[]')
-    from jsonb_array_elements(p_changes) with ordinality as change (value, no)
-    where not (
-        kl_internal.is_empty(change.value -> 'old') and kl_internal.is_empty(change.value -> 'new')
-    ) or (
-        not change.value ?& '{old,new}'
-        and coalesce(change.value -> 'old', change.value -> 'new') = '""'
-        and change.value ->> 'path' ~ '([^]]\.[\w-]+|"\])$'  -- it ends in the key of a map
+begin
+    return (
+        select coalesce(jsonb_agg(change.value order by change.no), '[]')
+        from jsonb_array_elements(p_changes) with ordinality as change (value, no)
+        where not (
+            kl_internal.is_empty(change.value -> 'old')
+            and kl_internal.is_empty(change.value -> 'new')
+        ) or (
+            not change.value ?& '{old,new}'
+            and coalesce(change.value -> 'old', change.value -> 'new') = '""'
+            and change.value ->> 'path' ~ '([^]]\.[\w-]+|"\])$'  -- it ends in the key of a map
+        )
     );
+end;
 $$;
 
 -- Masked changes in one line, such as `timeout 10 -> 300` or `ingress + tcp 22 0.0.0.0/0`.
@@ -123,6 +130,7 @@ returns text
 language plpgsql immutable
 security definer  -- analysts call it through views
 set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
 begin
     return (
@@ -181,16 +189,18 @@ begin
 end;
 $$;
 
--- A value as text of at most 80 characters. Inlined.
+-- A value as text of at most 80 characters.
 create or replace function kl_internal.short_value(p_value jsonb)
 returns text
-language sql immutable
+language plpgsql immutable
 as $$
-    select case
+begin
+    return case
         when p_value = '"(sensitive value)"' then '(sensitive value)'
         when length(p_value::text) > 80 then left(p_value::text, 77) || '...'
         else p_value::text
     end;
+end;
 $$;
 
 -- Format an added or removed value. Each field of a block or a policy statement is truncated

@@ -312,17 +312,27 @@ create or replace function kl_internal.shared_arguments_of(p_type text)
 returns jsonb
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
 as $$
 begin
-    return (
-        select jsonb_object_agg(shared.argument, shared.options || jsonb_strip_nulls(
-            jsonb_build_object('name', shared.name, 'key', shared.key)
-        ))
-        from kl_internal.shared_arguments as shared
-        where shared.type = p_type
-    );
+    return kl_internal.shared_arguments_by_type() -> p_type;
 end;
+$$;
+
+-- The results of kl_internal.shared_arguments_of for all types. The view has only constants, so
+-- this is immutable, and a session computes it once instead of for each object.
+create or replace function kl_internal.shared_arguments_by_type()
+returns jsonb
+language sql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+    select jsonb_object_agg(listed.type, listed.arguments)
+    from (
+        select shared.type, jsonb_object_agg(shared.argument, shared.options || jsonb_strip_nulls(
+            jsonb_build_object('name', shared.name, 'key', shared.key)
+        )) as arguments
+        from kl_internal.shared_arguments as shared
+        group by shared.type
+    ) as listed;
 $$;
 
 create or replace function kl.list_shared_arguments()

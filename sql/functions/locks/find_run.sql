@@ -101,8 +101,14 @@ $$;
 -- - between the start and the end of this run.
 create or replace view kl_internal.run_results as
 select
-    run.*, base.id as from_version_id, last_commit.id as to_version_id,
-    last_commit.serial as last_serial,
+    run.*,
+    (
+        -- A join could read all versions of the state to find this one.
+        select base.id
+        from kl_internal.state_versions as base
+        where base.state_id = run.state_id and base.version_no = run.from_no
+    ) as from_version_id,
+    last_commit.id as to_version_id, last_commit.serial as last_serial,
     -- is_edit: all commits of the run are manual edits, so it does not count as an apply. A run
     -- without a commit is an edit if its client reported the command "state edit".
     case
@@ -117,8 +123,6 @@ select
         )
     end as is_edit
 from kl_internal.apply_runs as run
-left join kl_internal.state_versions as base
-    on base.state_id = run.state_id and base.version_no = run.from_no
 left join lateral (
     select version.id, version.serial, version.source, version.version_no, true as is_own
     from kl_internal.state_versions as version

@@ -90,16 +90,23 @@ begin
     union all
     select
         'kilolock_state_drift', 'Objects that were changed or deleted outside Terraform',
-        s.labels || jsonb_build_object('kind', k.kind), count(d.path)::float8
+        s.labels || jsonb_build_object('kind', k.kind), k.objects::float8
     from states as s
-    cross join (values ('changed'), ('deleted')) as k (kind)
-    left join lateral (
-        select distinct on (finding.path) finding.path, finding.kind
-        from kl_internal.drift as finding
-        where finding.open_state = s.id and finding.kind in ('changed', 'deleted')
-        order by finding.path, kl_internal.kind_rank(finding.kind)
-    ) as d on d.kind = k.kind
-    group by s.labels, k.kind
+    left join (
+        select
+            object.state_id, count(*) filter (where not object.is_deleted) as changed,
+            count(*) filter (where object.is_deleted) as deleted
+        from (
+            select finding.state_id, bool_or(finding.kind = 'deleted') as is_deleted
+            from kl_internal.drift as finding
+            where finding.settled_at is null and finding.kind in ('changed', 'deleted')
+            group by finding.state_id, finding.path
+        ) as object
+        group by object.state_id
+    ) as d on d.state_id = s.id
+    cross join lateral (
+        values ('changed', coalesce(d.changed, 0)), ('deleted', coalesce(d.deleted, 0))
+    ) as k (kind, objects)
 
     union all
     select m.name, m.help, s.labels || jsonb_build_object('kind', l.kind), m.value

@@ -16,17 +16,12 @@ declare
     v_addresses text[] := coalesce(p_addresses, '{}');
     v_visible   text[] := '{}';
     v_sent      text;
+    v_links     json;
+    v_gaps      text[];
 begin
     if p_slice = '' then
         perform kl_internal.require_permission('state:view');
-        -- This raises an error unless the caller may view the state itself.
-        v_visible := array(
-            select link.state_name from kl.object_users(p_state, v_addresses) as link
-            union
-            select gap.state_name
-            from kl.unsearched_states(p_state) as gap
-            where gap.state_name is not null
-        );
+        perform kl_internal.require_visible(p_state);
     else
         begin
             v_addresses := kl_internal.addresses_of_slice(p_state, p_slice, v_addresses);
@@ -40,43 +35,38 @@ begin
 
     v_sent := kl_internal.view_all_states();
     perform kl_internal.skip_unreachable_databases();  -- it reads a view, as a slice may not
-    return query
-    with hidden as materialized (
-        select link.*
-        from kl.object_users(p_state, v_addresses) as link
-        where link.state_name <> all (v_visible)
-    ),
-    -- The caller can neither see nor delete the copy that a migration has left behind.
-    leftovers as materialized (
-        select manager.state_name, departed.addresses
-        from (
-            select distinct link.state_name from hidden as link where link.relation = 'manages'
-        ) as manager
-        cross join lateral kl_internal.departed_addresses(manager.state_name) as departed
-    )
-    select distinct
-        link.used_address,
-        case
-            when link.relation = 'manages' and exists (
-                select
-                from leftovers as leftover
-                where leftover.state_name = link.state_name
-                    and (leftover.addresses is null or link.address = any (leftover.addresses))
-            ) then 'left_behind'
-            else link.relation
-        end
-    from hidden as link
-    order by 1, 2;
-
-    if exists (
-        select
+    select json_agg(link) into v_links
+    from kl_internal.users_and_leftovers(p_state, v_addresses) as link;
+    v_gaps := array(
+        select gap.state_name
         from kl.unsearched_states(p_state) as gap
-        where gap.state_name is not null and gap.state_name <> all (v_visible)
-    ) then
+        where gap.state_name is not null
+    );
+    perform set_config('kl.caller', v_sent, true);
+
+    -- Search again as the caller, but only if the first search has found something.
+    if p_slice = '' and v_links is not null then
+        v_visible := array(
+            select link.state_name from kl.object_users(p_state, v_addresses) as link
+        );
+    end if;
+    if p_slice = '' and (v_links is not null or v_gaps <> '{}') then
+        v_visible := v_visible || array(
+            select gap.state_name
+            from kl.unsearched_states(p_state) as gap
+            where gap.state_name is not null
+        );
+    end if;
+    perform set_config('kl.local', v_local, true);
+
+    return query
+    select distinct link.used_address, link.relation
+    from json_to_recordset(v_links) as link (state_name text, used_address text, relation text)
+    where link.state_name <> all (v_visible)
+    order by 1, 2;
+    if not v_gaps <@ v_visible then
         return query select null, 'unsearched';
     end if;
-    perform set_config('kl.caller', v_sent, true);
-    perform set_config('kl.local', v_local, true);
 end;
 $$;
 
@@ -88,6 +78,56 @@ p_addresses: instance addresses in p_state. relation: "uses" or "manages" as in 
 "unsearched" and no address says that some hidden state could not be searched. p_slice: for a token
 that is limited to this slice. Only its addresses then count, and all other states are searched.
 Raises: KL001, KL101, KL102, KL201, KL206, KL310.';
+
+-- Raise an error unless the caller may view a state, in whichever database it is.
+create or replace function kl_internal.require_visible(p_state text)
+returns void
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+-- Plan each call anew: a cached plan would ignore kl.local, which limits views to this database.
+set plan_cache_mode = force_custom_plan
+as $$
+begin
+    perform kl_internal.skip_unreachable_databases();
+    if not exists (
+        select
+        from kl.states as state
+        where state.state_name = kl.unqualified_name(p_state)
+            and p_state in (state.state, state.short_name)
+    ) then
+        perform kl.state_id(p_state);  -- raises an error that says why
+    end if;
+end;
+$$;
+
+-- The rows of kl.object_users, with the relation "left_behind" for a copy that a migration has left
+-- behind. The caller of kl.hidden_object_users can neither see nor delete that copy.
+create or replace function kl_internal.users_and_leftovers(p_state text, p_addresses text[])
+returns table (state_name text, used_address text, relation text)
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    with links as materialized (select link.* from kl.object_users(p_state, p_addresses) as link),
+    leftovers as materialized (
+        select manager.state_name, departed.addresses
+        from (
+            select distinct link.state_name from links as link where link.relation = 'manages'
+        ) as manager
+        cross join lateral kl_internal.departed_addresses(manager.state_name) as departed
+    )
+    select
+        link.state_name, link.used_address,
+        case
+            when link.relation = 'manages' and exists (
+                select
+                from leftovers as leftover
+                where leftover.state_name = link.state_name
+                    and (leftover.addresses is null or link.address = any (leftover.addresses))
+            ) then 'left_behind'
+            else link.relation
+        end
+    from links as link;
+$$;
 
 -- Check that the caller may read a slice, and return those of p_addresses that the slice may write.
 create or replace function kl_internal.addresses_of_slice(
