@@ -3,6 +3,8 @@
 import json
 import re
 import secrets
+from contextlib import suppress
+from decimal import Decimal
 from typing import Final
 
 import msgspec
@@ -27,10 +29,11 @@ def read_key(key: bytes) -> bytes:
     """Return an instance key as a string or an integer. Terraform drops a number's fraction."""
     if key[:1] == b'"' or key.lstrip(b"-").isdigit():
         return key
-    try:
-        return b"%d" % int(float(key))
-    except (ValueError, OverflowError) as exc:
-        raise invalid(f"invalid index_key {key.decode()[:40]}") from exc
+    with suppress(ArithmeticError):
+        number = Decimal(key.decode())
+        if abs(number) < 1 << 63:
+            return b"%d" % int(number)
+    raise invalid(f"invalid index_key {key.decode()[:40]}")
 
 
 def print_key(key: bytes) -> str:
