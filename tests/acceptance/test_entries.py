@@ -1,6 +1,7 @@
 """A probe skips the unedited entries of a loop, and still has the changes of a full plan."""
 
 import json
+import re
 
 import pytest
 
@@ -92,6 +93,86 @@ def test_entries_that_an_edit_may_reach_are_probed(terraform, value, reason):
     assert reason in compare(terraform)
 
 
+MANY_USERS = """
+locals { users = { for number in range(30) : "u${number}" => number == 0 ? {{1=>2}} : 0 } }
+R "user" {
+  for_each = local.users
+  input    = each.value
+}
+"""
+
+
+def loop(name, value, more=""):
+    return f'R "{name}" {{\n for_each = local.users\n input = {value}\n {more}\n}}\n'
+
+
+def probe_many_users(terraform, more):
+    """Edit one of 30 users. Return the number of skipped entries by unit, and all notices."""
+    write_version(terraform, MANY_USERS + more, 1)
+    terraform("init")
+    terraform.apply()
+    cache_entries(terraform)
+    write_version(terraform, MANY_USERS + more, 2)
+    notices = compare(terraform, limits=LOW_LIMITS)
+    found = re.findall(r"\.(\w+): the probe skipped (\d+) of its", notices)
+    return {name: int(count) for name, count in found}, notices
+
+
+@pytest.mark.quick
+def test_a_block_with_many_planned_readers_is_probed_whole(terraform):
+    """All grants are planned. So are the teams that they read, and the users that those read."""
+    skipped, notices = probe_many_users(
+        terraform,
+        loop("team", "T.user[each.key].id")
+        + loop("grant", "[T.team[each.key].id, local.users[each.key]]")
+        + loop("mailbox", "[T.user[each.key].id, each.value]"),
+    )
+    assert skipped == {"mailbox": 29}
+    assert "user: the probe skipped no entry, because that would slow down the 31 " in notices
+
+
+@pytest.mark.costly
+def test_only_direct_references_of_planned_instances_count_as_readers(terraform):
+    skipped, _ = probe_many_users(
+        terraform,
+        "locals { ids = { for name, user in T.user : name => user.id } }\n"
+        + loop("mailbox", "T.user[each.key].id")
+        + loop("indirect", "[local.ids[each.key], local.users[each.key]]")
+        + loop("waiting", "local.users[each.key]", "depends_on = [T.user]"),
+    )
+    assert skipped == {"user": 29, "mailbox": 29}
+
+
+@pytest.mark.costly
+def test_skipped_module_instances_still_read_but_cost_nothing_to_read(terraform):
+    skipped, _ = probe_many_users(
+        terraform,
+        loop("grant", "[module.home[each.key].id, local.users[each.key]]")
+        + HOMES.replace("each.value", "T.user[each.key].id")
+        + ROLE
+        + 'output "id" { value = T.directory.id }',
+    )
+    assert skipped == {"home": 29}
+
+
+@pytest.mark.costly
+def test_a_probe_that_could_skip_little_skips_nothing(terraform):
+    few = 'R "few" { for_each = toset([for name in ["a", "b"] : name if local.users != {}]) }\n'
+    grants = loop("grant", "[T.user[each.key].id, local.users[each.key]]")
+    skipped, notices = probe_many_users(terraform, few + grants)
+    assert skipped == {}
+    assert "because too few of its objects could be skipped" in notices
+
+
+@pytest.mark.costly
+@pytest.mark.parametrize("value", ["values(T.user)[*].id", 'lookup(T.user, "u0", null).id'])
+def test_readers_of_a_new_key_need_no_second_probe(terraform, value):
+    edit(terraform, f'R "other" {{\n for_each = toset(["a", "b"])\n input = {value}\n}}')
+    users = terraform.folder / "users.yml"
+    users.write_text(users.read_text().replace("a b: root", "a b: member\nnew: member"))
+    assert count_skipped(compare(terraform)) == 6
+
+
 @pytest.mark.costly
 def test_named_and_written_instances_are_probed(terraform):
     edit(terraform, 'moved {\n from = T.user["old"]\n to = T.user["u0"]\n}')
@@ -137,6 +218,12 @@ def test_new_values_of_a_data_source_are_probed(terraform, service):
     assert count_skipped(compare(terraform)) == 10
     publish(2)
     assert "reads has new values" in compare(terraform)
+
+    # Without an edit of its inputs, the reader joins only after a round has read the data source.
+    terraform.apply()
+    cache_entries(terraform)
+    publish(3)
+    assert "b: the probe skipped no entry, because none has a cached result" in compare(terraform)
 
 
 @pytest.mark.costly

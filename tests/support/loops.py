@@ -13,6 +13,11 @@ from pyengine._workflows.planning.changed import outline
 from pyengine._workflows.planning.changed.entries import probe
 outline._LARGE_BLOCK, probe._MIN_OBJECTS = 4, 1
 """
+# A wrong skip must show in a comparison, also where the real estimates would avoid that skip.
+_SKIP_AT_ANY_COST = f"""{LOW_LIMITS}
+from pyengine._workflows.planning.changed.entries import costs
+costs._DECODE_SKIPPED = probe._MIN_SKIPPED_SHARE = 0
+"""
 PLAN = "plan -changed -refresh -explain -no-color"
 APPLY = "apply -changed -auto-approve -explain -no-color"
 
@@ -21,10 +26,10 @@ def cache_entries(terraform):
     run(terraform, PLAN, fault=LOW_LIMITS)
 
 
-def compare(terraform, line=PLAN, flags=()):
+def compare(terraform, line=PLAN, flags=(), limits=_SKIP_AT_ANY_COST):
     """Check that kl prints the plan of plain Terraform, or fails like it. Return kl's notices."""
     expected = terraform.attempt("plan", "-no-color", *flags)
-    done = run(terraform, f"{line} {shlex.join(flags)}", expected.exit_code, LOW_LIMITS)
+    done = run(terraform, f"{line} {shlex.join(flags)}", expected.exit_code, limits)
     if expected.exit_code == 0:
         differences = list(unified_diff(_changes(expected.out), _changes(done.out)))
         assert not differences, "\n".join([*differences, done.err])

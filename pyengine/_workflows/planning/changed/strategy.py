@@ -239,6 +239,8 @@ class ChangedScope:
             self._probing.stop()
         if self._probing.partial_choice is None:
             self._seen_no = before.version_no
+        if self.entries:
+            self.entries.previous = last
         if last.options.is_probe:
             self._record_entries(last)
 

@@ -1,7 +1,7 @@
 """Find the entries that a plan changes, or that read a value which it changes."""
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Mapping
 
 from pyengine._workflows.configuration.addresses import Node, node_of
 from pyengine._workflows.configuration.graph import ALL
@@ -70,3 +70,29 @@ class Effects:
     def _changes(self, read: Read) -> bool:
         names = self._attributes.get((read.block, read.instance))
         return names is not None and (ALL in names or read.attribute in (ALL, *names))
+
+
+def find_readers_of_new_keys(
+    readers: Loops, loops: Collection[Loop], stored: Mapping[Node, list[str]]
+) -> set[str]:
+    """Return the entries that read a whole block which gains or loses a key. This needs no plan.
+
+    `stored` has the addresses of the stored objects, by unit.
+    """
+    grown, shrunk = set(), set()
+    for loop in loops:
+        if loop.unit.key:  # an instance of a module may have no objects
+            present = set(stored.get(loop.unit, ()))
+            if loop.instances - present:
+                grown.add(loop.unit)
+            if present - loop.instances:
+                shrunk.add(loop.unit)
+
+    resized, found = grown | shrunk, set()
+    for loop in loops:
+        looks_up_new = bool(readers.describe(loop.unit).looked_up & grown)
+        for address, entry in loop.entries.items():
+            read_whole = (read.block for read in entry.reads if read.instance is None)
+            if looks_up_new or not resized.isdisjoint(read_whole):
+                found.add(address)
+    return found

@@ -11,7 +11,8 @@ from pyengine._workflows.configuration.cut import Cut
 from pyengine._workflows.configuration.fingerprints import with_values
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.configuration.units import no_instance, unit_instance
-from pyengine._workflows.planning.changed.entries.effects import Effects
+from pyengine._workflows.planning.changed.entries.costs import ProbeCosts
+from pyengine._workflows.planning.changed.entries.effects import Effects, find_readers_of_new_keys
 from pyengine._workflows.planning.changed.entries.inputs import EntryInputs, Loop, Read, first_key
 from pyengine._workflows.planning.changed.receipts import Receipts
 from pyengine._workflows.planning.concurrency.locking import find_keyed_data
@@ -24,7 +25,9 @@ from pyengine._workflows.terraform.plan import Plan
 from pyengine._workflows.terraform.prior_state import PriorState
 
 # A smaller probe costs less than the table and the receipts.
-_MIN_OBJECTS: Final = 1000
+_MIN_OBJECTS: Final = 200
+# After a doubt the full probe follows. A smaller share of skipped objects is not worth that risk.
+_MIN_SKIPPED_SHARE: Final = 0.2
 _MAX_TARGETS: Final = 1000  # for one unit
 # The items of a module that a plan must have evaluated, to vouch for an instance of it.
 _EVALUATED: Final = ("resource", "data", "var", "local", "output")
@@ -52,6 +55,8 @@ class Entries:
         # Why it has omitted none of a unit, and why none at all.
         self._reasons: dict[Node, str] = {}
         self._doubt: str | None = None
+        # The previous round, which has shown the present values of its data sources.
+        self.previous: Round | None = None
 
     @cached_property
     def _inputs(self) -> EntryInputs:
@@ -142,8 +147,10 @@ class Entries:
         loops = self._find_loops(cut.keep)
         stored = self._list_stored() if loops else {}
         edited = self._choose(cut, loops, stored)
-        if not self._omitted:
-            raise _DoubtError("no loop has enough cached results")
+        skipped = self._list_omitted(cut, stored)
+        size = _count_objects(cut.keep, self._root.state.block_sizes)
+        if len(skipped) <= size * _MIN_SKIPPED_SHARE:
+            raise _DoubtError("too few of its objects could be skipped")
 
         try:
             targets = self._targets(cut, options, edited)
@@ -155,7 +162,7 @@ class Entries:
         if reason := self._find_doubt(cut, loops, last):
             self._root.runs.end(last.run)
             raise _DoubtError(reason)
-        return replace(last, options=options, plan=self._with_omitted(last.plan, cut, stored))
+        return replace(last, options=options, plan=_with_skipped(last.plan, skipped))
 
     def _find_size_reason(self, planned: Iterable[Node]) -> str | None:
         if not self._root.state.supports(Feature.ENTRIES):
@@ -204,6 +211,9 @@ class Entries:
         }
         digests = {address: entry.digest for address, entry in entries.items()}
         cached = self._receipts.find_marked(digests) - self._named
+        # Such entries would cause a doubt after the probe, and so a second probe.
+        cached -= find_readers_of_new_keys(self._loops, loops, stored)
+        cached -= self._find_readers_of_new_data(loops, cached)
 
         # An entry that reads an edited one by key may well change, too.
         affected = set().union(*instances.values()) - cached
@@ -220,8 +230,27 @@ class Entries:
             if reason := self._find_target_problem(cut, unit, own - cached, len(own)):
                 self._reasons[unit] = reason
             else:
-                self._omitted[unit], edited[unit] = own & cached, own - cached
+                edited[unit] = own - cached
+
+        sizes = {loop.unit: len(loop.instances) for loop in loops}
+        costs = ProbeCosts(self._root, self._loops, cut.keep, sizes)
+        targeted = {unit: len(own) for unit, own in edited.items()}
+        for unit, readers in costs.find_costly(targeted).items():
+            self._reasons[unit] = f"that would slow down the {readers} instances that read it"
+            del edited[unit]
+        self._omitted = {unit: instances[unit] & cached for unit in edited}
         return edited
+
+    def _find_readers_of_new_data(self, loops: list[Loop], cached: set[str]) -> set[str]:
+        """Return the entries for which the previous round has shown new values of data sources."""
+        if not (self.previous and self.previous.cut):
+            return set()
+        planned, state = self.previous.cut.keep, self.previous.plan.state
+        with_data: dict[str, bytes] = {}
+        for loop in loops:
+            if all(node in planned for node, _ in loop.data_reads):
+                with_data |= _with_data(loop, cached & loop.entries.keys(), state)
+        return with_data.keys() - self._receipts.find_marked(with_data)
 
     def _find_target_problem(self, cut: Cut, unit: Node, edited: set[str], size: int) -> str | None:
         """Return why a unit must be probed whole, instead of only its `edited` instances."""
@@ -277,20 +306,15 @@ class Entries:
             return f"a data source that {min(outdated)} reads has new values"
         return None
 
-    def _with_omitted(self, plan: Plan, cut: Cut, stored: Mapping[Node, list[str]]) -> Plan:
-        """List the omitted objects as unchanged, so that the final plan refreshes unread ones."""
-        instances, evaluated = set(plan.instances), set(plan.evaluated)
-        for unit, omitted in self._omitted.items():
-            for address in stored.get(unit, ()):
-                node = node_of(address)
-                if (
-                    node in cut.keep
-                    and node.kind == "resource"
-                    and unit_instance(address) in omitted
-                ):
-                    instances.add(address)
-                    evaluated.add(node)
-        return replace(plan, instances=frozenset(instances), evaluated=evaluated)
+    def _list_omitted(self, cut: Cut, stored: Mapping[Node, list[str]]) -> set[str]:
+        """Return the stored objects of the omitted entries."""
+        resources = {node for node in cut.keep if node.kind == "resource"}
+        return {
+            address
+            for unit, omitted in self._omitted.items()
+            for address in stored.get(unit, ())
+            if node_of(address) in resources and unit_instance(address) in omitted
+        }
 
     def _spell(self, address: str) -> str:
         """Return the instance of an address's unit as the table spells it, or else the unit."""
@@ -307,7 +331,17 @@ class Entries:
 
 def is_huge(planned: Iterable[Node], sizes: Mapping[str, int]) -> bool:
     """Return whether a plan of some blocks has enough objects to use the receipts of entries."""
-    return sum(sizes.get(show(node), 1) for node in planned if node.is_object) >= _MIN_OBJECTS
+    return _count_objects(planned, sizes) >= _MIN_OBJECTS
+
+
+def _count_objects(planned: Iterable[Node], sizes: Mapping[str, int]) -> int:
+    return sum(sizes.get(show(node), 1) for node in planned if node.is_object)
+
+
+def _with_skipped(plan: Plan, skipped: set[str]) -> Plan:
+    """List the skipped objects as unchanged, so that the final plan refreshes unread ones."""
+    evaluated = {*plan.evaluated, *map(node_of, skipped)}
+    return replace(plan, instances=plan.instances | skipped, evaluated=evaluated)
 
 
 def _with_data(loop: Loop, addresses: Iterable[str], state: PriorState) -> dict[str, bytes]:
