@@ -24,6 +24,10 @@ def read_plan(*arguments, real=rounds.read_plan, **options):
     return plan
 rounds.read_plan = read_plan
 """
+_NO_ENTRIES = """
+from pyengine._workflows.planning.changed.entries import probe
+probe._MIN_OBJECTS = 1_000_000
+"""
 _GRANTS = """
 resource "restapi_object" "repo" {
   for_each = toset(jsondecode(file("repos.json")))
@@ -72,6 +76,11 @@ resource "restapi_object" "repo" {
 """
 
 
+def _run_without_entries(terraform, line):
+    """Let both sizes take the same steps. Only the larger one would cache the entries of loops."""
+    return run(terraform, line, fault=_NO_ENTRIES).out
+
+
 def test_one_edited_block(meter):
     """The size is the number of blocks."""
     for size in (100, 1000):
@@ -115,13 +124,13 @@ def test_one_edited_grant(meter):
         terraform.write(json.dumps(levels), "grants.json")
         terraform("init")
         terraform.apply()
-        run(terraform, "plan -changed -refresh")
+        _run_without_entries(terraform, "plan -changed -refresh")
         settle(meter.server.superuser)
 
         terraform.write(json.dumps(levels | {"r3": "push"}), "grants.json")
         meter.cloud.take_reads()
         with meter.counting("kl apply -changed", size, growth=CONSTANT):
-            assert _ONE_UPDATE in run(terraform, "apply -changed -auto-approve").out
+            assert _ONE_UPDATE in _run_without_entries(terraform, "apply -changed -auto-approve")
         assert meter.cloud.take_reads() == ["/grants/r3", "/repos/r3"]
 
 
@@ -139,14 +148,15 @@ def test_one_edit_with_changing_etags(meter):
         terraform.write(json.dumps(data), "organization.json")
         terraform("init")
         terraform.apply()
-        run(terraform, "plan -changed -refresh")
+        _run_without_entries(terraform, "plan -changed -refresh")
         settle(meter.server.superuser)
 
         data["grants"]["r3"] = data["guests"]["r4"] = "new"
         terraform.write(json.dumps(data), "organization.json")
         meter.cloud.take_reads()
         with meter.counting("kl apply -changed", size, growth=CONSTANT):
-            assert "0 to add, 2 to change" in run(terraform, "apply -changed -auto-approve").out
+            printed = _run_without_entries(terraform, "apply -changed -auto-approve")
+        assert "0 to add, 2 to change" in printed
         assert meter.cloud.take_reads() == ["/grants/r3", "/guests/r4", "/repos/r3"]
 
 
@@ -180,12 +190,12 @@ def test_one_edited_file_of_a_fileset(meter):
             terraform.write("old", f"repos/r{number}")
         terraform("init")
         terraform.apply()
-        run(terraform, "plan -changed -refresh")
+        _run_without_entries(terraform, "plan -changed -refresh")
         settle(meter.server.superuser)
 
         terraform.write("new", "repos/r1")
         with meter.counting("kl plan -changed -refresh", size, growth=CONSTANT):
-            assert _ONE_UPDATE in run(terraform, "plan -changed -refresh").out
+            assert _ONE_UPDATE in _run_without_entries(terraform, "plan -changed -refresh")
 
 
 def test_one_edited_root_module(meter):
