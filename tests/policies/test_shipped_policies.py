@@ -7,6 +7,7 @@ import pytest
 
 from pyengine.install import tree
 from tests.support import aws_plans
+from tests.support.documents import instance, resource
 from tests.support.forking import KL
 from tests.support.service import running_server
 from tests.support.terraform import Terraform, programs
@@ -23,6 +24,8 @@ NAMED_TYPES = (
 )
 TAKEN = {f'aws_{kind}.new["taken"]' for kind in NAMED_TYPES}
 UNREADABLE = "cannot read a changed rule, which may be public: it has a sensitive or unknown value"
+BLOCK = "aws_s3_bucket_public_access_block"
+LOGS_A, LOGS_B = 'aws_s3_bucket.logs["a"]', 'aws_s3_bucket.logs["b"]'
 
 
 class Estate:
@@ -58,6 +61,18 @@ class Estate:
         plan = self.plan | {"resource_changes": creations, "resource_drift": []}
         del plan["prior_state"]
         return self.check_plan(state, plan)
+
+    def check_only(self, state, *prefixes):
+        """Check, in another state, the changes whose addresses start with one of the prefixes."""
+        changes = self.plan["resource_changes"]
+        selected = [each for each in changes if each["address"].startswith(prefixes)]
+        plan = self.plan | {"resource_changes": selected, "resource_drift": []}
+        del plan["prior_state"]
+        return self.check_plan(state, plan)
+
+    def store(self, state, *resources):
+        document = self.state | {"resources": resources}
+        self.server.backend(state).post(document).raise_for_status()
 
 
 @pytest.fixture(scope="module")
@@ -156,6 +171,51 @@ def test_destroyed_databases(results):
         ('aws_db_instance.main["destroyed"]', "the plan destroys this database"),
         ('aws_db_instance.main["replaced"]', "the plan replaces this database"),
     }
+
+
+@pytest.mark.parametrize(
+    ("blocks", "reported"),
+    [
+        pytest.param(["by_id"], set(), id="one for each"),
+        pytest.param([], {LOGS_A, LOGS_B}, id="none"),
+        pytest.param(["by_name"], {LOGS_B}, id="a known name is matched"),
+        pytest.param(['by_id["a"]'], {LOGS_A, LOGS_B}, id="an unknown ID is only counted"),
+        pytest.param(["twice"], set(), id="limit: two for one bucket"),
+    ],
+)
+def test_each_new_bucket_needs_a_block(estate, blocks, reported):
+    found = estate.check_only("logs", LOGS_A, LOGS_B, *(f"{BLOCK}.{name}" for name in blocks))
+    assert found["bucket_access_blocks"]["error"] is None
+    assert addresses(found["bucket_access_blocks"], "logs") == reported
+
+
+def test_a_stored_bucket_needs_a_block_with_its_name_in_any_state(estate):
+    def stored(kind, name, **more):
+        return resource(name, instance({"id": f"id-{name}", "bucket": name}, **more), type=kind)
+
+    marks = [[{"type": "get_attr", "value": "bucket"}]]
+    masked = stored("aws_s3_bucket", "masked", sensitive_attributes=marks)
+    estate.store("files", stored("aws_s3_bucket", "bare"), stored("aws_s3_bucket", "safe"), masked)
+    estate.store("security", stored(BLOCK, "safe"))
+    assert violations(estate.check()["bucket_access_blocks"], "files") == {
+        ("aws_s3_bucket.bare", "the bucket has no public access block")
+    }
+
+
+def test_an_exception_holds_in_its_state_until_it_expires(estate, results):
+    demo, expired, other = (
+        f'aws_db_instance.public["{key}"]' for key in ("demo", "import", "other")
+    )
+    assert addresses(results["expiring_exceptions"]) == {demo, expired, other}
+    result = estate.check_only("example", "aws_db_instance.public")["expiring_exceptions"]
+    assert addresses(result, "example") == {expired, other}
+
+    # Once the objects exist, only an audit reports the expired exception.
+    public = (instance({"publicly_accessible": True}, index_key=key) for key in ("demo", "import"))
+    estate.store("example", resource("public", *public, type="aws_db_instance"))
+    result = estate.check_only("example", other)["expiring_exceptions"]
+    assert addresses(result, "example") == {other}
+    assert addresses(estate.check()["expiring_exceptions"], "example") == {expired}
 
 
 def test_an_audit_lists_the_violations_that_the_plan_only_keeps(estate):

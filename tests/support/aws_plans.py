@@ -234,6 +234,26 @@ resource "aws_s3_bucket" "masked" {
 }
 resource "aws_s3_bucket" "defaults" { tags = { build = local.unknown } }
 resource "aws_s3_bucket" "defaults_and_empty" { tags = { note = "" } }
+
+resource "aws_s3_bucket" "logs" {
+  for_each = toset(["a", "b"])
+  bucket   = "logs-${each.key}"
+}
+resource "aws_s3_bucket_public_access_block" "by_id" {
+  for_each = aws_s3_bucket.logs
+  bucket   = each.value.id
+}
+resource "aws_s3_bucket_public_access_block" "by_name" { bucket = aws_s3_bucket.logs["a"].bucket }
+resource "aws_s3_bucket_public_access_block" "twice" {
+  count  = 2
+  bucket = aws_s3_bucket.logs["a"].id
+}
+
+resource "aws_db_instance" "public" {
+  for_each            = { demo = true, import = true, other = true, private = false }
+  instance_class      = "db.t3.micro"
+  publicly_accessible = each.value
+}
 """.replace("SECRET_RANGE", SECRET_RANGE).replace("SECRET_NAME", SECRET_NAME)
 
 
