@@ -148,6 +148,18 @@ def test_a_crash(here: Kl, stub: Refreshing) -> None:
     assert done.err.count("goroutine 1 [running]:") == 1
 
 
+@pytest.mark.variant
+def test_fail_fast_and_the_search_path(
+    here: Kl, stub: Refreshing, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delenv("KL_PROVIDER_PATH")
+    stub.provider(reads=[error("no access")])
+    stub.put(widget("a"), widget("b"))
+    flags = ("--fail-fast", "--parallelism=1", f"--provider-search-path={stub.mirror}")
+    assert here("refresh", stub.name, *flags).exit_code == 1
+    assert len(stub.calls("ReadResource")) == 1
+
+
 def test_wrong_usage(both: Kl, stub: Refreshing) -> None:
     assert both("refresh", "no-such-state").err.startswith("kl: state_not_found: ")
     assert both("refresh", stub.name, "--parallelism", "0").exit_code == 2

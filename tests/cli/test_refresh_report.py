@@ -30,6 +30,12 @@ def test_drift_addresses_and_counters(here, stub):
     assert (
         [int(printed[key]) for key in COUNTERS] == [run[key] for key in COUNTERS] == [29, 28, 0, 0]
     )
+    [row] = stub.rows(
+        "select previous_attributes ->> 'id', current_attributes, detected_at_version_id,"
+        " refresh_run_id from kl.current_resource_drift"
+        " where state_name = %(name)s and address = 'widget_thing.n00'"
+    )
+    assert list(row.values()) == ["n00", None, run["to_version_id"], run["id"]]
     listed = lines[lines.index("drift addresses:") + 1 :]
     assert listed[:25] == [f"  widget_thing.{name}" for name in names[:25]]
     assert listed[25].startswith("  ... and 3 more: see the view current_resource_drift")

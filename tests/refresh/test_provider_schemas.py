@@ -12,6 +12,7 @@ from tests.support.refreshing import (
     SOURCE,
     Refreshing,
     changes,
+    error,
     thing,
     widget,
 )
@@ -58,6 +59,17 @@ def test_schema_upgrades(at: Refreshing) -> None:
 
 
 @pytest.mark.slow
+def test_an_object_is_not_read_after_a_failed_upgrade(at: Refreshing) -> None:
+    at.provider(upgrades=[error("too old")])
+    at.put(widget("a", instance({"id": "a", "length": 5})))
+    result = at.refresh(upgrade=True)
+    assert [(each.address, each.message) for each in result.failures] == [
+        ("widget_thing.a", "too old")
+    ]
+    assert result.to_version_no is None
+    assert at.calls("ReadResource") == []
+
+
 def test_a_newer_provider_elsewhere(at: Refreshing) -> None:
     """The team may have the older provider, which refuses newer schema versions."""
     at.provider(

@@ -34,6 +34,20 @@ def test_each_argument_ends_by_itself(team):
     assert team.findings() == []
 
 
+@pytest.mark.variant
+def test_an_apply_of_a_slice_leaves_other_drift_current(team):
+    team.call("create_slice", slice="b", writes=[B])
+    team.refresh(thing(size=2), thing(B, size=2))
+    query = "select address from kl.current_resource_drift where state_name = %(name)s order by 1"
+    assert team.backend.rows(query) == [(A,), (B,)]
+    part = team.backend.slice("b")
+    part.lock(lock_info("apply")).raise_for_status()
+    stored = part.get().json()
+    written = stored | {"serial": stored["serial"] + 1, "resources": [thing(B, size=2, note="new")]}
+    part.post(written, "apply").raise_for_status()
+    assert team.backend.rows(query) == [(A,)]
+
+
 def test_a_finding_is_announced_again_with_each_value(team):
     team.apply(thing(tags={}), thing(B))
     team.refresh(thing(size=2, tags={"a": "1"}))

@@ -99,6 +99,25 @@ def test_readers_share_and_writers_do_not(conn: Connection) -> None:
     assert acquire(conn, first, "module.m")["ok"] is True, "its own scopes are in nobody's way"
 
 
+def test_a_writer_blocks_a_reader(conn: Connection) -> None:
+    acquire(conn, begin(conn), "aws_x.y")
+    assert acquire(conn, begin(conn), "read aws_x.y")["error"] == "reservation_conflict"
+    assert acquire(conn, begin(conn), "read aws_x.z")["ok"] is True
+
+
+@pytest.mark.parametrize("glob", ["aws_x.*", "aws_x.y.*", "aws_x.y*"])
+def test_only_a_module_takes_a_wildcard(conn: Connection, glob: str) -> None:
+    assert acquire(conn, begin(conn), glob) == {"error": "KL001"}
+
+
+def test_a_renewal_extends_the_lease(conn: Connection) -> None:
+    run = begin(conn)
+    acquire(conn, run, "aws_x.y", lease_seconds=600)
+    call(conn, "renew_reservations", apply_id=run, lease_seconds=7200)
+    query = "select expires_at > now() + '1 hour' from kl.resource_reservations where apply_id = %s"
+    assert conn.execute(query, (run,)).fetchall() == [(True,)]
+
+
 def test_a_lease_ends(conn: Connection) -> None:
     run = begin(conn)
     acquire(conn, run, "module.m", lease_seconds=0.000001)
