@@ -6,37 +6,12 @@ from typing import Any
 
 from psycopg.rows import namedtuple_row
 
+from docs.generators.functions import Function, group_by_task, read_functions, signature
 from server.web.view_list import VIEWS, group_views
 from tests.support.clusters import Database, running_cluster
 
 PAGE = Path(__file__).parents[1] / "reference/views-and-functions.md"
 BEGIN = "<!-- The rest of this page is written by `make docs`, from the comments in sql/. -->\n"
-
-_FUNCTIONS = """
-    select distinct on (p.proname collate "C")
-        p.proname || '('
-            || array_to_string(coalesce(p.proargnames[:p.pronargs], '{}'), ', ') || ')',
-        obj_description(p.oid, 'pg_proc'),
-        coalesce(
-            (
-                select string_agg('`' || argument.name || '`', ', ' order by argument.no)
-                from unnest(p.proargnames, p.proargmodes) with ordinality
-                    as argument (name, mode, no)
-                where argument.mode in ('o', 't')
-            ),
-            (
-                select string_agg('`' || field.attname || '`', ', ' order by field.attnum)
-                from pg_type as result
-                join pg_attribute as field on field.attrelid = result.typrelid
-                where result.oid = p.prorettype and field.attnum > 0 and not field.attisdropped
-            ),
-            pg_get_function_result(p.oid)
-        )
-    from pg_proc as p
-    where p.pronamespace = 'kl'::regnamespace
-        and has_function_privilege('kl_analyst', p.oid, 'execute') = %s
-    order by p.proname collate "C", p.proargtypes::oid[]  -- of overloads, the one that takes text
-"""
 
 
 def page_with_objects(database: Database) -> str:
@@ -45,14 +20,15 @@ def page_with_objects(database: Database) -> str:
     assert mark, "docs/reference/views-and-functions.md has lost the comment before the list"
     with database.connect("postgres") as conn:
         views = conn.cursor(row_factory=namedtuple_row).execute(VIEWS).fetchall()
-        for_analysts = conn.execute(_FUNCTIONS, (True,)).fetchall()
-        others = conn.execute(_FUNCTIONS, (False,)).fetchall()
+        functions = read_functions(conn)
+    for_analysts = [function for function in functions if function.is_for_analysts]
+    others = [function for function in functions if not function.is_for_analysts]
     main, *other_groups = group_views(views).items()
     sections = [
         *_explain_views(*main),
         *(_list_views(*group) for group in other_groups),
-        _section("All functions for analysts", for_analysts, "Returns"),
-        _section("All functions for the server and the command line", others, "Returns"),
+        *_explain_functions("All functions for analysts", for_analysts),
+        *_list_functions("All functions for the server and the command line", others),
     ]
     return before + mark + "\n" + "\n".join(sections)
 
@@ -72,6 +48,39 @@ def _list_views(title: str, views: list[Any]) -> str:
         for view in views
     ]
     return _section(title, rows, "Columns")
+
+
+def _explain_functions(title: str, functions: list[Function]) -> list[str]:
+    """Return an index by task, and a section for each function with its whole comment."""
+    index, sections = ["| Task | Functions |", "|---|---|"], []
+    for task, members in group_by_task(functions).items():
+        names = list(dict.fromkeys(function.name for function in members))
+        index.append(f"| {task} | {', '.join(f'[`{name}`](#{name})' for name in names)} |")
+        sections.append(f"### {task}\n")
+        for name in names:
+            sections.append(f"#### {name}\n")
+            sections += [_describe(each, each.comment) for each in members if each.name == name]
+    return [f"## {title}\n", "\n".join([*index, ""]), *sections]
+
+
+def _list_functions(title: str, functions: list[Function]) -> list[str]:
+    """Return a section for each task, with the first paragraph of each function's comment."""
+    sections = [f"## {title}\n"]
+    for task, members in group_by_task(functions).items():
+        sections.append(f"### Server: {task[0].lower()}{task[1:]}\n")
+        for function in members:
+            summary = function.comment.split("\n\n", 1)[0]
+            sections.append(_describe(function, summary))
+    return sections
+
+
+def _describe(function: Function, comment: str) -> str:
+    """Return a signature, and a comment as Markdown. Its indented examples are code already."""
+    lines = [
+        line if line.startswith("    ") else line.replace("*", "\\*").replace("<", "&lt;")
+        for line in comment.splitlines()
+    ]
+    return "\n".join(["```text", signature(function), "```", "", *lines, ""])
 
 
 def _section(title: str, rows: Sequence[tuple[str, ...]], *more_headings: str) -> str:

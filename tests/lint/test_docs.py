@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from docs.generators import commands, sql, tables
+from docs.generators import commands, functions, sql, tables
 from tests.support.clusters import Cluster
 from tests.support.pages import PAGES, ROOT, anchor, blocks
 
@@ -18,6 +18,44 @@ pytestmark = pytest.mark.variant
 def test_the_list_of_views_and_functions_is_up_to_date(newest_cluster: Cluster) -> None:
     expected = sql.page_with_objects(newest_cluster.shared_database)
     assert sql.PAGE.read_text(encoding="utf-8") == expected, "run: make docs"
+
+
+def test_the_comment_of_the_schema_lists_the_functions_of_an_analyst(cluster: Cluster) -> None:
+    with cluster.shared_database.connect("kl_query") as conn:
+        [(comment,)] = conn.execute("select obj_description('kl'::regnamespace, 'pg_namespace')")
+        listed = [name for name, _, _ in conn.execute(comment.split("\n\n", 2)[2])]
+        documented = [each.name for each in functions.read_functions(conn) if each.is_for_analysts]
+    assert listed == documented
+    assert "diff_versions" in listed
+    assert "commit_delta" not in listed
+
+
+def test_a_directory_without_a_task_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delitem(functions.TASKS, "Check policies")
+    function = functions.Function("list_policies", [], [], "json", False, "", True)
+    with pytest.raises(LookupError, match=r"add the directory of sql/functions/policies/\w+\.sql"):
+        functions.group_by_task([function])
+
+
+def test_the_tests_named_for_the_specifications_exist() -> None:
+    """On that page, the names of tests follow the link to their file."""
+    page = PAGES["docs/reference/specifications.md"]
+    named = []
+    for line in page.read_text(encoding="utf-8").splitlines():
+        file = None
+        for path, name in re.findall(r"\]\(([^)]+\.py)\)|`(test_\w+)`", line):
+            if path:
+                file = page.parent / path
+            else:
+                assert file, f"link the file of {name} before it"
+                named.append((file, name))
+    assert named
+    missing = [
+        f"{file.name}: {name}"
+        for file, name in named
+        if f"def {name}(" not in file.read_text(encoding="utf-8")
+    ]
+    assert missing == []
 
 
 def test_the_file_of_tables_is_up_to_date(cluster: Cluster) -> None:
