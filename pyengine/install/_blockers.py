@@ -1,7 +1,11 @@
-"""Wait for the sessions that keep an installation from getting its locks, and name them.
+"""Take the locks of an installation, and name the sessions that are in its way.
 
 An installer that waits for a lock stops Terraform, too: it already has the lock that stops writers,
 and readers queue behind its request. So it first waits for open transactions without any lock.
+
+It then takes all locks before it does any work. Otherwise a reader could lock one relation and wait
+for another that a migration has altered. The installer would run into that deadlock late, and would
+have to repeat every migration.
 
 Once the installer has given up, PostgreSQL no longer says whom it waited for. But a transaction
 that had a lock on Kilolock's tables or views both before and after the attempt was in its way.
@@ -9,11 +13,13 @@ that had a lock on Kilolock's tables or views both before and after the attempt 
 
 import asyncio
 import time
-from collections.abc import Collection
 from typing import Final
 
 from pyengine import db
+from pyengine.errors import KilolockError
 from pyengine.wording import listed
+
+LOCK_TIMEOUT: Final = "55P03"
 
 _POLL_SECONDS: Final = 0.1
 _LOCKS: Final = """
@@ -40,23 +46,42 @@ _HOLDERS: Final = f"""
     left join pg_stat_activity as session on session.pid = held.pid
     order by session.xact_start, session.pid
 """  # noqa: S608
+# LOCK TABLE on a view would also lock all that it reads, including catalogs. Giving a relation to
+# its present owner changes nothing, and locks only that relation.
+_STATEMENTS: Final = """
+    select string_agg(format('alter table %%s owner to kl_owner', relation.oid::regclass), '; ')
+    from pg_class as relation
+    where relation.relnamespace in (to_regnamespace('kl'), to_regnamespace('kl_internal'))
+        and relation.relowner = 'kl_owner'::regrole
+        and (relation.relkind = 'v' or relation.relkind = 'r' and %s)
+"""
 
 
-async def outwait(conn: db.Connection, suspects: Collection[str], seconds: float) -> bool:
-    """Wait until the transactions that are in the way now have ended. Return False after `seconds`.
+async def take_locks(conn: db.Connection, *, with_tables: bool) -> None:
+    """Lock out all writers, the readers of views and, `with_tables`, the readers of tables.
 
-    A reader of a view is always in the way, because each installation replaces all views. A reader
-    of tables, such as a backup, may not be. It counts only if its ID is among the `suspects`.
+    Every installation replaces the views, but only migrations alter tables. Without one, a backup
+    can go on. No single wait is longer than the transaction's lock_timeout.
     """
-    deadline = time.monotonic() + seconds
+    await _outwait_readers(conn, with_tables=with_tables)
+    # Writers of the old release and other installers finish first.
+    await conn.execute("lock table kl_internal.states in exclusive mode")
+    if statements := await db.fetch_value(conn, _STATEMENTS, (with_tables,)):
+        await conn.execute(statements.encode())
+
+
+async def _outwait_readers(conn: db.Connection, *, with_tables: bool) -> None:
+    """Wait until the transactions that are in the way now have ended."""
+    timeout = "select extract(epoch from current_setting('lock_timeout')::interval)::float8"
+    deadline = time.monotonic() + await db.fetch_value(conn, timeout)
     locks = await (await conn.execute(_LOCKS)).fetchall()
-    blockers = {holder for holder, _, is_on_view in locks if is_on_view or holder in suspects}
+    blockers = {holder for holder, _, is_on_view in locks if is_on_view or with_tables}
     while blockers:
         if time.monotonic() >= deadline:
-            return False
+            message = "another transaction is still open"
+            raise KilolockError("script_failed", message, sqlstate=LOCK_TIMEOUT)
         await asyncio.sleep(_POLL_SECONDS)
         blockers &= (await find_holders(conn)).keys()
-    return True
 
 
 async def find_holders(conn: db.Connection) -> dict[str, str]:

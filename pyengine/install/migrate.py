@@ -15,7 +15,6 @@ from pyengine.install import _blockers, _catalog, format_1, tree
 from pyengine.install.roles import prepare
 from pyengine.install.tree import SqlTree, Statement
 
-_LOCK_TIMEOUT: Final = "55P03"
 # The errors of two installers that change the same role, or create the same schema.
 _RACES: Final = ("concurrently updated", "pg_namespace_nspname_index")
 
@@ -43,8 +42,7 @@ async def migrate(
     """Apply new migrations, and all functions and views. After an error, nothing has changed.
 
     Another session's long query can hold a lock that we need, and others would queue behind us. So
-    we give up after `lock_timeout_ms` and try again, for `wait_seconds` in all. An attempt takes no
-    lock while a transaction that is known to be in its way is still open.
+    we give up after `lock_timeout_ms` and try again, for `wait_seconds` in all.
     """
     files = tree.load() if sql is None else sql
     statements = tree.order(files.functions)
@@ -56,19 +54,13 @@ async def migrate(
                 await migrate(make_conninfo(conninfo, **conninfo_to_dict(other)), sql=files)
 
         holders: dict[str, str] = {}
-        # The transactions that were open when an attempt began to take locks, and then failed.
-        suspects: set[str] = set()
 
         async def attempt() -> Outcome:
             holders.update(await _blockers.find_holders(conn))
             async with conn.transaction():
                 await db.apply_settings(conn)
                 await conn.execute(f"set local lock_timeout = {lock_timeout_ms}")
-                advice = await _become_owner(conn, files)
-                if not await _blockers.outwait(conn, suspects, lock_timeout_ms / 1000):
-                    raise _failed("another transaction is still open", _LOCK_TIMEOUT)
-                suspects.update(holders)
-                return await _install(conn, files, statements, advice)
+                return await _install(conn, files, statements)
 
         try:
             return await retried(attempt, when=_is_contention, seconds=wait_seconds)
@@ -85,7 +77,7 @@ async def migrate(
 def _is_contention(failure: Failure) -> bool:
     """Return whether another session caused an error, so that a later attempt may succeed."""
     is_race = any(race in str(failure) for race in _RACES)
-    return is_race or is_conflict(failure) or failure.sqlstate == _LOCK_TIMEOUT
+    return is_race or is_conflict(failure) or failure.sqlstate == _blockers.LOCK_TIMEOUT
 
 
 async def _other_databases(conn: db.Connection) -> list[str]:
@@ -100,20 +92,13 @@ async def _other_databases(conn: db.Connection) -> list[str]:
     return []
 
 
-async def _become_owner(conn: db.Connection, sql: SqlTree) -> tuple[str, ...]:
-    """Create the roles, and act as kl_owner. Return the advice for `Outcome`."""
+async def _install(conn: db.Connection, sql: SqlTree, statements: list[Statement]) -> Outcome:
     await conn.execute(
         "set local search_path = pg_catalog, pg_temp; set local check_function_bodies = off;"
         " set local client_min_messages = warning"
     )
     advice = await prepare(conn, sql.functions[tree.ROLES])
     await conn.execute("set local role kl_owner")
-    return advice
-
-
-async def _install(
-    conn: db.Connection, sql: SqlTree, statements: list[Statement], advice: tuple[str, ...]
-) -> Outcome:
     applied: tuple[str, ...] = ()
     if is_format_1 := await format_1.set_aside(conn):
         first = dict(list(sql.migrations.items())[: format_1.MIGRATIONS])
@@ -219,14 +204,14 @@ async def _upgrade_drift(conn: db.Connection, applied: tuple[str, ...]) -> None:
 async def _apply_migrations(conn: db.Connection, sql: SqlTree) -> tuple[str, ...]:
     """Run the migrations that this database has not seen, and return their names."""
     migrations = sql.migrations
+    ours = {PurePath(file).stem: file for file in migrations}
     ledger: dict[str, str] = {}
     if await db.fetch_value(conn, "select to_regclass('kl_internal.migrations') is not null"):
-        # Writers of the old release and other installers finish first. Readers go on.
-        await conn.execute("lock table kl_internal.states in exclusive mode")
-        cursor = await conn.execute("select m.name, m.checksum from kl_internal.migrations as m")
-        ledger = dict(await cursor.fetchall())
+        async with conn.transaction(force_rollback=True):  # so that this read keeps no lock
+            is_migrating = not ours.keys() <= (await _read_ledger(conn)).keys()
+        await _blockers.take_locks(conn, with_tables=is_migrating)
+        ledger = await _read_ledger(conn)  # another installer may have finished meanwhile
         await _check_release(conn, sql, ledger)
-    ours = {PurePath(file).stem: file for file in migrations}
     for name in sorted(ledger.keys() - ours.keys()):
         raise _failed(
             f"the database has migration {name}, which this release does not have."
@@ -246,6 +231,12 @@ async def _apply_migrations(conn: db.Connection, sql: SqlTree) -> tuple[str, ...
                 (name, checksum),
             )
     return tuple(name for name in ours if name not in ledger)
+
+
+async def _read_ledger(conn: db.Connection) -> dict[str, str]:
+    """Return the checksum of each applied migration."""
+    cursor = await conn.execute("select m.name, m.checksum from kl_internal.migrations as m")
+    return dict(await cursor.fetchall())
 
 
 async def _check_release(conn: db.Connection, sql: SqlTree, ledger: dict[str, str]) -> None:

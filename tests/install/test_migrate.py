@@ -1,5 +1,6 @@
 import asyncio
 import subprocess
+from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 
 import psycopg
@@ -34,6 +35,11 @@ def _release(*texts: str) -> SqlTree:
     )
     functions |= {f"functions/{number}.sql": text for number, text in enumerate(texts)}
     return SqlTree(ours.migrations, functions)
+
+
+def _with_migration(text: str) -> SqlTree:
+    ours = tree.load()
+    return SqlTree(ours.migrations | {"migrations/9999_test.sql": text}, ours.functions)
 
 
 def _function(signature: str, result: str, value: str) -> str:
@@ -206,23 +212,39 @@ def test_the_blocking_session_is_named(database: Database) -> None:
 
 
 @pytest.mark.variant
-@pytest.mark.parametrize(("source", "attempts"), [("kl.inventory", 0), ("kl_internal.tokens", 1)])
+@pytest.mark.parametrize("source", ["kl.inventory", "kl_internal.tokens"])
 def test_an_open_transaction_does_not_make_the_installer_stop_writers(
-    database: Database, source: str, attempts: int
+    database: Database, source: str
 ) -> None:
-    """Only an attempt shows whether a reader of a table is in the way."""
-    ours = tree.load()
-    # A sequence counts the attempts that have locked out writers, because it ignores a rollback.
-    migration = "select nextval('public.attempts'); alter table kl_internal.tokens add note text;"
-    release = SqlTree(ours.migrations | {"migrations/9999_note.sql": migration}, ours.functions)
-    with database.connect("postgres") as conn, database.connect("postgres") as reader:
-        conn.execute("create sequence public.attempts; grant all on public.attempts to kl_owner")
-        with reader.transaction():
+    release = _with_migration("alter table kl_internal.tokens add note text;")
+    with database.connect("postgres") as reader, database.connect("postgres") as writer:
+        writer.execute("set lock_timeout = '1ms'")
+        with ThreadPoolExecutor(1) as thread, reader.transaction():
             reader.execute(f"select from {source}".encode())
+            upgrade = thread.submit(_migrate, database, release, wait_seconds=0)
+            while not upgrade.done():
+                writer.execute("select from kl_internal.states for update")
+                wait([upgrade], timeout=0.05)
             with pytest.raises(KilolockError, match=f"process {reader.info.backend_pid} "):
-                _migrate(database, release, wait_seconds=2, lock_timeout_ms=50)
-        assert conn.execute("select nextval('public.attempts') - 1").fetchone() == (attempts,)
-    assert _migrate(database, release).applied == ("9999_note",)
+                upgrade.result()
+    assert _migrate(database, release).applied == ("9999_test",)
+
+
+@pytest.mark.variant
+def test_a_reader_cannot_deadlock_with_a_running_migration(database: Database) -> None:
+    """It could if it were able to lock one relation, and then had to wait for another."""
+    release = _with_migration("""
+        create table kl_internal.unlocked as
+        select oid::regclass::text as name from pg_class
+        where relnamespace::regnamespace::text in ('kl', 'kl_internal') and relkind in ('r', 'v')
+            and relname <> 'unlocked' and oid not in (
+                select relation from pg_locks
+                where pid = pg_backend_pid() and mode = 'AccessExclusiveLock' and relation > 0
+            );
+    """)
+    _migrate(database, release)
+    with database.connect("postgres") as conn:
+        assert conn.execute("select name from kl_internal.unlocked").fetchall() == []
 
 
 @pytest.mark.variant
