@@ -78,13 +78,9 @@ begin
     return not exists (
         select
         from kl_internal.own_spans(p_from_no, p_to_no, p_others) as s
-        cross join lateral (
-            select
-            from kl_internal.state_versions as v
-            where v.state_id = p_state_id and v.version_no = any (array[s.from_no, s.to_no])
-                and (v.encrypted or v.pruned)
-            offset 0  -- forces an index lookup for each span
-        ) as v
+        cross join lateral (values (s.from_no), (s.to_no)) as compared (version_no)
+        cross join lateral kl_internal.version_of(p_state_id, compared.version_no) as v
+        where v.encrypted or v.pruned
     );
 end;
 $$;
