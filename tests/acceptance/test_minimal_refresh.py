@@ -6,6 +6,7 @@ import pytest
 
 from tests.support.branches import Engineer, Team
 from tests.support.disk import REQUIRED, install_disk, use_account
+from tests.support.monorepo import Monorepo
 from tests.support.scoped_plans import run
 
 pytestmark = pytest.mark.slow
@@ -49,6 +50,14 @@ def test_only_a_full_refresh_spares_the_next_one(folder, backend, tmp_path):
     assert "planned 0 of 2" in main.kl("plan -changed -refresh")
 
 
+def _without_reads(terraform, directory):
+    wrapper = directory / "terraform"
+    wrapper.write_text(WITHOUT_READS % terraform.program[0])
+    wrapper.chmod(0o755)
+    terraform.variables["TF_CLI_ARGS_apply"] = "-minimal-refresh"
+    return replace(terraform, program=(str(wrapper),))
+
+
 @pytest.mark.parametrize(
     ("edited", "left"),
     [
@@ -63,11 +72,7 @@ def test_a_deleted_object_is_no_witness_of_the_account(terraform, tmp_path, edit
     terraform("init")
     terraform.apply()
     terraform.write(REQUIRED + edited)
-    wrapper = tmp_path / "terraform"
-    wrapper.write_text(WITHOUT_READS % terraform.program[0])
-    wrapper.chmod(0o755)
-    minimal = replace(terraform, program=(str(wrapper),))
-    minimal.variables["TF_CLI_ARGS_apply"] = "-minimal-refresh"
+    minimal = _without_reads(terraform, tmp_path)
     line = "apply -changed -auto-approve -allow-removed"
 
     other = use_account(minimal, "other")
@@ -77,3 +82,21 @@ def test_a_deleted_object_is_no_witness_of_the_account(terraform, tmp_path, edit
     use_account(minimal, "own")
     run(minimal, line)
     assert sorted(path.stem for path in own.iterdir()) == left
+
+
+@pytest.mark.costly
+def test_a_destruction_checks_the_account(folder, backend, tmp_path):
+    terraform = _without_reads(folder(), tmp_path)
+    own = install_disk(terraform)
+    repository = Monorepo(terraform, backend.server.url, backend.name)
+    repository.root("app", REQUIRED + KEYS % "kept")
+    repository.apply()
+    line = "apply -recursive -destroy -auto-approve"
+
+    use_account(terraform, "other")
+    done = repository.kl(line, 1)
+    assert "probably for another account" in done.out + done.err
+
+    use_account(terraform, "own")
+    repository.kl(line)
+    assert list(own.iterdir()) == []
