@@ -9,6 +9,7 @@ import click
 from cli.options import settings_of
 from cli.output import print_notice
 from cli.terminal import Terminal
+from pyengine._features import Feature, if_supported
 from pyengine._workflows.client import Work
 from pyengine._workflows.client.connections import TerminatedError
 from pyengine._workflows.invocation import Invocation
@@ -67,13 +68,9 @@ def use_delegated(ctx: click.Context, work: Work[T]) -> T:
 
 def read_incomplete_notices(ctx: click.Context, **arguments: str) -> list[str]:
     """Return a line for each reason why queries cannot fully see some states."""
-    # A server before 0.11 has all of them in one line, and an older one may have none.
-    for function in ("incomplete_notices", "incomplete_notice"):
-        try:
-            found: list[str] | str | None = call(ctx, function, **arguments)
-        except KilolockError as exc:
-            if exc.code != "server_too_old":
-                raise
-        else:
-            return [found] if isinstance(found, str) else found or []
+    with if_supported(Feature.INCOMPLETE_NOTICES):
+        return list(call(ctx, "incomplete_notices", **arguments) or ())
+    with if_supported(Feature.INCOMPLETE_NOTICE):
+        line = call(ctx, "incomplete_notice", **arguments)
+        return [] if line is None else [line]
     return []

@@ -17,6 +17,7 @@ import msgspec
 from cli.calls import call
 from cli.options import format_of
 from cli.output import kl_command
+from pyengine._features import Feature, lacks
 from pyengine._workflows.refreshing.coverage import LastRefresh, count_covered, group_uncovered
 from pyengine._workflows.text import shorten
 from pyengine.errors import EXIT_FAILED, KilolockError
@@ -49,7 +50,7 @@ def read_coverage(ctx: click.Context, state: str | None) -> Coverage:
     try:
         states = msgspec.convert(call(ctx, "last_refreshes", state=state), list[LastRefresh])
     except KilolockError as exc:
-        if exc.code != "server_too_old":
+        if not lacks(exc, Feature.LAST_REFRESHES):
             if ctx.params["detailed_exitcode"]:
                 exc.exit_code = EXIT_FAILED  # 2 would mean drift
             raise

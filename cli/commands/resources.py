@@ -16,6 +16,7 @@ from cli.commands.edit import edit
 from cli.options import VERSION, VERSIONS, Command, Group, format_of, shared_options
 from cli.output import print_json, print_list, print_notice, print_pairs, print_table, title
 from cli.state_options import ADDRESS, STATE, slice_of, state_of, state_option
+from pyengine._features import Feature, lacks
 from pyengine._workflows.text import cell, escaped
 from pyengine.errors import KilolockError
 from pyengine.wording import count
@@ -64,7 +65,7 @@ def list_(ctx: click.Context, addresses: tuple[str, ...]) -> None:
       kl state list module.app
     """
     name, slice_name = slice_of(ctx)
-    slice_argument = {"slice": slice_name} if slice_name else {}  # older servers lack the argument
+    slice_argument = {"slice": slice_name} if slice_name else {}  # Feature.SLICE_RESOURCES
     found = call(ctx, "list_resources", state=name, addresses=addresses or None, **slice_argument)
     if format_of(ctx) == "json":
         print_json(found)
@@ -231,7 +232,7 @@ def mv(
         "move_resources",
         moves=[{"address": source, "to": target} for source, target in pairs],
         to_state=to_state,
-        create=create or None,  # older servers lack the argument
+        create=create or None,  # Feature.MOVE_TO_NEW_STATE
         apply=not dry_run,
     )
     _print_result(ctx, result)
@@ -302,7 +303,7 @@ def _repair(ctx: click.Context, function: str, **arguments: object) -> Any:  # n
     try:
         return call(ctx, function, state=name, slice=slice_name or None, **arguments)
     except KilolockError as exc:
-        if exc.code != "server_too_old" or not slice_name:
+        if not lacks(exc, Feature.SLICE_REPAIRS) or not slice_name:
             raise
     result = call(ctx, function, state=name, **arguments)
     print_notice(

@@ -13,9 +13,10 @@ from cli.options import Command, Time, format_of, shared_options
 from cli.output import print_json, print_notice, print_table
 from cli.secret_input import read_secret
 from cli.state_options import explicit_state, explicit_state_argument
+from pyengine._features import Feature, if_supported
 from pyengine._workflows.configuration.addresses import node_of
 from pyengine._workflows.text import cell, escaped
-from pyengine.errors import EXIT_FAILED, KilolockError
+from pyengine.errors import EXIT_FAILED
 from pyengine.wording import count
 
 
@@ -109,11 +110,8 @@ def scrub(ctx: click.Context, name: str | None, option_names: tuple[str, ...], *
 
 def _find_other_secrets(ctx: click.Context, name: str, text: str) -> list[dict[str, Any]] | None:
     """Return the rows of kl.secrets_beside, or None if the server is too old."""
-    try:
+    with if_supported(Feature.SECRETS_BESIDE):
         return list(call(ctx, "secrets_beside", state=name, text=text))
-    except KilolockError as exc:
-        if exc.code != "server_too_old":
-            raise
     return None
 
 

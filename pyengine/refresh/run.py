@@ -11,6 +11,7 @@ from uuid import UUID
 import msgspec
 from msgspec import Raw, Struct
 
+from pyengine._features import Feature, if_supported
 from pyengine.codec import CodecError
 from pyengine.errors import KilolockError
 from pyengine.provider.discovery import SearchPath
@@ -97,11 +98,8 @@ async def refresh(
 async def _begin(session: Session, state: str, directory: str, options: Options) -> _Begun:
     arguments = {"state": state, "folder": directory, "slice": options.slice}
     if options.dry_run:
-        try:
+        with if_supported(Feature.DRY_REFRESH):
             return await session.call(_Begun, "begin_refresh", **arguments, dry_run=True)
-        except KilolockError as exc:
-            if exc.code != "server_too_old":
-                raise
     return await session.call(_Begun, "begin_refresh", **arguments)
 
 

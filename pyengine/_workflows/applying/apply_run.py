@@ -18,6 +18,7 @@ from typing import Any, Final
 
 import msgspec
 
+from pyengine._features import Feature, if_supported, lacks
 from pyengine._workflows import client
 from pyengine._workflows.actors import actor_of, is_unnamed_job, lock_holder
 from pyengine._workflows.applying.saved_plan import Manifest
@@ -28,7 +29,6 @@ from pyengine._workflows.planning.concurrency.reverts.last_runs import is_encryp
 from pyengine._workflows.planning.concurrency.reverts.source import name_branch
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import NATIVE
-from pyengine._workflows.planning.state_client import Feature, if_supported
 from pyengine._workflows.terraform.plan import Plan
 from pyengine.errors import KilolockError
 
@@ -74,12 +74,12 @@ def begin(
         source=msgspec.to_builtins(manifest.source),
         is_unnamed_job=is_unnamed_job(root.settings),
     )
-    with if_supported():  # since 0.13
+    with if_supported(Feature.BLOCK_TEXTS):
         record_with_source(block_texts=manifest.block_texts, is_saved_plan=is_saved_plan)
         return apply_id
     if is_saved_plan and manifest.lane == NATIVE:
         root.reporter.notice("the server is too old to check for later edits of the planned blocks")
-    with if_supported():  # since 0.12
+    with if_supported(Feature.APPLY_SOURCES):
         record_with_source()
         return apply_id
     record()
@@ -92,7 +92,7 @@ def continue_on(root: RootModule, apply_id: str, slice_name: str, plan: Plan) ->
     try:
         record(objects=_describe_changes(plan))
     except KilolockError as exc:
-        if exc.code != "server_too_old":
+        if not lacks(exc, Feature.APPLY_SOURCES):
             raise
         record()
 
@@ -110,11 +110,8 @@ def _describe_branch(manifest: Manifest) -> dict[str, object] | None:
 
 def has_saved(root: RootModule, apply_id: str) -> bool:
     """Return whether the server has received a state from an apply, or cannot rule that out."""
-    try:
+    with if_supported(Feature.APPLY_HAS_SAVED):
         return bool(root.state.call("apply_has_saved", apply_id=apply_id))
-    except KilolockError as exc:
-        if exc.code != "server_too_old":
-            raise
     root.reporter.notice("the server is too old to confirm that the state was saved")
     return True
 

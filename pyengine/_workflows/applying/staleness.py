@@ -3,8 +3,9 @@
 from collections import defaultdict
 from typing import Any, Final
 
+from pyengine._features import Feature, if_supported
 from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.state_client import bookkeeping, if_supported
+from pyengine._workflows.planning.state_client import bookkeeping
 from pyengine._workflows.text import shorten
 from pyengine.errors import KilolockError
 
@@ -30,7 +31,10 @@ def refuse_new_dependents(root: RootModule, slice_name: str) -> None:
 def report_causes(root: RootModule, slice_name: str) -> None:
     """Name the runs and objects that have made the plan over a slice stale."""
     groups = defaultdict(set)
-    with bookkeeping(root.reporter, "tell why the plan is stale"), if_supported():
+    with (
+        bookkeeping(root.reporter, "tell why the plan is stale"),
+        if_supported(Feature.STALE_CAUSES),
+    ):
         for row in root.state.call("stale_causes", slice=slice_name):
             groups[_name_author(row), _VERBS[row["cause"]]].add(row["address"])
     for (author, verb), addresses in list(groups.items())[:_MAX_NOTICES]:

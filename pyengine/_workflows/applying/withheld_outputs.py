@@ -67,8 +67,9 @@ class WithheldOutputs:
             return
         for found in slices:
             self._pending = _nodes(found["skipped"])
-            self._superseded = _nodes(found.get("superseded", ()))  # since 0.3.0
-            self._changed = set(map(node_of, found.get("seen_changed") or ()))  # since 0.3.1
+            self._superseded = _nodes(found.get("superseded", ()))  # Feature.SUPERSEDED_OUTPUTS
+            seen_changed = found.get("seen_changed") or ()  # Feature.SLICE_CHANGES
+            self._changed = set(map(node_of, seen_changed))
             self._give_up(self._superseded - self._pending, _SUPERSEDED)
 
     def add_left_out(self, manifest: Manifest) -> None:
@@ -174,7 +175,7 @@ class WithheldOutputs:
         stored = self._root.state.call("read_outputs", slice=last.run.name)
         sensitive = [name for name in stored if stored[name]["sensitive"]]
         for found in self._root.state.call("list_slices", slice=last.run.name):
-            sensitive += found.get("removed_sensitive", ())  # since 0.3.1
+            sensitive += found.get("removed_sensitive", ())  # Feature.SLICE_CHANGES
         return {
             node
             for node in _nodes(sensitive)

@@ -22,6 +22,7 @@ from urllib.parse import quote, urlsplit
 import httpx
 import msgspec
 
+from pyengine._features import TOO_OLD
 from pyengine._network import CA_ADVICE, is_untrusted
 from pyengine._workflows.client import retries
 from pyengine._workflows.client.http_transport import Transport
@@ -86,7 +87,7 @@ class HttpClient:
         await self._client.aclose()
 
     async def call(self, function: str, arguments: dict[str, Any]) -> bytes:
-        """Call /v1/call/FUNCTION. Raises `server_too_old` for an unknown function or argument."""
+        """Call /v1/call/FUNCTION. Raises `TOO_OLD` for an unknown function or argument."""
         body = msgspec.json.encode(arguments)
         repeatable = retries.is_repeatable(function, arguments)
         return await self._post(f"/v1/call/{function}", body, {}, repeatable=repeatable)
@@ -305,7 +306,7 @@ async def _read_error(response: httpx.Response) -> KilolockError:
     else:
         return KilolockError(body.error, body.message, body.details)
     return KilolockError(
-        "server_too_old",
+        TOO_OLD,
         f"the server at {url.netloc.decode()} is too old for this request ({missing_feature});"
         " upgrade kld, or use the kl of the server's release",
         body.details,

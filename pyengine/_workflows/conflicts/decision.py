@@ -9,6 +9,7 @@ from typing import Literal
 
 from msgspec import Struct, to_builtins
 
+from pyengine._features import Feature, lacks
 from pyengine._workflows.conflicts.identity import Identity
 from pyengine._workflows.conflicts.links import Link, Relation
 from pyengine._workflows.conflicts.search import StateCall
@@ -57,7 +58,7 @@ def decide_conflicts(
             imported=[_identity_as_json(identity) for _, identity in imported],
         )
     except KilolockError as exc:
-        if exc.code != "server_too_old":
+        if not lacks(exc, Feature.PLAN_CONFLICTS):
             raise
         return [*users, undecided(exc, may_import=bool(imported))]
 

@@ -4,6 +4,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
+from pyengine._features import Feature, lacks
 from pyengine._workflows.configuration.addresses import node_of
 from pyengine._workflows.conflicts.links import Link, Relation
 from pyengine.errors import KilolockError
@@ -71,7 +72,7 @@ def _search_hidden_states(
     try:
         rows = call("hidden_object_users", addresses=destroyed, slice=slice_name)
     except KilolockError as exc:
-        if exc.code not in ("server_too_old", "forbidden"):
+        if not lacks(exc, Feature.HIDDEN_USERS) and exc.code != "forbidden":
             raise
         return [], False
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from typing import Final
 
+from pyengine._features import TOO_OLD
 from pyengine._workflows.migration.sources.store import (
     Entry,
     Source,
@@ -28,7 +29,7 @@ _CONCURRENT_TRANSFERS: Final = 4
 _FATAL_CODES: Final = (
     "unauthenticated",
     "server_unavailable",
-    "server_too_old",
+    TOO_OLD,
     "unexpected_answer",
 )
 

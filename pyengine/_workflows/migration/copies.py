@@ -9,8 +9,8 @@ import shlex
 
 import msgspec
 
+from pyengine._features import Feature, if_supported
 from pyengine._workflows.client import ServerClient
-from pyengine.errors import KilolockError
 
 
 class Copy(msgspec.Struct, frozen=True):
@@ -31,13 +31,10 @@ class Copy(msgspec.Struct, frozen=True):
 
 
 async def read_copies(client: ServerClient) -> list[Copy]:
-    """Return the copies among all imports. A server before 0.7 finds none."""
-    try:
+    """Return the copies among all imports."""
+    with if_supported(Feature.COPIED_IMPORTS):
         return msgspec.json.decode(await client.call("copied_imports", {}), type=list[Copy])
-    except KilolockError as exc:
-        if exc.code != "server_too_old":
-            raise
-        return []
+    return []
 
 
 def probably_abandoned(copies: list[Copy]) -> list[Copy]:

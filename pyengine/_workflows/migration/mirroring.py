@@ -1,5 +1,6 @@
 """One run of kl mirror: an import, and the work that keeps the mirror fit for queries."""
 
+from pyengine._features import Feature, if_supported
 from pyengine._workflows.client import ServerClient, decode
 from pyengine._workflows.migration.importing import Importer
 from pyengine._workflows.migration.transfer import TransferResult
@@ -17,11 +18,8 @@ async def update_mirror(
     has_failed = importer.errors or any(result.problems for result in results)
     if not has_failed and not importer.batch.dry_run:
         arguments = {"mirror": importer.source, "is_announced": False}
-        try:
+        with if_supported(Feature.MIRROR_FAILURES):
             await client.call("mark_mirror_failure", arguments)
-        except KilolockError as exc:
-            if exc.code != "server_too_old":
-                raise
     return results
 
 

@@ -13,6 +13,7 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
+from pyengine._features import Feature, lacks
 from pyengine._workflows.client import ServerClient, decode
 from pyengine._workflows.migration.batch import Batch
 from pyengine._workflows.migration.transfer import TransferResult, read_statuses
@@ -56,11 +57,11 @@ class BackendState(msgspec.Struct, frozen=True):
 async def read_backend_states(
     client: ServerClient, backend: str, config: Mapping[str, str | None]
 ) -> list[BackendState]:
-    """Return the imports that a backend configuration names. A server before 0.8 finds none."""
+    """Return the imports that a backend configuration names."""
     try:
         rows = await client.call("backend_states", {"backend": backend, "config": config})
     except KilolockError as exc:
-        if exc.code != "server_too_old":
+        if not lacks(exc, Feature.BACKEND_STATES):
             raise
         return []
     return msgspec.json.decode(rows, type=list[BackendState])
@@ -72,7 +73,7 @@ async def record_switches(client: ServerClient, states: Sequence[str]) -> None:
         try:
             await client.call("record_switch", {"state": state})
         except KilolockError as exc:
-            if exc.code not in ("server_too_old", "forbidden"):
+            if not lacks(exc, Feature.SWITCHES) and exc.code != "forbidden":
                 raise
 
 
@@ -81,7 +82,7 @@ async def read_imports(client: ServerClient, prefix: str) -> dict[str, Import]:
     try:
         rows = msgspec.json.decode(await client.call("list_imports", {}), type=list[Import])
     except KilolockError as exc:
-        if exc.code != "server_too_old":
+        if not lacks(exc, Feature.LIST_IMPORTS):
             raise
         # An older server knows only the origins, so every state is verified again.
         names = [row["name"] for row in decode(await client.call("list_states", {}))]
@@ -108,7 +109,8 @@ async def record_comparisons(
         try:
             await _record_with_options(client, arguments, batch)
         except KilolockError as exc:
-            if mirror or exc.code not in ("server_too_old", "forbidden"):
+            is_refused = lacks(exc, Feature.COMPARISONS) or exc.code == "forbidden"
+            if mirror or not is_refused:
                 raise
             batch.reporter.notice(f"the comparison with the source was not recorded: {exc.message}")
 
@@ -116,11 +118,11 @@ async def record_comparisons(
 async def _record_with_options(
     client: ServerClient, arguments: dict[str, object], batch: Batch
 ) -> None:
-    """Add what a refresh needs to check the source, unless the server is older than 0.10."""
+    """Add what a refresh needs to check the source, unless the server is too old."""
     options = {"lock_tables": list(batch.lock_tables), "has_endpoint": batch.has_endpoint}
     try:
         await client.call("record_comparisons", arguments | options)
     except KilolockError as exc:
-        if exc.code != "server_too_old":
+        if not lacks(exc, Feature.SOURCE_CHECK):
             raise
         await client.call("record_comparisons", arguments)

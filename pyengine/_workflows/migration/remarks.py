@@ -12,6 +12,7 @@ from typing import Final
 
 import msgspec
 
+from pyengine._features import Feature, lacks
 from pyengine._workflows.client import ServerClient
 from pyengine.errors import KilolockError
 
@@ -55,11 +56,11 @@ class Remark(msgspec.Struct, frozen=True):
 
 
 async def read_remarks(client: ServerClient, *, required: bool = False) -> list[Remark]:
-    """Return the remarks of all sources. A server before 0.8 has none, or fails if `required`."""
+    """Return the remarks of all sources. An old server has none, or fails if `required`."""
     try:
         return msgspec.json.decode(await client.call("import_findings", {}), type=list[Remark])
     except KilolockError as exc:
-        if required or exc.code != "server_too_old":
+        if required or not lacks(exc, Feature.IMPORT_REMARKS):
             raise
         return []
 
@@ -77,7 +78,7 @@ async def replace_remarks(
         try:
             await client.call("record_finding", change)
         except KilolockError as exc:
-            if exc.code == "server_too_old":
+            if lacks(exc, Feature.IMPORT_REMARKS):
                 break
             if exc.code not in ("forbidden", "invalid_request"):
                 raise

@@ -13,6 +13,7 @@ from typing import Final
 
 from msgspec import Struct
 
+from pyengine._features import Feature, lacks
 from pyengine._workflows.migration.sources.directory import Directory
 from pyengine._workflows.migration.sources.kinds import GITLAB, kind_at
 from pyengine._workflows.migration.sources.opening import open_source
@@ -45,7 +46,7 @@ async def check_source(session: Session, result: Result) -> str | None:
             list[_Imported], "refresh_source", state=result.state, run_id=result.refresh_run_id
         )
     except KilolockError as exc:
-        if exc.code != "server_too_old":
+        if not lacks(exc, Feature.SOURCE_CHECK):
             raise
         return None
     if not rows:

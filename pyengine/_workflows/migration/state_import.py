@@ -14,6 +14,7 @@ from typing import ClassVar, Final
 
 import msgspec
 
+from pyengine._features import Feature, lacks
 from pyengine._workflows.client import decode
 from pyengine._workflows.migration import pulled
 from pyengine._workflows.migration.records import Import
@@ -190,7 +191,7 @@ class StateImport(Transfer):
                 arguments = {"state": self.result.state}
                 imported.update(decode(await self.client.call("imported_revisions", arguments)))
             except KilolockError as exc:
-                if exc.code != "server_too_old":
+                if not lacks(exc, Feature.IMPORTED_REVISIONS):
                     raise
                 return
 
@@ -222,7 +223,7 @@ class StateImport(Transfer):
         try:
             await self.client.call("require_importable", arguments)
         except KilolockError as exc:
-            if exc.code != "server_too_old":
+            if not lacks(exc, Feature.REQUIRE_IMPORTABLE):
                 raise
             await self.client.call("require_access", arguments | {"permission": "state:write"})
 

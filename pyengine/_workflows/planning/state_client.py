@@ -7,10 +7,10 @@ The backend address may name a permanent slice, and a scoped plan creates a temp
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from enum import StrEnum
 from functools import cached_property
 from typing import Any
 
+from pyengine._features import Feature
 from pyengine._workflows.client.http_client import HttpClient
 from pyengine._workflows.invocation import Invocation
 from pyengine._workflows.reporter import Reporter
@@ -19,21 +19,6 @@ from pyengine.errors import KilolockError
 from pyengine.settings import Settings
 from pyengine.state_url import StateUrl
 from pyengine.wording import age
-
-
-class Feature(StrEnum):
-    """Something that older servers lack. kl.state_outline lists the server's features."""
-
-    # Locks and readings of single instances, since 0.12.
-    INSTANCES = "instances"
-    # kl.once_configured, since 0.14.
-    ONCE_CONFIGURED = "once_configured"
-    # Dependencies on single instances, since 0.14.
-    KEYS = "keys"
-    # Receipts for single entries of a loop, since 0.14.
-    ENTRIES = "entries"
-    # The argument root_slice of kl.begin_scoped_apply, since 0.15.
-    ROOT_SLICE = "root_slice"
 
 
 class StateClient:
@@ -85,9 +70,10 @@ class StateClient:
 
     def supports(self, feature: Feature) -> bool:
         """Return whether the server has a feature. That takes no request after `read_outline`."""
+        assert feature.listed_as, "kl.state_outline does not list this feature"
         if self._features is None:
             self.read_outline()
-        return feature in (self._features or ())
+        return feature.listed_as in (self._features or ())
 
     def read_outline(self) -> dict[str, Any]:
         """Return kl.state_outline. The first result also says what the server supports."""
@@ -95,8 +81,8 @@ class StateClient:
         self.block_sizes = outline["instances"]
         if self._features is None:
             self._features = set(outline.get("features", ()))
-            if "applying_instances" in outline:  # 0.12 and 0.13 list no features
-                self._features.add(Feature.INSTANCES)
+            if "applying_instances" in outline:  # from before the list of features
+                self._features.add(Feature.INSTANCES.listed_as)
         return outline
 
     def read_version_no(self) -> int:
@@ -164,16 +150,3 @@ def bookkeeping(reporter: Reporter, task: str) -> Iterator[None]:
     except KilolockError as exc:
         if exc.code not in ("forbidden", "state_not_found"):  # a read-only token, or a first plan
             reporter.notice(f"cannot {task}: {exc.message}")
-
-
-@contextmanager
-def if_supported() -> Iterator[None]:
-    """Skip the rest of the block if the server is too old for one of its calls.
-
-    This is for requests from before 0.14. A later one gets a `Feature`.
-    """
-    try:
-        yield
-    except KilolockError as exc:
-        if exc.code != "server_too_old":
-            raise

@@ -16,6 +16,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
+from pyengine._features import Feature, lacks
 from pyengine._policies.messages import (
     MAX_REQUEST_BYTES,
     CheckRequest,
@@ -178,7 +179,7 @@ def _list_policies(
                 settings, "list_policies", environment=environment
             )
         except KilolockError as exc:
-            if exc.code != "server_too_old":
+            if not lacks(exc, Feature.POLICIES):
                 raise
             cache[key] = []
     return list(cache[key])

@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 
+from pyengine._features import Feature, lacks
 from pyengine._workflows.client import Work
 from pyengine._workflows.configuration.addresses import show
 from pyengine._workflows.configuration.graph import Configuration
@@ -17,7 +18,6 @@ from pyengine._workflows.configuration.reverse_graph import Dependents
 from pyengine._workflows.planning.inventory import installed_modules, module_calls
 from pyengine._workflows.planning.mirrored_module import MirroredModule
 from pyengine._workflows.reporter import Reporter
-from pyengine.errors import KilolockError
 from pyengine.provider.lockfile import read_lock_file
 
 
@@ -42,7 +42,7 @@ def record_checkout(
         }
         use(lambda client: client.call("record_checkout", arguments))
     except Exception as exc:  # noqa: BLE001 - the exit status belongs to the refresh
-        if not (isinstance(exc, KilolockError) and exc.code == "server_too_old"):
+        if not lacks(exc, Feature.CHECKOUTS):
             reporter.notice(f"cannot record the module and provider versions: {exc}")
 
 

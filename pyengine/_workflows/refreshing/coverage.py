@@ -39,7 +39,7 @@ class LastRefresh(Struct):
     def __post_init__(self) -> None:
         if self.coverage:
             return
-        # A server before 0.10 knows only the successful refreshes.
+        # A server without Feature.REFRESH_COVERAGE knows only the successful refreshes.
         if self.encrypted:
             self.coverage = "encrypted"
         else:

@@ -20,6 +20,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any, Final
 
+from pyengine._features import Feature, missing_error
 from pyengine._workflows.client import ServerClient, decode
 from pyengine._workflows.configuration.addresses import Node, node_of
 from pyengine._workflows.migration import remarks
@@ -137,7 +138,9 @@ class Imports:
         selected = [name for name in states if name.startswith(tuple(prefixes))]
         statuses = await read_statuses(client, selected)
         if any(status.origin and status.is_empty is None for status in statuses.values()):
-            raise KilolockError("server_too_old", "kl migrate switch needs kld 0.5; upgrade it")
+            feature = Feature.EMPTY_IMPORTS
+            message = f"kl migrate switch needs kld {feature.release}; upgrade it"
+            raise missing_error(feature, message)
         for name, status in statuses.items():
             if status.origin:
                 # The server compares a state with its import only when it is given the origin.

@@ -8,6 +8,7 @@ and claims no refresh.
 from collections.abc import Collection
 from dataclasses import dataclass
 
+from pyengine._features import Feature
 from pyengine._workflows.configuration.addresses import Node, addresses, node_of
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.changed.affected import find_affected
@@ -21,7 +22,7 @@ from pyengine._workflows.planning.changed.unused_drift import UnusedDrift
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import Round
 from pyengine._workflows.planning.scratch_checks import find_other_provider
-from pyengine._workflows.planning.state_client import Feature, bookkeeping
+from pyengine._workflows.planning.state_client import bookkeeping
 
 
 @dataclass(frozen=True)

@@ -20,6 +20,7 @@ from typing import Final
 
 import msgspec
 
+from pyengine._features import Feature
 from pyengine._workflows.configuration.addresses import Node, addresses, node_of, parse_target
 from pyengine._workflows.configuration.cut import Cut, Scope, cut
 from pyengine._workflows.configuration.items import FallbackError
@@ -55,7 +56,6 @@ from pyengine._workflows.planning.request import FULL_BY_CHOICE, Request
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.round_options import RoundOptions
 from pyengine._workflows.planning.rounds import Coverage, Round
-from pyengine._workflows.planning.state_client import Feature
 from pyengine._workflows.terraform import flags as terraform_flags
 
 # For a scope with more blocks than this, a cut pays only if it removes at least half of all blocks.

@@ -13,6 +13,7 @@ from collections import defaultdict
 from collections.abc import Iterable
 from typing import Any, Final
 
+from pyengine._features import Feature, lacks
 from pyengine._workflows.configuration.addresses import is_root_output
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.terraform.key_spellings import other_spellings
@@ -35,7 +36,7 @@ def name_overlap(root: RootModule, plan: Plan) -> str | None:
         if not rows and time.monotonic() - sent_at > _LONGEST_DELAY:
             rows = _read_overlap(root, objects)
     except KilolockError as exc:
-        if exc.code == "server_too_old":
+        if lacks(exc, Feature.OVERLAPPING_CHANGES):
             root.reporter.notice(
                 "the server is too old to check whether this apply undoes another one"
             )

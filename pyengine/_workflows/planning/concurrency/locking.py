@@ -15,6 +15,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from typing import Final, Self
 
+from pyengine._features import Feature
 from pyengine._workflows.configuration.addresses import Node, addresses, is_root_output, node_of
 from pyengine._workflows.configuration.cut import Cut
 from pyengine._workflows.configuration.units import is_keyed, unit_of
@@ -22,7 +23,6 @@ from pyengine._workflows.planning.concurrency.module_reads import find_module_re
 from pyengine._workflows.planning.orphans import Orphans
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import Round
-from pyengine._workflows.planning.state_client import Feature
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.key_spellings import has_recent_character
 

@@ -16,6 +16,7 @@ That decides only whether the plan is stale. The server still locks a stored dep
 from collections import Counter
 from dataclasses import replace
 
+from pyengine._features import Feature
 from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of, show
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.units import is_keyed, unit_of
@@ -29,7 +30,6 @@ from pyengine._workflows.planning.concurrency.module_reads import innermost_keye
 from pyengine._workflows.planning.keys.closure import KeyClosure
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import Round
-from pyengine._workflows.planning.state_client import Feature
 
 
 def without_later_keys(

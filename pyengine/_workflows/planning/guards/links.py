@@ -4,8 +4,8 @@
 """
 
 from collections.abc import Iterable
-from typing import Final
 
+from pyengine._features import Feature, lacks
 from pyengine._workflows.configuration.addresses import node_of
 from pyengine._workflows.conflicts.links import Link, Relation
 from pyengine._workflows.conflicts.search import search_other_states
@@ -14,15 +14,13 @@ from pyengine._workflows.planning.state_client import StateClient
 from pyengine._workflows.terraform.plan import Plan
 from pyengine.errors import KilolockError
 
-_UNSUPPORTED: Final = ("unsupported_capability", "server_too_old")
-
 
 def read_moves(state: StateClient) -> list[Link]:
     """Return the state's pending moves: ARRIVED for those into it, and LEFT for those out of it."""
     try:
         rows = state.call("pending_moves", slice=state.slice_name)
     except KilolockError as exc:
-        if exc.code not in (*_UNSUPPORTED, "state_not_found"):
+        if not _is_unsupported(exc, Feature.PENDING_MOVES) and exc.code != "state_not_found":
             raise
         return []
     return [
@@ -116,5 +114,10 @@ def _failed_search(exc: KilolockError) -> Link:
 
     It stops an unattended apply, unless no search can ever succeed with this server and token.
     """
-    is_permanent = exc.code in (*_UNSUPPORTED, "forbidden", "unauthenticated")
+    is_refused = exc.code in ("forbidden", "unauthenticated")
+    is_permanent = is_refused or _is_unsupported(exc, Feature.OBJECT_USERS)
     return Link(Relation.UNSEARCHED if is_permanent else Relation.UNKNOWN, exc.message)
+
+
+def _is_unsupported(exc: KilolockError, feature: Feature) -> bool:
+    return lacks(exc, feature) or exc.code == "unsupported_capability"

@@ -11,12 +11,12 @@ from typing import Any, Final
 
 import msgspec
 
+from pyengine._features import Feature
 from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of, show
 from pyengine._workflows.configuration.fingerprints import Fingerprints
 from pyengine._workflows.configuration.units import unit_instance
 from pyengine._workflows.planning.keys.table import Table
 from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.state_client import Feature
 
 # The server limits a request to 16 MiB.
 _MAX_EDGE_BYTES: Final = 8 << 20

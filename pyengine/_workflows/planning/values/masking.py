@@ -11,6 +11,7 @@ import msgspec
 from msgspec import Raw, Struct
 from msgspec.structs import asdict, replace
 
+from pyengine._features import Feature, missing_error
 from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.configuration.cut import find_encryption
 from pyengine._workflows.planning.root_module import RootModule
@@ -34,7 +35,6 @@ from pyengine._workflows.policies.plans import (
 )
 from pyengine._workflows.terraform.plan import Plan
 from pyengine._workflows.text import encode_json, shorten
-from pyengine.errors import KilolockError
 
 # Data sources that compose a document, and return their arguments unchanged.
 COMPOSING: Final = (
@@ -154,8 +154,8 @@ def _result_of(response: bytes, plan: Plan, plan_json: PlanJson, exposure: Expos
     entries = msgspec.convert(decode_values(response), list[_Masked])
     found = entries[-1].secrets if entries else None
     if found is None:
-        raise KilolockError(
-            "server_too_old",
+        raise missing_error(
+            Feature.BOUND_VALUES,
             "the server is too old for -values (it cannot bind masked values);"
             " upgrade kld, or use the kl of the server's release",
         )

@@ -15,6 +15,7 @@ from typing import Any
 
 from msgspec import UNSET, UnsetType
 
+from pyengine._features import Feature, lacks
 from pyengine._workflows.planning.concurrency.changes import describe_object, name_changes
 from pyengine._workflows.planning.state_client import StateClient
 from pyengine._workflows.planning.summary import ChangeRecord
@@ -33,7 +34,7 @@ def read_version_id(state: StateClient) -> str | UnsetType | None:
     except KilolockError as exc:
         if exc.code == "state_not_found":
             return None
-        if exc.code == "server_too_old":
+        if lacks(exc, Feature.CURRENT_VERSION_ID):
             return UNSET
         raise
     return version_id

@@ -7,8 +7,8 @@ do, has no run. One request records all skipped roots as clean plans.
 """
 
 from dataclasses import replace
-from typing import Final
 
+from pyengine._features import Feature, lacks
 from pyengine._workflows import git
 from pyengine._workflows.applying import failures
 from pyengine._workflows.configuration.input_files import find_inputs
@@ -18,9 +18,6 @@ from pyengine._workflows.roots.discovering.repository import Repository
 from pyengine._workflows.roots.outcome import Outcomes, Status
 from pyengine._workflows.text import shorten
 from pyengine.errors import KilolockError
-
-# After one of these errors, a further request to that server would only cost time.
-_SERVER_ERRORS: Final = ("server_unavailable", "server_too_old")
 
 
 def record_unfinished(repository: Repository, outcomes: Outcomes, missing: list[str]) -> None:
@@ -54,7 +51,8 @@ def record_unfinished(repository: Repository, outcomes: Outcomes, missing: list[
             reason = failures.record(invocation, settings, failure, info, commit)
         except KilolockError as exc:
             unrecorded.setdefault(exc.message, []).append(root.name)
-            if exc.code in _SERVER_ERRORS:
+            # After one of these errors, a further request to that server would only cost time.
+            if lacks(exc, Feature.APPLY_RESULTS) or exc.code == "server_unavailable":
                 unusable_servers[root.address.server] = exc.message
         else:
             # The server may already have a more exact reason from the failed run, and returns that.

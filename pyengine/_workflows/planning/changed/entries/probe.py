@@ -6,6 +6,7 @@ from dataclasses import replace
 from functools import cache, cached_property
 from typing import Any, Final
 
+from pyengine._features import Feature
 from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of, show
 from pyengine._workflows.configuration.cut import Cut
 from pyengine._workflows.configuration.fingerprints import with_values
@@ -20,7 +21,6 @@ from pyengine._workflows.planning.keys.table import Table, instance_address
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.round_options import RoundOptions
 from pyengine._workflows.planning.rounds import PlanFailedError, Round
-from pyengine._workflows.planning.state_client import Feature
 from pyengine._workflows.terraform.plan import Plan
 from pyengine._workflows.terraform.prior_state import PriorState
 

@@ -7,13 +7,14 @@ sql/functions/plans/record_clean_plans.sql stores this evidence.
 
 from collections.abc import Iterable
 
+from pyengine._features import Feature, if_supported
 from pyengine._workflows.configuration.addresses import addresses
 from pyengine._workflows.configuration.input_files import find_inputs
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.concurrency.reverts.last_runs import is_encrypted
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import Coverage, Round
-from pyengine._workflows.planning.state_client import bookkeeping, if_supported
+from pyengine._workflows.planning.state_client import bookkeeping
 
 
 def record_clean_plan(
@@ -44,7 +45,10 @@ def record_clean_plan(
     else:
         for change in last.plan.changes:
             changed.update((change.address, change.stored_address))
-    with bookkeeping(root.reporter, "record this plan for the check of reverts"), if_supported():
+    with (
+        bookkeeping(root.reporter, "record this plan for the check of reverts"),
+        if_supported(Feature.CLEAN_PLANS),
+    ):
         root.state.call_server(
             "record_clean_plans",
             states=[root.state.name],

@@ -7,6 +7,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
+from pyengine._features import Feature, if_supported, lacks
 from pyengine._workflows.actors import actor_of, is_unnamed_job
 from pyengine._workflows.configuration.addresses import Node, addresses
 from pyengine._workflows.configuration.cut import find_encryption
@@ -18,7 +19,6 @@ from pyengine._workflows.planning.concurrency.reverts.source import (
     name_branch,
 )
 from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.state_client import if_supported
 from pyengine._workflows.pull_requests import PullRequest
 from pyengine._workflows.terraform.plan import PlannedChange
 from pyengine.errors import KilolockError
@@ -114,11 +114,11 @@ def read_last_runs(
         slice=root.state.slice_name,
     )
     try:
-        with if_supported():
+        with if_supported(Feature.OWN_WORK):
             return _decode(read(work=msgspec.to_builtins(work or describe_work(root))))
-        return _decode(read())  # a server before 0.13 compares only the actors
+        return _decode(read())
     except KilolockError as exc:
-        if exc.code == "server_too_old":
+        if lacks(exc, Feature.LAST_RUNS):
             root.reporter.notice(
                 "the server is too old to check whether this plan reverts an apply"
             )
@@ -133,7 +133,7 @@ def read_later_runs(root: RootModule, runs: Sequence[LastRun]) -> list[tuple[str
     rows = []
     if by_id:
         limit = {"slice": root.state.slice_name} if root.state.has_slice_token else {}
-        with if_supported():  # a server before 0.15 has no later runs for a slice's token
+        with if_supported(Feature.LATER_RUNS, Feature.SLICE_LATER_RUNS):
             rows = root.state.call("later_runs", runs=list(by_id), **limit)
 
     found = []
@@ -153,7 +153,7 @@ def is_same_branch(root: RootModule, run: LastRun) -> bool:
     if root.work_tree is None:
         return False
     if (ours := root.pull_request) and (theirs := run.pull_request):
-        # `is_own` says the same, but not if it comes from a server before 0.13.
+        # `is_own` says the same, but only from a server with Feature.OWN_WORK.
         return (ours.number, ours.url) == (theirs.number, theirs.url)
     return run.is_own and run.branch is not None and run.branch == name_branch(root)
 

@@ -9,6 +9,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 import msgspec
 
+from pyengine._features import Feature, lacks
 from pyengine._workflows.actors import actor_of
 from pyengine._workflows.configuration.addresses import node_of
 from pyengine._workflows.notices import as_warning
@@ -103,7 +104,8 @@ def _read_moves(root: RootModule, addresses: Sequence[str]) -> list[StateMove]:
             slice=root.state.slice_name,
         )
     except KilolockError as exc:
-        if exc.code not in ("server_too_old", "state_not_found"):  # neither has recorded a move
+        # Neither an old server nor a new state has recorded a move.
+        if not lacks(exc, Feature.MOVED_AWAY) and exc.code != "state_not_found":
             raise
         return []
     return msgspec.convert(rows, list[StateMove])
