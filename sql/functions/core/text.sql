@@ -3,11 +3,15 @@
 -- The first half of the SHA-256 of a string.
 create or replace function kl_internal.text_digest(p_text text)
 returns uuid
-language sql immutable parallel safe
+-- A SQL function would be planned again for each calling statement: convert_to is only stable, so
+-- PostgreSQL could not inline it.
+language plpgsql immutable parallel safe
 as $$
-    select pg_catalog.encode(pg_catalog.substr(
+begin
+    return pg_catalog.encode(pg_catalog.substr(
         pg_catalog.sha256(pg_catalog.convert_to(p_text, 'UTF8')), 1, 16
     ), 'hex')::uuid;
+end;
 $$;
 
 create or replace function kl_internal.uuid_or_null(p_text text)

@@ -158,10 +158,12 @@ set search_path = pg_catalog, pg_temp
 as $$
     select greatest(
         (
-            select max(event.occurred_at)
+            select event.occurred_at
             from kl_internal.events as event
             where event.state_id = p_state_id and event.kind = 'lock'
                 and event.detail #>> '{lock,Operation}' = 'OperationTypeApply'
+            order by event.occurred_at desc  -- for max(), the planner may read all of them
+            limit 1
         ),
         (
             select max(run.started_at)

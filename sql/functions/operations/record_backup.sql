@@ -21,7 +21,9 @@ returns timestamptz
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
-    select max(e.occurred_at)
+    select e.occurred_at
     from kl_internal.events as e
-    where e.state_id = '00000000-0000-0000-0000-000000000000' and e.kind = 'backup';
+    where e.state_id = '00000000-0000-0000-0000-000000000000' and e.kind = 'backup'
+    order by e.occurred_at desc  -- for max(), the planner may read all of them
+    limit 1;
 $$;
