@@ -149,7 +149,7 @@ def _read_object(file: BinaryIO) -> bytes:
 
 def _configure_all(ctx: click.Context, search_path: tuple[Path, ...]) -> int:
     """Store the provider blocks of the current directory, and report those that fail."""
-    from pyengine._workflows.planning.provider_blocks import store_blocks
+    from pyengine._workflows.refreshing.configured.provider_blocks import store_blocks
 
     state = state_of(ctx)
     problems = store_blocks(

@@ -4,9 +4,9 @@ import signal
 
 import pytest
 
-from pyengine._workflows.planning.provider_blocks import evaluate_blocks
 from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.rounds import Workplace
+from pyengine._workflows.refreshing.configured.provider_blocks import evaluate_blocks
 from tests.support.scoped_plans import kl
 
 pytestmark = pytest.mark.slow

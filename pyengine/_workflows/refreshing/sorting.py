@@ -17,8 +17,12 @@ from pyengine._workflows.configuration.fingerprints import Fingerprints, with_va
 from pyengine._workflows.configuration.graph import ALL
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.changed.receipts import locked_providers, surroundings_of
-from pyengine._workflows.planning.drifted_blocks import NoPlanError, plan_from, present_blocks
-from pyengine._workflows.planning.mirrored_module import MirroredModule, Overrides
+from pyengine._workflows.refreshing.configured.drifted_blocks import (
+    NoPlanError,
+    plan_from,
+    present_blocks,
+)
+from pyengine._workflows.refreshing.configured.mirrored_module import MirroredModule, Overrides
 from pyengine._workflows.refreshing.drift_inputs import find_doubt
 from pyengine._workflows.refreshing.summary import RefreshTarget
 from pyengine._workflows.reporter import Reporter

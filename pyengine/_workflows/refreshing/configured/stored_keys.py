@@ -10,7 +10,7 @@ from pyengine._workflows.configuration.cut import Cut
 from pyengine._workflows.configuration.evaluation import arguments
 from pyengine._workflows.configuration.expressions import DOTTED, reference_at
 from pyengine._workflows.configuration.graph import Configuration
-from pyengine._workflows.planning.mirrored_module import MirroredModule
+from pyengine._workflows.refreshing.configured.mirrored_module import MirroredModule
 from pyengine._workflows.terraform.state_blocks import Key, StoredKeys, read_keys
 
 
