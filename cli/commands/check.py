@@ -26,7 +26,7 @@ from pyengine._policies.messages import Policy
 from pyengine._workflows.checking.given_plans import GivenPlan, compare_with_state, find_state
 from pyengine._workflows.checking.run import Checked, Users, check_states
 from pyengine._workflows.conflicts import links
-from pyengine._workflows.planning.summary import as_markdown
+from pyengine._workflows.planning.reporting.summary import as_markdown
 from pyengine._workflows.policies.plan_json import parse_plan
 from pyengine._workflows.policies.report import Report
 from pyengine._workflows.text import escaped

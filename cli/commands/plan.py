@@ -40,11 +40,11 @@ from cli.options import F
 from cli.output import print_notice
 from pyengine._workflows.applying.plan_and_save import plan_and_save
 from pyengine._workflows.configuration.addresses import parse_target
-from pyengine._workflows.planning.foreground import run_command
-from pyengine._workflows.planning.relaying import texts_of_file
+from pyengine._workflows.planning.preparing.terragrunt import require_unit_arguments
 from pyengine._workflows.planning.request import Request
-from pyengine._workflows.planning.rounds import CHANGES
-from pyengine._workflows.planning.terragrunt import require_unit_arguments
+from pyengine._workflows.planning.rounds.foreground import run_command
+from pyengine._workflows.planning.rounds.one_round import CHANGES
+from pyengine._workflows.planning.rounds.relaying import texts_of_file
 from pyengine._workflows.terraform import flags
 from pyengine._workflows.terraform.backend import RECORD
 from pyengine._workflows.terraform.backend_sources import advise_on_backend

@@ -149,7 +149,7 @@ def run_recursive(
     `scope` has the values of the options that choose a scope, such as -changed.
     """
     from pyengine._workflows.planning.request import Request
-    from pyengine._workflows.planning.rounds import CHANGES
+    from pyengine._workflows.planning.rounds.one_round import CHANGES
     from pyengine._workflows.roots.reviewing.review_file import with_flags_of_plan
     from pyengine._workflows.roots.run import list_roots, run_repository
     from pyengine._workflows.roots.running.work import RunOptions

@@ -7,7 +7,7 @@ import click
 
 from cli.output import print_notice, print_table
 from cli.terminal import Terminal
-from pyengine._workflows.planning import summary
+from pyengine._workflows.planning.reporting import summary
 from pyengine._workflows.roots.outcome import RootOutcome, Status
 from pyengine._workflows.roots.reviewing.report import (
     BINDS_NO_VALUES,

@@ -185,7 +185,7 @@ def _comparison(source: dict[str, Any]) -> str:
 
 def _warn_if_unfinished(root: str | None) -> None:
     """Print a notice if a `kl plan` or `kl apply` in this directory was interrupted."""
-    from pyengine._workflows.planning.runs import ERRORED, is_applying, unfinished_runs
+    from pyengine._workflows.planning.preparing.runs import ERRORED, is_applying, unfinished_runs
     from pyengine.module_directory import data_directory
 
     directory = Path.cwd()

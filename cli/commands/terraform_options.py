@@ -29,7 +29,7 @@ from pyengine.settings.trust import same_server
 from pyengine.state_url import StateUrl, shown_server
 
 if TYPE_CHECKING:
-    from pyengine._workflows.planning.root_module import RootModule
+    from pyengine._workflows.planning.preparing.root_module import RootModule
 
 # Flags that are passed to Terraform unchanged, each with its metavar and its help.
 # A flag without a metavar takes no value. The metavar "false" marks an optional boolean value.
@@ -217,7 +217,7 @@ def binary_of(ctx: click.Context) -> TerraformBinary:
 
 def root_module_of(ctx: click.Context) -> "RootModule":
     """Return the root module in the current directory. Its runs end with the command."""
-    from pyengine._workflows.planning.root_module import RootModule
+    from pyengine._workflows.planning.preparing.root_module import RootModule
 
     if SELECTED in ctx.meta:
         return cast("RootModule", ctx.meta[SELECTED])

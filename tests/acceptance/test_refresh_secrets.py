@@ -4,8 +4,8 @@ import signal
 
 import pytest
 
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import Workplace
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.rounds.one_round import Workplace
 from pyengine._workflows.refreshing.configured.provider_blocks import evaluate_blocks
 from tests.support.scoped_plans import kl
 

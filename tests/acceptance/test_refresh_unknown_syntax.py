@@ -14,7 +14,7 @@ from pyengine._workflows.configuration.installed import (
 )
 from pyengine._workflows.configuration.scratch import Scratch
 from pyengine._workflows.configuration.statements import Statements
-from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.refreshing.configured.provider_blocks import evaluate_blocks
 from tests.support.scoped_plans import kl
 

@@ -173,7 +173,7 @@ def test_a_provider_block_that_reads_no_object_needs_no_plugin(terraform):
 def test_a_missing_type_ends_in_one_plain_run(pet):
     pet.write('resource "random_pet" "a" { length = 3 }\n')
     blind = (
-        "from pyengine._workflows.planning.state_client import StateClient\n"
+        "from pyengine._workflows.planning.preparing.state_client import StateClient\n"
         "StateClient.read = lambda *_: b''"
     )
     for args in ([], ["-json"], ["-changed"]):

@@ -6,8 +6,8 @@ import pytest
 
 from pyengine._workflows.planning.entry import plan_request
 from pyengine._workflows.planning.planner import Planner
+from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.request import Request
-from pyengine._workflows.planning.root_module import RootModule
 from tests.support.scoped_plans import applied, kl
 
 TEXT = """

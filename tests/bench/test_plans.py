@@ -17,7 +17,7 @@ pytestmark = pytest.mark.bench
 
 _ONE_UPDATE = "0 to add, 1 to change, 0 to destroy"
 _COUNT_INSTANCES = """
-from pyengine._workflows.planning import rounds
+from pyengine._workflows.planning.rounds import one_round as rounds
 def read_plan(*arguments, real=rounds.read_plan, **options):
     plan = real(*arguments, **options)
     print(f"planned {len(plan.instances)} instances", flush=True)
@@ -25,7 +25,7 @@ def read_plan(*arguments, real=rounds.read_plan, **options):
 rounds.read_plan = read_plan
 """
 _NO_ENTRIES = """
-from pyengine._workflows.planning.changed.entries import probe
+from pyengine._workflows.planning.caching.entries import probe
 probe._MIN_OBJECTS = 1_000_000
 """
 _GRANTS = """

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pyengine._workflows.planning.concurrency.reverts.base.comparison import edits_every_value
+from pyengine._workflows.planning.reverts.base.comparison import edits_every_value
 from pyengine._workflows.terraform.plan import PlannedChange
 
 

@@ -3,7 +3,11 @@
 import pytest
 
 from pyengine._workflows.configuration.installed import InstalledModule
-from pyengine._workflows.planning.inventory import ModuleVersion, describe_module, repository_name
+from pyengine._workflows.planning.records.inventory import (
+    ModuleVersion,
+    describe_module,
+    repository_name,
+)
 
 
 @pytest.mark.parametrize(

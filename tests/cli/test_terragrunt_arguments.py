@@ -2,7 +2,7 @@
 
 import pytest
 
-from pyengine._workflows.planning.terragrunt import require_unit_arguments
+from pyengine._workflows.planning.preparing.terragrunt import require_unit_arguments
 from pyengine.errors import KilolockError
 from tests.support.terragrunt import MODULE, VARIABLE_FILE, needs_terragrunt
 

@@ -6,7 +6,7 @@ import re
 from markdown_it import MarkdownIt
 
 from pyengine._workflows.notices import as_warning
-from pyengine._workflows.planning.summary import ChangeRecord, as_markdown, section_of
+from pyengine._workflows.planning.reporting.summary import ChangeRecord, as_markdown, section_of
 from pyengine._workflows.planning.values.diff import ChangeValues, diff_lines
 
 

@@ -14,7 +14,7 @@ from pyengine import install
 from pyengine._workflows.conflicts.decision import UserChange, decide_conflicts
 from pyengine._workflows.conflicts.identity import Identity
 from pyengine._workflows.conflicts.links import Link, Relation
-from pyengine._workflows.planning.state_client import StateClient
+from pyengine._workflows.planning.preparing.state_client import StateClient
 from pyengine._workflows.policies.checking import stored_policies
 from pyengine.settings import load
 from tests.support import releases

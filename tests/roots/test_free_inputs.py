@@ -7,7 +7,7 @@ import pytest
 
 from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.configuration.checkout import Checkout
-from pyengine._workflows.planning.summary import ChangeRecord, Section, as_markdown
+from pyengine._workflows.planning.reporting.summary import ChangeRecord, Section, as_markdown
 from pyengine._workflows.policies.plan_json import Change
 from pyengine._workflows.roots.reviewing.write_only import find_write_only
 from tests.support.reviewed_values import APPLY, PLAN, review, summary

@@ -11,8 +11,8 @@ from pathlib import Path
 from pyengine._workflows.applying.from_request import plan_and_apply
 from pyengine._workflows.applying.plan_and_save import plan_and_save
 from pyengine._workflows.invocation import Invocation
+from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.request import Request
-from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.reporter import Reporter
 from pyengine._workflows.roots.run import run_repository
 from pyengine._workflows.roots.running.opening import open_repository

@@ -10,12 +10,12 @@ from tests.support.scoped_plans import files_of, run
 
 LOW_LIMITS = """
 from pyengine._workflows.planning.changed import outline
-from pyengine._workflows.planning.changed.entries import probe
+from pyengine._workflows.planning.caching.entries import probe
 outline._LARGE_BLOCK, probe._MIN_OBJECTS = 4, 1
 """
 # A wrong skip must show in a comparison, also where the real estimates would avoid that skip.
 _SKIP_AT_ANY_COST = f"""{LOW_LIMITS}
-from pyengine._workflows.planning.changed.entries import costs
+from pyengine._workflows.planning.caching.entries import costs
 costs._DECODE_SKIPPED = probe._MIN_SKIPPED_SHARE = 0
 """
 PLAN = "plan -changed -refresh -explain -no-color"

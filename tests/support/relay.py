@@ -20,9 +20,9 @@ _VALIDATE = """
 import sys
 from pathlib import Path
 from cli.main import _show_log
-from pyengine._workflows.planning.foreground import run_command
-from pyengine._workflows.planning.relaying import texts_of_plan
-from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.rounds.foreground import run_command
+from pyengine._workflows.planning.rounds.relaying import texts_of_plan
+from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.invocation import Invocation
 from cli.terminal import Terminal
 _show_log("info")

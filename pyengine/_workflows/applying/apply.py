@@ -27,15 +27,15 @@ from pyengine._workflows.applying.staleness import refuse_new_dependents, report
 from pyengine._workflows.applying.terraform_output import run_reading
 from pyengine._workflows.applying.withheld_outputs import WithheldOutputs
 from pyengine._workflows.invocation import FAILED, STOPPED, Failure
-from pyengine._workflows.planning import inventory, state_reads
 from pyengine._workflows.planning.guards.verdict import Verdict
-from pyengine._workflows.planning.request import FULL_BY_CHOICE
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import NATIVE, Round
-from pyengine._workflows.planning.runs import ERRORED, Run
-from pyengine._workflows.planning.unfinished_runs import (
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.preparing.runs import ERRORED, Run
+from pyengine._workflows.planning.records import inventory, state_reads
+from pyengine._workflows.planning.reporting.unfinished_runs import (
     name_blocking_lock,
 )
+from pyengine._workflows.planning.request import FULL_BY_CHOICE
+from pyengine._workflows.planning.rounds.one_round import NATIVE, Round
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.backend import RETRIES
 from pyengine._workflows.terraform.plan import Plan

@@ -25,10 +25,10 @@ from pyengine._workflows.applying.saved_plan import Manifest
 from pyengine._workflows.client.connections import Connections
 from pyengine._workflows.configuration.addresses import is_root_output
 from pyengine._workflows.planning.concurrency.changes import describe_objects
-from pyengine._workflows.planning.concurrency.reverts.last_runs import is_encrypted
-from pyengine._workflows.planning.concurrency.reverts.source import name_branch
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import NATIVE
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.reverts.last_runs import is_encrypted
+from pyengine._workflows.planning.reverts.source import name_branch
+from pyengine._workflows.planning.rounds.one_round import NATIVE
 from pyengine._workflows.terraform.plan import Plan
 from pyengine.errors import KilolockError
 

@@ -30,7 +30,7 @@ from pyengine._workflows.invocation import (
     Invocation,
     find_job_url,
 )
-from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.settings import Settings
 from pyengine.state_url import StateUrl

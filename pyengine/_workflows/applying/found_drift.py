@@ -29,8 +29,8 @@ from pyengine._workflows.configuration.block_arguments import find_block_argumen
 from pyengine._workflows.configuration.cut import find_encryption
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.ignore_changes import find_ignore_changes
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.state_client import bookkeeping
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.preparing.state_client import bookkeeping
 from pyengine._workflows.terraform import tfplan_pb2
 from pyengine._workflows.terraform.shown_plan import shown_json
 from pyengine._workflows.text import shorten

@@ -22,31 +22,31 @@ from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.conflicts.links import Link, Relation, warnings
 from pyengine._workflows.invocation import STOPPED, Failure
 from pyengine._workflows.planning.concurrency.changes import find_undoing_changes
-from pyengine._workflows.planning.concurrency.reverts.last_runs import is_encrypted, read_last_runs
-from pyengine._workflows.planning.concurrency.reverts.messages import (
+from pyengine._workflows.planning.guards import links, policies
+from pyengine._workflows.planning.guards.judging import Case, judge
+from pyengine._workflows.planning.guards.verdict import Entrance, Guard
+from pyengine._workflows.planning.planner import Planner
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.preparing.runs import Run
+from pyengine._workflows.planning.request import Request
+from pyengine._workflows.planning.reverts.last_runs import is_encrypted, read_last_runs
+from pyengine._workflows.planning.reverts.messages import (
     warn_of_refusal,
     warn_of_reverts,
 )
-from pyengine._workflows.planning.concurrency.reverts.search import (
+from pyengine._workflows.planning.reverts.search import (
     Revert,
     find_reverts,
     only_for,
     with_superseded,
 )
-from pyengine._workflows.planning.concurrency.reverts.state_moves import (
+from pyengine._workflows.planning.reverts.state_moves import (
     StateMove,
     find_reverted_moves,
     warn_of_reverted_moves,
 )
-from pyengine._workflows.planning.concurrency.reverts.ways_out import name_ways_out
-from pyengine._workflows.planning.guards import links, policies
-from pyengine._workflows.planning.guards.judging import Case, judge
-from pyengine._workflows.planning.guards.verdict import Entrance, Guard
-from pyengine._workflows.planning.planner import Planner
-from pyengine._workflows.planning.request import Request
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import NATIVE
-from pyengine._workflows.planning.runs import Run
+from pyengine._workflows.planning.reverts.ways_out import name_ways_out
+from pyengine._workflows.planning.rounds.one_round import NATIVE
 from pyengine._workflows.policies.report import Report
 from pyengine._workflows.terraform.plan import Plan
 from pyengine._workflows.terraform.plan_file import read_plan

@@ -30,9 +30,9 @@ from pyengine._workflows.planning.guards.judging import Case, judge
 from pyengine._workflows.planning.guards.links import settle_moves
 from pyengine._workflows.planning.guards.verdict import Objection, Verdict
 from pyengine._workflows.planning.planner import Planner
+from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.request import Request
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import FALLBACK, NATIVE, PlanFailedError
+from pyengine._workflows.planning.rounds.one_round import FALLBACK, NATIVE, PlanFailedError
 from pyengine.errors import KilolockError
 
 NOTHING_APPLIED: Final = "nothing was applied"

@@ -4,7 +4,7 @@ from pyengine._workflows.conflicts.links import OVERRIDE
 from pyengine._workflows.invocation import FAILED, Failure
 from pyengine._workflows.notices import as_warning
 from pyengine._workflows.planning.guards.verdict import Guard, Objection, Verdict
-from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.policies.after_apply import name_added_violations
 from pyengine._workflows.policies.report import Report
 

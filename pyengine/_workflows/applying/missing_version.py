@@ -15,8 +15,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from pyengine._workflows.planning.guards.accounts import is_cloud
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import PlanFailedError, plan_directory
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.rounds.one_round import PlanFailedError, plan_directory
 from pyengine._workflows.terraform.plan import Plan, PlannedChange
 from pyengine._workflows.terraform.plan_file import read_plan
 from pyengine._workflows.terraform.state_changes import changes_more_than_values, find_state_changes

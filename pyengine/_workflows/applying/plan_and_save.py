@@ -9,10 +9,8 @@ from pyengine._workflows.planning.entry import NewPlan, Planned, plan_request
 from pyengine._workflows.planning.guards.judging import judge
 from pyengine._workflows.planning.guards.verdict import RULES, STOPS, Entrance, Objection, Verdict
 from pyengine._workflows.planning.planner import Planner
-from pyengine._workflows.planning.request import Request
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import CHANGES, PlanFailedError, Workplace
-from pyengine._workflows.planning.summary import (
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.reporting.summary import (
     addresses_in,
     as_markdown,
     code,
@@ -20,6 +18,8 @@ from pyengine._workflows.planning.summary import (
     section_of,
     totals,
 )
+from pyengine._workflows.planning.request import Request
+from pyengine._workflows.planning.rounds.one_round import CHANGES, PlanFailedError, Workplace
 from pyengine._workflows.planning.values.masking import PlanValues, read_values
 from pyengine._workflows.terraform.masking import mask_keys
 from pyengine.errors import EXIT_FAILED, KilolockError

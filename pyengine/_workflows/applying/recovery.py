@@ -20,9 +20,9 @@ import msgspec
 
 from pyengine._workflows.applying import apply_run
 from pyengine._workflows.applying.withheld_outputs import WithheldOutputs
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.runs import ERRORED, Run
-from pyengine._workflows.planning.unfinished_runs import report_remaining_locks
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.preparing.runs import ERRORED, Run
+from pyengine._workflows.planning.reporting.unfinished_runs import report_remaining_locks
 from pyengine.errors import KilolockError
 from pyengine.wording import count
 

@@ -22,16 +22,16 @@ from pyengine._workflows.configuration.addresses import Node, addresses, is_root
 from pyengine._workflows.configuration.block_texts import hash_texts
 from pyengine._workflows.configuration.fingerprints import Fingerprints, Surroundings, with_values
 from pyengine._workflows.configuration.variables import Variables
-from pyengine._workflows.planning import inventory
-from pyengine._workflows.planning.concurrency.reverts.last_runs import is_encrypted
-from pyengine._workflows.planning.concurrency.reverts.search import objects_of
-from pyengine._workflows.planning.concurrency.reverts.source import Source
-from pyengine._workflows.planning.concurrency.reverts.ways_out import repeat_variables
 from pyengine._workflows.planning.entry import Planned
-from pyengine._workflows.planning.inventory import Inventory
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import FALLBACK, NATIVE, Round
-from pyengine._workflows.planning.state_reads import FinalRound, Reads
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.records import inventory
+from pyengine._workflows.planning.records.inventory import Inventory
+from pyengine._workflows.planning.records.state_reads import FinalRound, Reads
+from pyengine._workflows.planning.reverts.last_runs import is_encrypted
+from pyengine._workflows.planning.reverts.search import objects_of
+from pyengine._workflows.planning.reverts.source import Source
+from pyengine._workflows.planning.reverts.ways_out import repeat_variables
+from pyengine._workflows.planning.rounds.one_round import FALLBACK, NATIVE, Round
 from pyengine._workflows.terraform.flags import ADDED
 from pyengine._workflows.terraform.plan import Plan
 from pyengine._workflows.terraform.state_changes import changes_state

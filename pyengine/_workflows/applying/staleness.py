@@ -4,8 +4,8 @@ from collections import defaultdict
 from typing import Any, Final
 
 from pyengine._features import Feature, if_supported
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.state_client import bookkeeping
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.preparing.state_client import bookkeeping
 from pyengine._workflows.text import shorten
 from pyengine.errors import KilolockError
 

@@ -14,7 +14,7 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from typing import BinaryIO, Final
 
-from pyengine._workflows.planning.runs import Run
+from pyengine._workflows.planning.preparing.runs import Run
 from pyengine._workflows.reporter import Reporter
 from pyengine._workflows.terraform.errors import STALE_PLAN_EVENT
 from pyengine._workflows.terraform.targeting import before_warnings, without_targeting_warnings

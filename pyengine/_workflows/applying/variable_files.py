@@ -4,8 +4,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.request import Request
-from pyengine._workflows.planning.root_module import RootModule
 
 # Terraform does not inherit the files that these names stand for.
 _DESCRIPTORS: Final = ("/dev/stdin", "/dev/fd/", "/proc/self/fd/")

@@ -17,14 +17,14 @@ from typing import Final
 from pyengine._workflows.applying.saved_plan import Manifest, inputs_of_outputs
 from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of
 from pyengine._workflows.configuration.cut import Scope
-from pyengine._workflows.planning.concurrency.reverts.values import find_losing_outputs
-from pyengine._workflows.planning.hints import names
 from pyengine._workflows.planning.named.strategy import NamedScope
-from pyengine._workflows.planning.orphans import Orphans
 from pyengine._workflows.planning.planner import Planner
+from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.request import Request
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import PlanFailedError, Round
+from pyengine._workflows.planning.reverts.values import find_losing_outputs
+from pyengine._workflows.planning.rounds.one_round import PlanFailedError, Round
+from pyengine._workflows.planning.scoping.hints import names
+from pyengine._workflows.planning.scoping.orphans import Orphans
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine.errors import KilolockError
 

@@ -8,8 +8,8 @@ from pyengine._workflows.configuration.addresses import addresses, node_of, show
 from pyengine._workflows.planning.changed.strategy import ChangedScope
 from pyengine._workflows.planning.concurrency.locking import has_plain_key
 from pyengine._workflows.planning.planner import Strategy
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import Round
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.rounds.one_round import Round
 
 
 def record_destroyed(root: RootModule, strategy: Strategy, last: Round) -> None:

@@ -11,58 +11,58 @@ from dataclasses import dataclass
 
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.conflicts.links import Link, warnings
-from pyengine._workflows.planning import state_reads
-from pyengine._workflows.planning.affected_states import reader_notices
 from pyengine._workflows.planning.changed.strategy import ChangedScope
 from pyengine._workflows.planning.concurrency.changes import loses_sensitive
-from pyengine._workflows.planning.concurrency.reverts.base.origins import Origins
-from pyengine._workflows.planning.concurrency.reverts.clean_plans import record_clean_plan
-from pyengine._workflows.planning.concurrency.reverts.messages import (
-    warn_of_refusal,
-    warn_of_reverts,
-)
-from pyengine._workflows.planning.concurrency.reverts.search import (
-    Revert,
-    find_reverts,
-    with_superseded,
-)
-from pyengine._workflows.planning.concurrency.reverts.source import (
-    Source,
-    describe_source,
-    describe_work,
-)
-from pyengine._workflows.planning.concurrency.reverts.state_moves import (
-    StateMove,
-    find_reverted_moves,
-    warn_of_reverted_moves,
-)
-from pyengine._workflows.planning.concurrency.reverts.ways_out import (
-    name_ways_out,
-    needs_way_out,
-    repeat_variables,
-)
 from pyengine._workflows.planning.destroyed import record_destroyed
 from pyengine._workflows.planning.guards import policies
 from pyengine._workflows.planning.guards.judging import Case
 from pyengine._workflows.planning.guards.links import find_links, read_moves
 from pyengine._workflows.planning.guards.verdict import ALLOW_REVERTS, Objection
-from pyengine._workflows.planning.hints import names
 from pyengine._workflows.planning.moves import settle_followed
 from pyengine._workflows.planning.named.strategy import NamedScope
 from pyengine._workflows.planning.plain import PlainScope
 from pyengine._workflows.planning.planner import Planner, Strategy
-from pyengine._workflows.planning.request import Request
-from pyengine._workflows.planning.reverted_drift import warn_of_reverted_drift
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import PlanFailedError, Round, Workplace
-from pyengine._workflows.planning.skip_reverts import report as skip_report
-from pyengine._workflows.planning.skip_reverts.objections import find_remaining, find_stop
-from pyengine._workflows.planning.skip_reverts.selection import SkippedReverts
-from pyengine._workflows.planning.unfinished_runs import (
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.records import state_reads
+from pyengine._workflows.planning.reporting.affected_states import reader_notices
+from pyengine._workflows.planning.reporting.reverted_drift import warn_of_reverted_drift
+from pyengine._workflows.planning.reporting.unfinished_runs import (
     name_blocking_lock,
     read_unfinished,
     warn_of_unfinished,
 )
+from pyengine._workflows.planning.request import Request
+from pyengine._workflows.planning.reverts.base.origins import Origins
+from pyengine._workflows.planning.reverts.clean_plans import record_clean_plan
+from pyengine._workflows.planning.reverts.messages import (
+    warn_of_refusal,
+    warn_of_reverts,
+)
+from pyengine._workflows.planning.reverts.search import (
+    Revert,
+    find_reverts,
+    with_superseded,
+)
+from pyengine._workflows.planning.reverts.source import (
+    Source,
+    describe_source,
+    describe_work,
+)
+from pyengine._workflows.planning.reverts.state_moves import (
+    StateMove,
+    find_reverted_moves,
+    warn_of_reverted_moves,
+)
+from pyengine._workflows.planning.reverts.ways_out import (
+    name_ways_out,
+    needs_way_out,
+    repeat_variables,
+)
+from pyengine._workflows.planning.rounds.one_round import PlanFailedError, Round, Workplace
+from pyengine._workflows.planning.scoping.hints import names
+from pyengine._workflows.planning.skip_reverts import report as skip_report
+from pyengine._workflows.planning.skip_reverts.objections import find_remaining, find_stop
+from pyengine._workflows.planning.skip_reverts.selection import SkippedReverts
 from pyengine._workflows.policies.report import Report
 from pyengine._workflows.terraform import flags as terraform_flags
 

@@ -18,7 +18,7 @@ from pyengine._workflows.configuration.data_files import repository_of
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.conflicts.links import Link, Relation
 from pyengine._workflows.planning.guards.links import settle_moves
-from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.terraform.plan import Plan
 
 _SUFFIXES: Final = ("tf", "tf.json", "tofu", "tofu.json", "tfvars", "tfvars.json")

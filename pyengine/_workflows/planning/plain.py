@@ -10,13 +10,13 @@ from typing import Final
 from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.configuration.cut import Cut
 from pyengine._workflows.configuration.items import FallbackError
-from pyengine._workflows.planning.concurrency.reverts.search import Revert
 from pyengine._workflows.planning.guards.verdict import Objection
-from pyengine._workflows.planning.lock_access import explain_refused_lock
+from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.request import FULL_BY_CHOICE, Request
-from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.reverts.search import Revert
 from pyengine._workflows.planning.round_options import ORDINARY, RoundOptions
-from pyengine._workflows.planning.rounds import Coverage, Round
+from pyengine._workflows.planning.rounds.one_round import Coverage, Round
+from pyengine._workflows.planning.scoping.lock_access import explain_refused_lock
 from pyengine._workflows.terraform import flags as terraform_flags
 
 _GENERATE: Final = "-generate-config-out"

@@ -16,13 +16,14 @@ from typing import Final, Protocol
 from pyengine._workflows.configuration.addresses import Node, covers, node_of, show
 from pyengine._workflows.configuration.cut import Cut, find_encryption
 from pyengine._workflows.configuration.items import FallbackError
-from pyengine._workflows.planning.changed.entries.probe import Entries
-from pyengine._workflows.planning.concurrency.reverts.search import Revert
+from pyengine._workflows.planning.caching.entries.probe import Entries
 from pyengine._workflows.planning.guards.verdict import Objection
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.preparing.state_client import bookkeeping
 from pyengine._workflows.planning.request import FULL_BY_CHOICE
-from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.reverts.search import Revert
 from pyengine._workflows.planning.round_options import RoundOptions
-from pyengine._workflows.planning.rounds import (
+from pyengine._workflows.planning.rounds.one_round import (
     Coverage,
     OnProgress,
     PlanFailedError,
@@ -32,7 +33,6 @@ from pyengine._workflows.planning.rounds import (
     plan_plain,
 )
 from pyengine._workflows.planning.skip_reverts.selection import SkippedReverts
-from pyengine._workflows.planning.state_client import bookkeeping
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine.errors import KilolockError
 

@@ -15,7 +15,7 @@ from pyengine._workflows.configuration.addresses import show
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.remote_states import outputs_read, remote_states
 from pyengine._workflows.configuration.reverse_graph import Dependents
-from pyengine._workflows.planning.inventory import installed_modules, module_calls
+from pyengine._workflows.planning.records.inventory import installed_modules, module_calls
 from pyengine._workflows.refreshing.configured.mirrored_module import MirroredModule
 from pyengine._workflows.reporter import Reporter
 from pyengine.provider.lockfile import read_lock_file

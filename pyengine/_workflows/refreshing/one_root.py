@@ -21,7 +21,7 @@ from pyengine._workflows.client import ServerClient, Work
 from pyengine._workflows.invocation import Invocation
 from pyengine._workflows.migration.records import BackendState
 from pyengine._workflows.migration.source_check import check_source
-from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.refreshing.checkout import record_checkout
 from pyengine._workflows.refreshing.configured.mirrored_module import MirroredModule
 from pyengine._workflows.refreshing.configured.provider_blocks import evaluate_blocks

@@ -16,7 +16,7 @@ from pyengine._workflows.configuration.addresses import Node, node_of
 from pyengine._workflows.configuration.fingerprints import Fingerprints, with_values
 from pyengine._workflows.configuration.graph import ALL
 from pyengine._workflows.configuration.variables import Variables
-from pyengine._workflows.planning.changed.receipts import locked_providers, surroundings_of
+from pyengine._workflows.planning.caching.receipts import locked_providers, surroundings_of
 from pyengine._workflows.refreshing.configured.drifted_blocks import (
     NoPlanError,
     plan_from,

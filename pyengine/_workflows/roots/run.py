@@ -12,10 +12,10 @@ from typing import Any
 from pyengine._workflows.git.work_tree import read_work_tree
 from pyengine._workflows.invocation import Invocation
 from pyengine._workflows.planning.guards.judging import judge
-from pyengine._workflows.planning.request import Request
-from pyengine._workflows.planning.unfinished_runs import (
+from pyengine._workflows.planning.reporting.unfinished_runs import (
     warn_of_unfinished,
 )
+from pyengine._workflows.planning.request import Request
 from pyengine._workflows.policies.checking import require_known
 from pyengine._workflows.policies.report import OVERRIDE, Report
 from pyengine._workflows.roots.discovering.order import Order

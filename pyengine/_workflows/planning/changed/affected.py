@@ -1,12 +1,12 @@
 """Find the blocks whose receipts a plan with `-changed` makes untrue."""
 
 from pyengine._workflows.configuration.addresses import Node
-from pyengine._workflows.planning.changed.drift import Drift
-from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
-from pyengine._workflows.planning.changed.receipts import Receipts
-from pyengine._workflows.planning.dependents import find_impacts
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import Round
+from pyengine._workflows.planning.caching.drift import Drift
+from pyengine._workflows.planning.caching.reasons import PlanCause, Reason
+from pyengine._workflows.planning.caching.receipts import Receipts
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.rounds.one_round import Round
+from pyengine._workflows.planning.scoping.dependents import find_impacts
 
 
 def find_affected(

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node
-from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
+from pyengine._workflows.planning.caching.reasons import PlanCause, Reason
 
 # A dependent that is planned only to save a round.
 PRECAUTION: Final = PlanCause(Reason.DOWNSTREAM)

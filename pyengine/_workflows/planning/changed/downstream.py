@@ -10,7 +10,7 @@ from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node, is_root_output, show
 from pyengine._workflows.planning.changed.outline import Outline
-from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.preparing.root_module import RootModule
 
 # Planning this many instances costs less than one more round.
 _CHEAP: Final = 300

@@ -17,15 +17,15 @@ from pyengine._workflows.configuration.addresses import Node, is_root_output, no
 from pyengine._workflows.configuration.cut import Cut
 from pyengine._workflows.configuration.remote_states import remote_states
 from pyengine._workflows.configuration.units import is_keyed, no_instance, unit_instance, unit_of
+from pyengine._workflows.planning.caching.reasons import Reason
+from pyengine._workflows.planning.caching.receipts import Receipts
 from pyengine._workflows.planning.changed.causes import Causes
 from pyengine._workflows.planning.changed.outline import Outline
 from pyengine._workflows.planning.changed.readings import Readings
-from pyengine._workflows.planning.changed.reasons import Reason
-from pyengine._workflows.planning.changed.receipts import Receipts
 from pyengine._workflows.planning.concurrency.locking import find_keyed_data
 from pyengine._workflows.planning.keys.closure import KeyClosure, Needs
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import Round
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.rounds.one_round import Round
 from pyengine._workflows.terraform.plan import PlannedChange
 
 _MOST_TARGETS: Final = 1000  # for one unit

@@ -14,13 +14,13 @@ from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of
 from pyengine._workflows.configuration.units import is_keyed, unit_of
+from pyengine._workflows.planning.caching.reasons import PlanCause, Reason
+from pyengine._workflows.planning.caching.receipts import Receipts
 from pyengine._workflows.planning.changed.causes import Causes
 from pyengine._workflows.planning.changed.outline import Outline
-from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
-from pyengine._workflows.planning.changed.receipts import Receipts
-from pyengine._workflows.planning.orphans import Orphans
+from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.request import Request
-from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.scoping.orphans import Orphans
 
 # With these reasons, a plan has found the block unchanged with the same inputs.
 _UNEDITED: Final = (Reason.STATE, Reason.READS, Reason.UNREAD, Reason.DATA)

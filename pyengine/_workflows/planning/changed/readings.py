@@ -22,10 +22,10 @@ from pyengine._features import Feature
 from pyengine._workflows.configuration.addresses import Node, node_of, show
 from pyengine._workflows.configuration.fingerprints import with_values
 from pyengine._workflows.configuration.units import is_keyed
+from pyengine._workflows.planning.caching.reasons import PlanCause, Reason
+from pyengine._workflows.planning.caching.receipts import Receipts
 from pyengine._workflows.planning.changed.outline import Outline
-from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
-from pyengine._workflows.planning.changed.receipts import Receipts
-from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.terraform.prior_state import PriorState
 
 _BATCH: Final = 20_000  # addresses in one request

@@ -11,18 +11,18 @@ from dataclasses import dataclass
 from pyengine._features import Feature
 from pyengine._workflows.configuration.addresses import Node, addresses, node_of
 from pyengine._workflows.configuration.variables import Variables
+from pyengine._workflows.planning.caching.drift import find_drift
+from pyengine._workflows.planning.caching.entries.probe import Entries
+from pyengine._workflows.planning.caching.receipts import Receipts
 from pyengine._workflows.planning.changed.affected import find_affected
-from pyengine._workflows.planning.changed.drift import find_drift
-from pyengine._workflows.planning.changed.entries.probe import Entries
 from pyengine._workflows.planning.changed.instances import InstanceChoice
 from pyengine._workflows.planning.changed.outline import Outline
 from pyengine._workflows.planning.changed.readings import Readings
-from pyengine._workflows.planning.changed.receipts import Receipts
 from pyengine._workflows.planning.changed.unused_drift import UnusedDrift
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import Round
-from pyengine._workflows.planning.scratch_checks import find_other_provider
-from pyengine._workflows.planning.state_client import bookkeeping
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.preparing.state_client import bookkeeping
+from pyengine._workflows.planning.rounds.one_round import Round
+from pyengine._workflows.planning.rounds.scratch_checks import find_other_provider
 
 
 @dataclass(frozen=True)

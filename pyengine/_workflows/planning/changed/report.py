@@ -13,24 +13,24 @@ from typing import Protocol
 
 from pyengine._workflows.configuration.addresses import Node, addresses, is_root_output, show
 from pyengine._workflows.notices import RoutineNotice
+from pyengine._workflows.planning.caching.entries.probe import Entries
+from pyengine._workflows.planning.caching.reasons import PlanCause, Reason
 from pyengine._workflows.planning.changed.causes import Causes
-from pyengine._workflows.planning.changed.entries.probe import Entries
 from pyengine._workflows.planning.changed.instances import InstanceChoice
 from pyengine._workflows.planning.changed.outline import Outline
-from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
 from pyengine._workflows.planning.concurrency.locking import Reservation
-from pyengine._workflows.planning.concurrency.reverts.messages import advise_against
-from pyengine._workflows.planning.concurrency.reverts.search import (
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.request import NOT_REFRESHED, Request
+from pyengine._workflows.planning.reverts.messages import advise_against
+from pyengine._workflows.planning.reverts.search import (
     Revert,
     of_other_branches,
     only_for,
 )
-from pyengine._workflows.planning.hints import names
-from pyengine._workflows.planning.orphans import Orphans
-from pyengine._workflows.planning.request import NOT_REFRESHED, Request
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import Round
-from pyengine._workflows.planning.verification import compare, report_differences
+from pyengine._workflows.planning.rounds.one_round import Round
+from pyengine._workflows.planning.scoping.hints import names
+from pyengine._workflows.planning.scoping.orphans import Orphans
+from pyengine._workflows.planning.scoping.verification import compare, report_differences
 from pyengine._workflows.terraform.releases import has_known_plan_file
 from pyengine._workflows.text import shorten
 from pyengine.errors import KilolockError

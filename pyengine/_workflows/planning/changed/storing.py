@@ -7,10 +7,10 @@ drift is therefore not free: colleagues may need the same objects at the same ti
 from collections.abc import Collection
 
 from pyengine._workflows.configuration.addresses import Node, node_of
-from pyengine._workflows.planning.changed.drift import find_drift, find_refreshed
-from pyengine._workflows.planning.changed.receipts import Receipts
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import Round
+from pyengine._workflows.planning.caching.drift import find_drift, find_refreshed
+from pyengine._workflows.planning.caching.receipts import Receipts
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.rounds.one_round import Round
 
 
 def find_drift_to_store(root: RootModule, last: Round, edited: Collection[Node]) -> set[Node]:

@@ -25,17 +25,17 @@ from pyengine._workflows.configuration.addresses import Node, addresses, node_of
 from pyengine._workflows.configuration.cut import Cut, Scope, cut
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.configuration.variables import Variables
+from pyengine._workflows.planning.caching.entries.probe import Entries
+from pyengine._workflows.planning.caching.reasons import PlanCause, Reason
+from pyengine._workflows.planning.caching.receipts import Receipts, find_full_plan_reason
 from pyengine._workflows.planning.changed import downstream, report
 from pyengine._workflows.planning.changed.affected import find_affected
 from pyengine._workflows.planning.changed.causes import PRECAUTION, Causes
-from pyengine._workflows.planning.changed.entries.probe import Entries
 from pyengine._workflows.planning.changed.instances import InstanceChoice, needs_large_block
 from pyengine._workflows.planning.changed.locked import LockedBlocks
 from pyengine._workflows.planning.changed.outline import Outline
 from pyengine._workflows.planning.changed.probing import Phase, Probing
 from pyengine._workflows.planning.changed.readings import Readings
-from pyengine._workflows.planning.changed.reasons import PlanCause, Reason
-from pyengine._workflows.planning.changed.receipts import Receipts, find_full_plan_reason
 from pyengine._workflows.planning.changed.recording import Recorder
 from pyengine._workflows.planning.changed.storing import (
     find_drift_to_store,
@@ -46,16 +46,16 @@ from pyengine._workflows.planning.changed.unused_drift import UnusedDrift
 from pyengine._workflows.planning.concurrency.key_reads import narrow_to_keys
 from pyengine._workflows.planning.concurrency.locking import Locking, Reservation, find_reservation
 from pyengine._workflows.planning.concurrency.removed_reads import without_later_keys
-from pyengine._workflows.planning.concurrency.reverts.search import Revert
 from pyengine._workflows.planning.guards import accounts
 from pyengine._workflows.planning.guards.verdict import Guard, Objection
 from pyengine._workflows.planning.keys.closure import KeyClosure
 from pyengine._workflows.planning.keys.table import Table
-from pyengine._workflows.planning.orphans import Orphans
+from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.request import FULL_BY_CHOICE, Request
-from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.reverts.search import Revert
 from pyengine._workflows.planning.round_options import RoundOptions
-from pyengine._workflows.planning.rounds import Coverage, Round
+from pyengine._workflows.planning.rounds.one_round import Coverage, Round
+from pyengine._workflows.planning.scoping.orphans import Orphans
 from pyengine._workflows.terraform import flags as terraform_flags
 
 # For a scope with more blocks than this, a cut pays only if it removes at least half of all blocks.

@@ -10,11 +10,11 @@ from collections.abc import Mapping
 from pyengine._workflows.configuration.addresses import Node, is_root_output, show
 from pyengine._workflows.configuration.graph import ALL
 from pyengine._workflows.configuration.units import unit_of
-from pyengine._workflows.planning.changed.drift import Drift
+from pyengine._workflows.planning.caching.drift import Drift
 from pyengine._workflows.planning.changed.instances import InstanceChoice
-from pyengine._workflows.planning.dependents import find_impacts
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import Round
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.rounds.one_round import Round
+from pyengine._workflows.planning.scoping.dependents import find_impacts
 from pyengine._workflows.terraform.plan import Plan, PlannedChange
 
 

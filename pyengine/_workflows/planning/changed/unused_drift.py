@@ -10,10 +10,10 @@ Otherwise one edit would refresh and lock every object of such a provider.
 from dataclasses import replace
 
 from pyengine._workflows.configuration.attribute_reads import AttributeReads
-from pyengine._workflows.planning.changed.drift import Drift, find_refreshed
+from pyengine._workflows.planning.caching.drift import Drift, find_refreshed
 from pyengine._workflows.planning.changed.instances import InstanceChoice
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import Round
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.rounds.one_round import Round
 
 
 class UnusedDrift:

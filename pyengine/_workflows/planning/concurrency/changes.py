@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from pyengine._features import Feature, lacks
 from pyengine._workflows.configuration.addresses import is_root_output
-from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.terraform.key_spellings import other_spellings
 from pyengine._workflows.terraform.plan import Plan, PlannedChange
 from pyengine._workflows.text import cell, shorten

@@ -10,7 +10,7 @@ from pyengine._workflows.configuration.units import is_keyed, unit_of
 from pyengine._workflows.planning.concurrency.locking import Reservation
 from pyengine._workflows.planning.concurrency.module_reads import innermost_keyed_module
 from pyengine._workflows.planning.keys.closure import KeyClosure
-from pyengine._workflows.planning.rounds import Round
+from pyengine._workflows.planning.rounds.one_round import Round
 from pyengine._workflows.terraform.plan import Plan
 
 

@@ -20,9 +20,9 @@ from pyengine._workflows.configuration.addresses import Node, addresses, is_root
 from pyengine._workflows.configuration.cut import Cut
 from pyengine._workflows.configuration.units import is_keyed, unit_of
 from pyengine._workflows.planning.concurrency.module_reads import find_module_reads
-from pyengine._workflows.planning.orphans import Orphans
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import Round
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.rounds.one_round import Round
+from pyengine._workflows.planning.scoping.orphans import Orphans
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.key_spellings import has_recent_character
 

@@ -28,8 +28,8 @@ from pyengine._workflows.planning.concurrency.locking import (
 )
 from pyengine._workflows.planning.concurrency.module_reads import innermost_keyed_module
 from pyengine._workflows.planning.keys.closure import KeyClosure
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import Round
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.rounds.one_round import Round
 
 
 def without_later_keys(

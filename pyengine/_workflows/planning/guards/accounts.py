@@ -17,10 +17,15 @@ from pyengine._workflows.configuration.addresses import Node, node_of, show
 from pyengine._workflows.configuration.cut import Scope, cut
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.configuration.provider_graph import ProviderAddress
-from pyengine._workflows.planning.outdated import planned_provider
+from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.request import Request
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import PlanFailedError, Round, plan_cut, plan_directory
+from pyengine._workflows.planning.rounds.one_round import (
+    PlanFailedError,
+    Round,
+    plan_cut,
+    plan_directory,
+)
+from pyengine._workflows.planning.rounds.outdated import planned_provider
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.plan import Plan, PlannedChange
 from pyengine._workflows.text import shorten

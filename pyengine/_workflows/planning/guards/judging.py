@@ -16,12 +16,6 @@ from typing import Final
 from pyengine._workflows.conflicts.links import OVERRIDE, Link, Relation, describe
 from pyengine._workflows.invocation import Invocation
 from pyengine._workflows.planning.concurrency.changes import name_overlap
-from pyengine._workflows.planning.concurrency.reverts.messages import name_stopping_reverts
-from pyengine._workflows.planning.concurrency.reverts.search import Revert
-from pyengine._workflows.planning.concurrency.reverts.state_moves import (
-    StateMove,
-    name_stopping_moves,
-)
 from pyengine._workflows.planning.guards.accounts import find_wrong_account
 from pyengine._workflows.planning.guards.verdict import (
     OFF,
@@ -34,9 +28,15 @@ from pyengine._workflows.planning.guards.verdict import (
     Verdict,
     weigh,
 )
+from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.request import Request
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import Round
+from pyengine._workflows.planning.reverts.messages import name_stopping_reverts
+from pyengine._workflows.planning.reverts.search import Revert
+from pyengine._workflows.planning.reverts.state_moves import (
+    StateMove,
+    name_stopping_moves,
+)
+from pyengine._workflows.planning.rounds.one_round import Round
 from pyengine._workflows.policies.report import Report
 from pyengine._workflows.terraform.plan import Plan
 from pyengine._workflows.text import shorten

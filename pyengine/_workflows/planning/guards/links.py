@@ -9,8 +9,8 @@ from pyengine._features import Feature, lacks
 from pyengine._workflows.configuration.addresses import node_of
 from pyengine._workflows.conflicts.links import Link, Relation
 from pyengine._workflows.conflicts.search import search_other_states
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.state_client import StateClient
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.preparing.state_client import StateClient
 from pyengine._workflows.terraform.plan import Plan
 from pyengine.errors import KilolockError
 

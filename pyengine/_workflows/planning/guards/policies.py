@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 
 from pyengine._workflows.configuration.cut import find_encryption
-from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.policies.checking import check_plans, require_known, stored_policies
 from pyengine._workflows.policies.plans import StatePlan, read_plan, removal_plan
 from pyengine._workflows.policies.report import Report

@@ -16,7 +16,7 @@ from pyengine._workflows.configuration.addresses import Node, is_root_output, no
 from pyengine._workflows.configuration.fingerprints import Fingerprints
 from pyengine._workflows.configuration.units import unit_instance
 from pyengine._workflows.planning.keys.table import Table
-from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.preparing.root_module import RootModule
 
 # The server limits a request to 16 MiB.
 _MAX_EDGE_BYTES: Final = 8 << 20

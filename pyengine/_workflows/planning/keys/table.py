@@ -15,11 +15,11 @@ from pyengine._workflows.configuration.addresses import Node, show
 from pyengine._workflows.configuration.cut import Scope, cut
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.configuration.loops import Loops, block_of
-from pyengine._workflows.planning import scratch_checks
 from pyengine._workflows.planning.keys.cells import Cell, has_unknown, read_cells
-from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.round_options import RoundOptions
-from pyengine._workflows.planning.rounds import PlanFailedError, scratch_workplace
+from pyengine._workflows.planning.rounds import scratch_checks
+from pyengine._workflows.planning.rounds.one_round import PlanFailedError, scratch_workplace
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.key_spellings import has_recent_character
 from pyengine._workflows.terraform.plan_file import UNREADABLE

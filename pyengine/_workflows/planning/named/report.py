@@ -22,14 +22,14 @@ from pyengine._workflows.configuration.addresses import (
 )
 from pyengine._workflows.configuration.cut import Scope
 from pyengine._workflows.configuration.graph import Configuration
-from pyengine._workflows.planning.concurrency.reverts.messages import advise_update
-from pyengine._workflows.planning.dependents import Impact
 from pyengine._workflows.planning.guards.verdict import Guard, Objection
-from pyengine._workflows.planning.hints import as_targets, names
-from pyengine._workflows.planning.orphans import Orphans
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import Round
-from pyengine._workflows.planning.verification import compare, report_differences
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.reverts.messages import advise_update
+from pyengine._workflows.planning.rounds.one_round import Round
+from pyengine._workflows.planning.scoping.dependents import Impact
+from pyengine._workflows.planning.scoping.hints import as_targets, names
+from pyengine._workflows.planning.scoping.orphans import Orphans
+from pyengine._workflows.planning.scoping.verification import compare, report_differences
 from pyengine._workflows.terraform.plan import PlannedChange
 from pyengine._workflows.text import shorten
 from pyengine.wording import count

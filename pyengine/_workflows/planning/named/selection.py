@@ -35,10 +35,10 @@ from pyengine._workflows.configuration.expressions import CONFIGURATION
 from pyengine._workflows.configuration.input_files import users_of_file
 from pyengine._workflows.configuration.items import OBJECTS, STATEMENTS, kind_of
 from pyengine._workflows.configuration.variables import Variables
-from pyengine._workflows.planning.concurrency.reverts.messages import advise_update
-from pyengine._workflows.planning.hints import as_targets, names
-from pyengine._workflows.planning.orphans import Orphans
-from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.reverts.messages import advise_update
+from pyengine._workflows.planning.scoping.hints import as_targets, names
+from pyengine._workflows.planning.scoping.orphans import Orphans
 from pyengine.errors import KilolockError
 
 # Items that give values to others.

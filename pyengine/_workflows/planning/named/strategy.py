@@ -34,21 +34,21 @@ from pyengine._workflows.configuration.cut import Cut, Scope, cut
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.concurrency.locking import Locking, find_reservation
-from pyengine._workflows.planning.concurrency.reverts.messages import advise_update
-from pyengine._workflows.planning.concurrency.reverts.search import Revert
-from pyengine._workflows.planning.dependents import Impact, find_broken, find_impacts
 from pyengine._workflows.planning.guards.verdict import Objection
-from pyengine._workflows.planning.hints import as_targets, names
-from pyengine._workflows.planning.lock_access import explain_refused_lock
 from pyengine._workflows.planning.named import report
 from pyengine._workflows.planning.named.bystanders import Bystanders
 from pyengine._workflows.planning.named.selection import Selection
 from pyengine._workflows.planning.named.written_files import WrittenFiles
-from pyengine._workflows.planning.orphans import Orphans
+from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.request import Request
-from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.reverts.messages import advise_update
+from pyengine._workflows.planning.reverts.search import Revert
 from pyengine._workflows.planning.round_options import RoundOptions
-from pyengine._workflows.planning.rounds import Coverage, Round
+from pyengine._workflows.planning.rounds.one_round import Coverage, Round
+from pyengine._workflows.planning.scoping.dependents import Impact, find_broken, find_impacts
+from pyengine._workflows.planning.scoping.hints import as_targets, names
+from pyengine._workflows.planning.scoping.lock_access import explain_refused_lock
+from pyengine._workflows.planning.scoping.orphans import Orphans
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.plan import PlannedChange
 from pyengine.errors import KilolockError

@@ -13,20 +13,20 @@ from pyengine._workflows.configuration.addresses import (
 )
 from pyengine._workflows.configuration.units import is_keyed, unit_instance, unit_of
 from pyengine._workflows.configuration.variables import Variables
-from pyengine._workflows.planning.concurrency.reverts.base.origins import Origin
-from pyengine._workflows.planning.concurrency.reverts.search import (
+from pyengine._workflows.planning.guards.verdict import Guard, Objection
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.reverts.base.origins import Origin
+from pyengine._workflows.planning.reverts.search import (
     Revert,
     find_reverts,
     objects_of,
     of_other_branches,
     only_for,
 )
-from pyengine._workflows.planning.concurrency.reverts.source import name_branch
-from pyengine._workflows.planning.concurrency.reverts.values import find_unknown_arguments
-from pyengine._workflows.planning.guards.verdict import Guard, Objection
-from pyengine._workflows.planning.hints import names
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import Round
+from pyengine._workflows.planning.reverts.source import name_branch
+from pyengine._workflows.planning.reverts.values import find_unknown_arguments
+from pyengine._workflows.planning.rounds.one_round import Round
+from pyengine._workflows.planning.scoping.hints import names
 from pyengine._workflows.planning.skip_reverts.report import advise
 from pyengine._workflows.planning.skip_reverts.selection import SkippedReverts
 from pyengine._workflows.terraform.plan import Plan, PlannedChange

@@ -6,18 +6,18 @@ from itertools import chain
 
 from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.notices import as_warning
-from pyengine._workflows.planning.concurrency.reverts.base.origins import Origin
-from pyengine._workflows.planning.concurrency.reverts.messages import name_remedy
-from pyengine._workflows.planning.concurrency.reverts.search import Revert, only_for
-from pyengine._workflows.planning.concurrency.reverts.ways_out import (
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.request import Request
+from pyengine._workflows.planning.reverts.base.origins import Origin
+from pyengine._workflows.planning.reverts.messages import name_remedy
+from pyengine._workflows.planning.reverts.search import Revert, only_for
+from pyengine._workflows.planning.reverts.ways_out import (
     name_destructions,
     name_ways_out,
     name_work,
     repeat_variables,
 )
-from pyengine._workflows.planning.hints import names
-from pyengine._workflows.planning.request import Request
-from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.scoping.hints import names
 from pyengine._workflows.planning.skip_reverts.selection import SkippedReverts
 from pyengine._workflows.terraform.errors import read_errors
 from pyengine._workflows.terraform.plan import PlannedChange

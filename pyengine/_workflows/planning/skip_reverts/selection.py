@@ -22,22 +22,22 @@ from pyengine._workflows.configuration.addresses import Node, is_root_output, no
 from pyengine._workflows.configuration.cut import Cut
 from pyengine._workflows.configuration.units import unit_instance, unit_of
 from pyengine._workflows.configuration.variables import Variables
-from pyengine._workflows.planning.concurrency.reverts.base.origins import Origin, Origins
-from pyengine._workflows.planning.concurrency.reverts.search import (
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.request import Request
+from pyengine._workflows.planning.reverts.base.origins import Origin, Origins
+from pyengine._workflows.planning.reverts.search import (
     Revert,
     find_missing_runs,
     objects_of,
     of_other_branches,
     only_for,
 )
-from pyengine._workflows.planning.concurrency.reverts.values import (
+from pyengine._workflows.planning.reverts.values import (
     find_mere_reverts,
     find_unknown_arguments,
 )
-from pyengine._workflows.planning.request import Request
-from pyengine._workflows.planning.root_module import RootModule
 from pyengine._workflows.planning.round_options import RoundOptions
-from pyengine._workflows.planning.rounds import Round
+from pyengine._workflows.planning.rounds.one_round import Round
 from pyengine._workflows.planning.skip_reverts.unrecorded import Unrecorded, find_unrecorded
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.plan import Plan, PlannedChange

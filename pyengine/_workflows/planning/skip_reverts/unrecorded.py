@@ -10,10 +10,10 @@ from dataclasses import dataclass
 
 from pyengine._features import Feature
 from pyengine._workflows.git import history
-from pyengine._workflows.planning.concurrency.reverts.base.origins import Judgement, Origin, Origins
-from pyengine._workflows.planning.concurrency.reverts.last_runs import is_encrypted, read_last_runs
-from pyengine._workflows.planning.concurrency.reverts.search import read_clean_commits
-from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.reverts.base.origins import Judgement, Origin, Origins
+from pyengine._workflows.planning.reverts.last_runs import is_encrypted, read_last_runs
+from pyengine._workflows.planning.reverts.search import read_clean_commits
 from pyengine._workflows.terraform.plan import PlannedChange
 
 

@@ -21,8 +21,8 @@ from pyengine._workflows.configuration.secret_flow import (
     is_login,
     secret_variables,
 )
-from pyengine._workflows.planning.planned_reads import planned_urls
-from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.records.planned_reads import planned_urls
 from pyengine._workflows.planning.values.identifiers import Identifiers
 from pyengine._workflows.policies.plan_json import Json, PlanJson, ResourceChange
 from pyengine._workflows.policies.plans import marked_parts, true_paths

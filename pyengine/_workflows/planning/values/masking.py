@@ -14,7 +14,7 @@ from msgspec.structs import asdict, replace
 from pyengine._features import Feature, missing_error
 from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.configuration.cut import find_encryption
-from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.values.diff import Attributes, ChangeValues
 from pyengine._workflows.planning.values.exposure import Exposure, MoreSecrets, Previewed
 from pyengine._workflows.planning.values.unknown import planned_attributes

@@ -20,7 +20,7 @@ from pyengine._workflows.configuration.cut import Cut, Scope
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.configuration.side_effects import runs_code
-from pyengine._workflows.planning.rounds import PlanFailedError
+from pyengine._workflows.planning.rounds.one_round import PlanFailedError
 from pyengine._workflows.refreshing.configured.mirrored_module import MirroredModule, Overrides
 from pyengine._workflows.refreshing.configured.provider_blocks import cut_with_flags
 from pyengine._workflows.refreshing.configured.stored_keys import find_stored_keys

@@ -22,8 +22,8 @@ from pyengine._workflows.configuration.cut import Cut
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.scratch import Scratch
 from pyengine._workflows.configuration.statements import Statements
-from pyengine._workflows.planning.root_module import variables_to_repeat
-from pyengine._workflows.planning.rounds import PlanFailedError
+from pyengine._workflows.planning.preparing.root_module import variables_to_repeat
+from pyengine._workflows.planning.rounds.one_round import PlanFailedError
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.backend import STATE_FILE
 from pyengine._workflows.terraform.binary import TerraformBinary

@@ -30,8 +30,12 @@ from pyengine._workflows.configuration.provider_sources import ComputedSources
 from pyengine._workflows.configuration.providers import add_resources, find_problem
 from pyengine._workflows.configuration.scratch import Scratch
 from pyengine._workflows.configuration.variables import Variables
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import PlanFailedError, Workplace, scratch_workplace
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.rounds.one_round import (
+    PlanFailedError,
+    Workplace,
+    scratch_workplace,
+)
 from pyengine._workflows.refreshing.configured.mirrored_module import MirroredModule
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.errors import quote_errors

@@ -20,8 +20,8 @@ from msgspec import Struct
 from pyengine._variables import read_trimmed
 from pyengine._workflows.configuration.data_files import repository_of
 from pyengine._workflows.invocation import Invocation
-from pyengine._workflows.planning.state_client import StateClient
-from pyengine._workflows.planning.unfinished_runs import (
+from pyengine._workflows.planning.preparing.state_client import StateClient
+from pyengine._workflows.planning.reporting.unfinished_runs import (
     UnfinishedRun,
 )
 from pyengine._workflows.roots.root import DiscoveredRoot

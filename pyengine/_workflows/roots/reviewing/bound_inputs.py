@@ -31,8 +31,8 @@ from pyengine._workflows.configuration.secret_flow import is_login
 from pyengine._workflows.configuration.value_flow import AnyRead, Read, Reads, ValueFlow, item_texts
 from pyengine._workflows.configuration.value_parts import Part
 from pyengine._workflows.configuration.variables import Variables
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.summary import ChangeRecord
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.reporting.summary import ChangeRecord
 from pyengine._workflows.planning.values.diff import ChangeValues
 from pyengine._workflows.planning.values.masking import COMPOSING, PlanValues
 from pyengine._workflows.policies.plan_json import Json

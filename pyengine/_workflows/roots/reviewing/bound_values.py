@@ -10,8 +10,8 @@ from typing import Final
 
 from pyengine._workflows.configuration.addresses import node_of
 from pyengine._workflows.configuration.variables import Variables
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.summary import ChangeRecord, records_of
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.reporting.summary import ChangeRecord, records_of
 from pyengine._workflows.planning.values.diff import UNKNOWN, Json, contrast
 from pyengine._workflows.planning.values.masking import Bound, PlanValues, Unreviewed, read_values
 from pyengine._workflows.roots.outcome import Status

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 from pyengine._workflows.configuration.addresses import node_of
 from pyengine._workflows.conflicts.links import OVERRIDE, Link, Relation
 from pyengine._workflows.notices import as_warning
-from pyengine._workflows.planning.runs import ERRORED
+from pyengine._workflows.planning.preparing.runs import ERRORED
 from pyengine._workflows.roots.discovering.order import Order
 from pyengine._workflows.roots.discovering.readers import find_readers, is_empty
 from pyengine._workflows.roots.discovering.repository import Repository

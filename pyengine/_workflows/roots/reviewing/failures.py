@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node
-from pyengine._workflows.planning.state_client import StateClient
-from pyengine._workflows.planning.unfinished_runs import (
+from pyengine._workflows.planning.preparing.state_client import StateClient
+from pyengine._workflows.planning.reporting.unfinished_runs import (
     name_blocking_lock,
 )
 from pyengine._workflows.terraform import flags as terraform_flags

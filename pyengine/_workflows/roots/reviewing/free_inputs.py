@@ -17,8 +17,8 @@ from pyengine._workflows.configuration.remote_states import is_remote_state
 from pyengine._workflows.configuration.value_flow import AnyRead, Read, Reads
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.notices import FREE_INPUTS
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.summary import ChangeRecord
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.reporting.summary import ChangeRecord
 from pyengine._workflows.planning.values.masking import COMPOSING, PlanValues
 from pyengine._workflows.roots.outcome import BoundInput, RootOutcome
 from pyengine._workflows.roots.reviewing.bound_inputs import ReviewInputs

@@ -26,7 +26,7 @@ from pyengine._workflows.configuration.statements import Statements
 from pyengine._workflows.conflicts.decision import decide_conflicts
 from pyengine._workflows.conflicts.identity import Identity
 from pyengine._workflows.conflicts.links import Link, Relation
-from pyengine._workflows.planning.state_client import StateClient
+from pyengine._workflows.planning.preparing.state_client import StateClient
 from pyengine._workflows.roots.discovering.repository import Repository
 from pyengine._workflows.roots.outcome import RootOutcome, Status
 from pyengine._workflows.roots.reviewing.effects import Effects

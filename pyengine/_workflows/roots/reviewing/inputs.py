@@ -38,7 +38,7 @@ from pyengine._workflows.configuration.named_files import content_digest
 from pyengine._workflows.configuration.remote_states import is_remote_state
 from pyengine._workflows.configuration.value_flow import INSTANCES, AnyRead, Read
 from pyengine._workflows.configuration.variables import Variables
-from pyengine._workflows.planning.summary import ChangeRecord
+from pyengine._workflows.planning.reporting.summary import ChangeRecord
 from pyengine._workflows.planning.values.masking import PlanValues
 from pyengine._workflows.policies.plan_json import Json, PriorResource, decode_values
 from pyengine._workflows.policies.plans import true_paths

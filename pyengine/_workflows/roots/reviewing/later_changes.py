@@ -17,8 +17,8 @@ from msgspec import UNSET, UnsetType
 
 from pyengine._features import Feature, lacks
 from pyengine._workflows.planning.concurrency.changes import describe_object, name_changes
-from pyengine._workflows.planning.state_client import StateClient
-from pyengine._workflows.planning.summary import ChangeRecord
+from pyengine._workflows.planning.preparing.state_client import StateClient
+from pyengine._workflows.planning.reporting.summary import ChangeRecord
 from pyengine._workflows.roots.reviewing.review_file import Review, ReviewedRoot
 from pyengine._workflows.text import shorten
 from pyengine.errors import KilolockError

@@ -36,11 +36,11 @@ from pyengine._workflows.configuration.evaluation import arguments
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.configuration.scratch import UNKNOWN, Scratch
 from pyengine._workflows.configuration.syntax import NativeFile, edited
-from pyengine._workflows.planning import scratch_checks
-from pyengine._workflows.planning.relaying import texts_of_plan
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import PlanFailedError, Round, Workplace
-from pyengine._workflows.planning.runs import Runs
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.preparing.runs import Runs
+from pyengine._workflows.planning.rounds import scratch_checks
+from pyengine._workflows.planning.rounds.one_round import PlanFailedError, Round, Workplace
+from pyengine._workflows.planning.rounds.relaying import texts_of_plan
 from pyengine._workflows.roots.outcome import Output
 from pyengine._workflows.terraform.backend import RECORD
 from pyengine._workflows.text import encode_json

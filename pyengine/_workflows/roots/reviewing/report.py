@@ -15,8 +15,8 @@ from itertools import chain, filterfalse
 from typing import Any, Final
 
 from pyengine._workflows.notices import Callout, RoutineNotice, is_warning
-from pyengine._workflows.planning import summary
-from pyengine._workflows.planning.rounds import CHANGES
+from pyengine._workflows.planning.reporting import summary
+from pyengine._workflows.planning.rounds.one_round import CHANGES
 from pyengine._workflows.reporter import RootTable
 from pyengine._workflows.roots.discovering.order import Order
 from pyengine._workflows.roots.discovering.repository import Repository

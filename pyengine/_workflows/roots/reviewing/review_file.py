@@ -22,8 +22,8 @@ import msgspec
 from msgspec import UNSET, Struct, UnsetType
 
 from pyengine import textfile
+from pyengine._workflows.planning.reporting.summary import ChangeRecord
 from pyengine._workflows.planning.request import Request
-from pyengine._workflows.planning.summary import ChangeRecord
 from pyengine._workflows.planning.values.diff import ChangeValues
 from pyengine._workflows.policies.report import Report
 from pyengine._workflows.roots.discovering.repository import Repository

@@ -16,7 +16,7 @@ from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.remote_state_urls import StateRead
 from pyengine._workflows.configuration.reverse_graph import Dependents
 from pyengine._workflows.configuration.secret_flow import SecretFlow, secret_variables
-from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.values.exposure import copies_arguments, read_secret_outputs
 from pyengine._workflows.roots.root import DiscoveredRoot
 from pyengine._workflows.roots.running.work import RootTask

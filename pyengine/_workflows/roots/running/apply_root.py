@@ -13,7 +13,7 @@ from pyengine._workflows.applying.from_request import NOTHING_APPLIED, apply_req
 from pyengine._workflows.applying.guard_notices import warn_of_added_violations
 from pyengine._workflows.invocation import FAILED, STOPPED, Failure
 from pyengine._workflows.planning.entry import Planned
-from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.roots.outcome import RootOutcome, Status
 from pyengine._workflows.roots.reviewing.effects import Effects
 from pyengine._workflows.roots.running.cases import RootToApply

@@ -9,15 +9,15 @@ from dataclasses import replace
 from functools import cached_property, partial
 
 from pyengine._workflows.conflicts.links import OVERRIDE, Link, find_refusal, warnings
-from pyengine._workflows.planning.concurrency.reverts.search import Revert
-from pyengine._workflows.planning.concurrency.reverts.state_moves import StateMove
 from pyengine._workflows.planning.entry import Planned
 from pyengine._workflows.planning.guards.judging import Case, Step
 from pyengine._workflows.planning.guards.policies import check_plan
 from pyengine._workflows.planning.guards.verdict import Objection
+from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.request import Request
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import Round, Workplace
+from pyengine._workflows.planning.reverts.search import Revert
+from pyengine._workflows.planning.reverts.state_moves import StateMove
+from pyengine._workflows.planning.rounds.one_round import Round, Workplace
 from pyengine._workflows.policies.checking import stored_policies
 from pyengine._workflows.policies.report import Report
 from pyengine._workflows.roots.discovering.order import Order

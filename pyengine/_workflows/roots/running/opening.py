@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from pyengine._workflows.invocation import Invocation
-from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.roots.discovering.repository import Repository
 from pyengine._workflows.roots.discovering.servers import Servers
 from pyengine._workflows.roots.root import DiscoveredRoot

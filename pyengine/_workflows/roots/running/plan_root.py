@@ -22,24 +22,24 @@ from pyengine._workflows.configuration.remote_state_urls import reading_blocks
 from pyengine._workflows.configuration.remote_states import unaffected_outputs
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.notices import as_warning
-from pyengine._workflows.planning.affected_states import reader_notices
-from pyengine._workflows.planning.concurrency.reverts.messages import warn_of_reverts
-from pyengine._workflows.planning.concurrency.reverts.search import find_reverts
-from pyengine._workflows.planning.concurrency.reverts.state_moves import (
-    find_reverted_moves,
-    warn_of_reverted_moves,
-)
 from pyengine._workflows.planning.entry import plan_request
 from pyengine._workflows.planning.guards.judging import judge
 from pyengine._workflows.planning.guards.links import find_links, read_moves
 from pyengine._workflows.planning.guards.policies import prepare_plan
-from pyengine._workflows.planning.orphans import Orphans
-from pyengine._workflows.planning.planned_reads import planned_urls
 from pyengine._workflows.planning.planner import Planner
-from pyengine._workflows.planning.reverted_drift import warn_of_reverted_drift
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import PlanFailedError, Round, Workplace
-from pyengine._workflows.planning.summary import addresses_in
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.records.planned_reads import planned_urls
+from pyengine._workflows.planning.reporting.affected_states import reader_notices
+from pyengine._workflows.planning.reporting.reverted_drift import warn_of_reverted_drift
+from pyengine._workflows.planning.reporting.summary import addresses_in
+from pyengine._workflows.planning.reverts.messages import warn_of_reverts
+from pyengine._workflows.planning.reverts.search import find_reverts
+from pyengine._workflows.planning.reverts.state_moves import (
+    find_reverted_moves,
+    warn_of_reverted_moves,
+)
+from pyengine._workflows.planning.rounds.one_round import PlanFailedError, Round, Workplace
+from pyengine._workflows.planning.scoping.orphans import Orphans
 from pyengine._workflows.planning.values.exposure import Previewed
 from pyengine._workflows.planning.values.masking import read_values
 from pyengine._workflows.policies.checking import stored_policies

@@ -12,13 +12,13 @@ from typing import Final
 from pyengine._workflows.applying.diagnosis import Diagnosis
 from pyengine._workflows.conflicts.links import Link
 from pyengine._workflows.notices import RoutineNotice, as_warning
-from pyengine._workflows.planning import summary
 from pyengine._workflows.planning.changed.strategy import ChangedScope
 from pyengine._workflows.planning.entry import Planned
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import Round
-from pyengine._workflows.planning.runs import ERRORED
-from pyengine._workflows.planning.state_client import bookkeeping
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.preparing.runs import ERRORED
+from pyengine._workflows.planning.preparing.state_client import bookkeeping
+from pyengine._workflows.planning.reporting import summary
+from pyengine._workflows.planning.rounds.one_round import Round
 from pyengine._workflows.roots.discovering.servers import recorded_path
 from pyengine._workflows.roots.outcome import RootOutcome, Status
 from pyengine._workflows.roots.reviewing.effects import Effects

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.configuration.evaluation import UNKNOWN
 from pyengine._workflows.configuration.remote_state_urls import find_reads
-from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.roots.discovering.order import Order
 from pyengine._workflows.roots.discovering.repository import Repository
 from pyengine._workflows.roots.outcome import Outcomes, Status

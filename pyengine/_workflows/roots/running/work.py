@@ -11,11 +11,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from pyengine._workflows.configuration.addresses import show
-from pyengine._workflows.planning.planned_reads import planned_urls
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.preparing.state_client import bookkeeping
+from pyengine._workflows.planning.records.planned_reads import planned_urls
 from pyengine._workflows.planning.request import Request
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.rounds import Round
-from pyengine._workflows.planning.state_client import bookkeeping
+from pyengine._workflows.planning.rounds.one_round import Round
 from pyengine._workflows.reporter import Reporter
 from pyengine._workflows.roots.discovering.order import Order
 from pyengine._workflows.roots.discovering.repository import Repository

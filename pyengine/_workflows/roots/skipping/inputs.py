@@ -34,9 +34,9 @@ from pyengine._workflows.configuration.named_files import content_digest
 from pyengine._workflows.configuration.remote_state_urls import reading_blocks
 from pyengine._workflows.configuration.statements import Statements
 from pyengine._workflows.configuration.variables import Variables
-from pyengine._workflows.planning.changed.receipts import find_full_plan_reason, surroundings_of
-from pyengine._workflows.planning.root_module import RootModule
-from pyengine._workflows.planning.runs import ERRORED
+from pyengine._workflows.planning.caching.receipts import find_full_plan_reason, surroundings_of
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.preparing.runs import ERRORED
 from pyengine._workflows.roots.root import DiscoveredRoot
 from pyengine._workflows.roots.skipping import pins
 from pyengine._workflows.roots.skipping.files import files_digest

@@ -14,8 +14,8 @@ from typing import Final
 from pyengine._workflows.configuration.addresses import show
 from pyengine._workflows.configuration.evaluation import UNKNOWN
 from pyengine._workflows.configuration.remote_state_urls import StateRead
-from pyengine._workflows.planning.planned_reads import planned_urls
-from pyengine._workflows.planning.root_module import RootModule
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.records.planned_reads import planned_urls
 from pyengine._workflows.roots.discovering.repository import Repository, Upstream
 from pyengine._workflows.roots.discovering.servers import StateHead, own_states, recorded_path
 from pyengine._workflows.roots.root import DiscoveredRoot

@@ -1,0 +1,98 @@
+"""Find the entries that a plan changes, or that read a value which it changes."""
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping
+
+from pyengine._workflows.configuration.addresses import Node, node_of
+from pyengine._workflows.configuration.graph import ALL
+from pyengine._workflows.configuration.loops import Loops
+from pyengine._workflows.configuration.units import unit_instance
+from pyengine._workflows.planning.caching.drift import find_drift
+from pyengine._workflows.planning.caching.entries.inputs import Loop, Read
+from pyengine._workflows.planning.keys.cells import has_unknown
+from pyengine._workflows.planning.rounds.one_round import Round
+
+
+class Effects:
+    """The objects whose values in a plan are not the stored ones."""
+
+    def __init__(self, loops: Loops, last: Round) -> None:
+        self._loops = loops
+        # The attributes by block and by instance of its unit. None stands for any instance.
+        self._attributes: defaultdict[tuple[Node, str | None], set[str]] = defaultdict(set)
+        self._instances: set[str] = set()
+        # The units of which any instance may be affected, with all their dependents.
+        self._whole = set(map(loops.reader_of, last.outdated))
+        # The units with a data source that is read only during the apply.
+        self._deferred: set[Node] = set()
+        # One unknown value in such a unit makes `lookup` unknown for every key.
+        self._unknown: set[Node] = set()
+
+        plan = last.plan
+        for change in plan.changes:
+            unit = loops.reader_of(change.node)
+            if change.node.kind == "data":
+                self._deferred.add(unit)
+            if change.moved_from or change.is_import:
+                self._whole.update((unit, loops.reader_of(node_of(change.stored_address))))
+            if has_unknown(change.after) or not plan.is_tested:
+                self._unknown.add(unit)
+            self._add(change.address, change.attributes)
+        for address in last.options.hidden:
+            self._add(address, [ALL])
+
+        drift = find_drift(plan.state)
+        self._whole.update(loops.reader_of(node) for node, _ in plan.state.lost_objects())
+        for address in plan.instances if drift else ():
+            if node_of(address) in drift and plan.state.has_drifted(address):
+                self._add(address, drift[node_of(address)])
+
+    def unaffected(self, loop: Loop) -> set[str]:
+        """Return the entries of a loop that neither change nor read a changing value."""
+        needed = self._loops.closure([loop.unit])
+        looked_up = self._loops.describe(loop.unit).looked_up
+        if needed & self._whole or (needed - {loop.unit}) & self._deferred:
+            return set()
+        if looked_up & self._unknown:
+            return set()
+        return {
+            address
+            for address, entry in loop.entries.items()
+            if address not in self._instances and not any(map(self._changes, entry.reads))
+        }
+
+    def _add(self, address: str, attributes: Iterable[str]) -> None:
+        block, instance = node_of(address), unit_instance(address)
+        self._instances.add(instance)
+        self._attributes[block, instance].update(attributes)
+        self._attributes[block, None].update(attributes)
+
+    def _changes(self, read: Read) -> bool:
+        names = self._attributes.get((read.block, read.instance))
+        return names is not None and (ALL in names or read.attribute in (ALL, *names))
+
+
+def find_readers_of_new_keys(
+    readers: Loops, loops: Collection[Loop], stored: Mapping[Node, list[str]]
+) -> set[str]:
+    """Return the entries that read a whole block which gains or loses a key. This needs no plan.
+
+    `stored` has the addresses of the stored objects, by unit.
+    """
+    grown, shrunk = set(), set()
+    for loop in loops:
+        if loop.unit.key:  # an instance of a module may have no objects
+            present = set(stored.get(loop.unit, ()))
+            if loop.instances - present:
+                grown.add(loop.unit)
+            if present - loop.instances:
+                shrunk.add(loop.unit)
+
+    resized, found = grown | shrunk, set()
+    for loop in loops:
+        looks_up_new = bool(readers.describe(loop.unit).looked_up & grown)
+        for address, entry in loop.entries.items():
+            read_whole = (read.block for read in entry.reads if read.instance is None)
+            if looks_up_new or not resized.isdisjoint(read_whole):
+                found.add(address)
+    return found

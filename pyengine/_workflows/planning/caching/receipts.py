@@ -1,0 +1,270 @@
+"""Look up and store receipts, which let `-changed` skip a block.
+
+A block's receipt holds for certain inputs and a certain state. The client hashes the inputs
+(`fingerprints`), and lists the parts of the state that the block reads. The server keeps the
+receipts, and compares those parts with the current state.
+
+The values of data sources are known only after a plan. So a block that reads one gets two receipts.
+The first has only its inputs, and is checked before the plan. The second also has those values, and
+is checked after the plan.
+"""
+
+import os
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import cache, partial
+from pathlib import Path
+from typing import Any, Final, TypeVar
+
+from pyengine._workflows.configuration.addresses import Node, addresses, is_root_output, show
+from pyengine._workflows.configuration.cut import find_created_first, find_encryption
+from pyengine._workflows.configuration.fingerprints import (
+    Fingerprint,
+    Fingerprints,
+    Surroundings,
+    with_values,
+)
+from pyengine._workflows.configuration.graph import Configuration
+from pyengine._workflows.configuration.provider_graph import without_default_host
+from pyengine._workflows.configuration.variables import Variables
+from pyengine._workflows.planning.caching.drift import (
+    Drift,
+    find_drift,
+    find_read_drift,
+    sources_among,
+)
+from pyengine._workflows.planning.caching.reasons import PlanCause, Reason
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.terraform.binary import TerraformBinary
+from pyengine._workflows.terraform.prior_state import PriorState
+from pyengine.provider.lockfile import read_lock_file
+
+# A block, or the address of one entry of a loop.
+_Owner = TypeVar("_Owner", Node, str)
+
+# This is part of every digest. Raise it when the meaning of a receipt changes, to void old ones.
+_RULES_VERSION: Final = 5
+_BATCH: Final = 20_000  # digests or addresses in one request
+# Variables through which providers get defaults that show in plans.
+_ENVIRONMENT: Final = re.compile(
+    r"AWS_(DEFAULT_)?(REGION|PROFILE)$|TF_AWS_|(GOOGLE|GCLOUD|CLOUDSDK)_\w*(PROJECT|REGION|ZONE)$"
+    r"|ARM_(SUBSCRIPTION_ID|TENANT_ID|ENVIRONMENT)$|KUBE_(CTX|HOST)|GITHUB_OWNER$"
+)
+# The keys are the reasons that kl.unmatched_receipts returns.
+_CAUSES: Final = {
+    "input": PlanCause(Reason.INPUT),  # no usable receipt has this digest
+    "state": PlanCause(Reason.STATE),  # the block's own objects have changed
+    "reads": PlanCause(Reason.READS),  # an attribute that it reads has changed
+    "unread": PlanCause(Reason.UNREAD),  # its objects were not refreshed since their last write
+}
+
+
+class Receipts:
+    """The receipts of one root module's blocks."""
+
+    def __init__(self, root: RootModule, variables: Variables, *, refreshes: bool = False) -> None:
+        """Hash the inputs of all blocks.
+
+        Set `refreshes` for a plan with a refresh. A receipt then counts only if the block's objects
+        have been refreshed since their last write.
+        """
+        self._root, self._refreshes = root, refreshes
+        surroundings = surroundings_of(
+            root.binary,
+            root.state.slice_name,
+            root.settings.always_plan,
+            locked_providers(root.directory),
+        )
+        self.fingerprints = Fingerprints(
+            root.configuration, root.statements, variables, surroundings
+        )
+        # The hash of the inputs of each block that can have a receipt.
+        self.digests: dict[Node, bytes] = {}
+        # The blocks that never get a receipt, each with the reason.
+        self.volatile: dict[Node, str] = {}
+        # The *computed* blocks among them, with the hashes of their known inputs. Only their own
+        # arguments make them volatile, so a probe finds their changes (`Fingerprints.is_computed`).
+        self.computed: dict[Node, bytes] = {}
+        # The hashes of the volatile blocks in which kl would see an edit. See `find_unedited`.
+        self._texts: dict[Node, bytes] = {}
+        # The blocks in `digests` that read a data source.
+        self._data_dependents: dict[Node, Fingerprint] = {}
+
+        created_first = find_created_first(root.configuration, guesses=True)
+        for node, fingerprint in self.fingerprints.blocks():
+            if fingerprint.volatile:
+                self.volatile[node] = fingerprint.volatile
+                if self.fingerprints.is_computed(node):
+                    self.computed[node] = fingerprint.digest
+                is_lookup = node.kind in ("data", "ephemeral")
+                if is_lookup or not self.fingerprints.reads_files(node):
+                    self._texts[node] = with_values(fingerprint.digest, [b"volatile"])
+                continue
+            self.digests[node] = fingerprint.digest
+            if node in created_first:  # an edit of a dependent can add or remove this setting
+                self.digests[node] = with_values(fingerprint.digest, [b"create_before_destroy"])
+            if any(dependency.kind == "data" for dependency, _ in fingerprint.reads):
+                self._data_dependents[node] = fingerprint
+
+    def missing(self) -> dict[Node, PlanCause]:
+        """Return the blocks without a receipt for the current state, each with the reason."""
+        return self._unmatched(self.digests, refresh=self._refreshes)
+
+    def missing_for_data(self, state: PriorState) -> dict[Node, PlanCause]:
+        """Return the blocks without a receipt for the values that data sources have now."""
+        return self._unmatched(self._with_data(state), refresh=self._refreshes)
+
+    def find_unedited(self, volatile: Iterable[Node]) -> set[Node]:
+        """Return the volatile blocks that a plan has found harmless with the same text.
+
+        Such a receipt allows no skip, except while another run holds a dependency (locked.py).
+        """
+        digests = {node: self._texts[node] for node in volatile if node in self._texts}
+        return self.find_marked(digests)
+
+    def find_read_drift(self, changing: set[Node], drift: Drift) -> set[Node]:
+        """Return the blocks whose drifted attributes the changing blocks read."""
+        configured = changing.intersection([*self.digests, *self.volatile]) if drift else ()
+        return find_read_drift(self.fingerprints, configured, drift)
+
+    def find_marked(self, marks: Mapping[_Owner, bytes]) -> set[_Owner]:
+        """Return the blocks or entries that have a valid mark or receipt with these digests."""
+        return marks.keys() - self._unmatched(marks, refresh=False).keys()
+
+    def mark(self, marks: Iterable[tuple[Node, bytes]], version_no: int) -> None:
+        """Store a digest for some blocks, as receipts that hold for any state and allow no skip."""
+        receipts = (_describe_mark(node, digest) for node, digest in marks)
+        self.store(receipts, version_no, refreshed=False)
+
+    def record(
+        self, blocks: Iterable[Node], state: PriorState, version_no: int, *, refreshed: bool = False
+    ) -> None:
+        """Store the receipts of these blocks, if the state is still at `version_no`.
+
+        `refreshed` says that the plan has read all their objects.
+        """
+        receipts = self._describe(blocks, state, find_drift(state) if refreshed else {})
+        self.store(receipts, version_no, refreshed=refreshed)
+
+    def store(
+        self, receipts: Iterable[dict[str, Any]], version_no: int, *, refreshed: bool
+    ) -> None:
+        """Store receipts in the form of kl.record_receipts, if the state is at `version_no`."""
+        send = partial(
+            self._root.state.call, "record_receipts", version_no=version_no, refreshed=refreshed
+        )
+        batch, size = [], 0
+        for receipt in receipts:
+            batch.append(receipt)
+            size += 1 + len(receipt["reads"])
+            if size >= _BATCH:
+                send(receipts=batch)
+                batch, size = [], 0
+        if batch:
+            send(receipts=batch)
+
+    def _describe(
+        self, blocks: Iterable[Node], state: PriorState, drift: Drift
+    ) -> Iterator[dict[str, Any]]:
+        """Yield the receipts of some blocks, in the form that kl.record_receipts takes."""
+        with_data = self._with_data(state)
+        for node in blocks:
+            if node in self._texts:
+                yield _describe_mark(node, self._texts[node])
+            if node not in self.digests:
+                continue
+            is_stored = node.kind == "resource" or is_root_output(node)
+            own = addresses(self._root.statements.connected([node])) if is_stored else []
+            edges = self.fingerprints.of(node).reads
+            # An entry is "ADDRESS ATTRIBUTE". An empty attribute means the block's own objects.
+            reads = [f"{address} " for address in own]
+            for dependency, attribute in edges:
+                if dependency.kind != "data":
+                    reads.append(f"{show(dependency)} {attribute}")
+
+            receipt: dict[str, Any] = {"address": show(node), "reads": reads}
+            if node in drift or sources_among(edges, drift):
+                receipt["has_drift"] = True  # it then counts only for plans that refresh
+            yield receipt | {"digest": self.digests[node].hex()}
+            if node in with_data:
+                yield receipt | {"digest": with_data[node].hex()}
+
+    def _with_data(self, state: PriorState) -> dict[Node, bytes]:
+        """Return the digests of the second receipts, which include the values of data sources."""
+        hash_value = cache(state.digest)
+        digests = {}
+        for node, fingerprint in self._data_dependents.items():
+            values = [
+                hash_value(dependency, attribute)
+                for dependency, attribute in fingerprint.reads
+                if dependency.kind == "data"
+            ]
+            digests[node] = with_values(fingerprint.digest, values)
+        return digests
+
+    def _unmatched(
+        self, digests: Mapping[_Owner, bytes], *, refresh: bool
+    ) -> dict[_Owner, PlanCause]:
+        """Return the blocks for whose digests the server has no valid receipt."""
+        nodes, found = list(digests), {}
+        for start in range(0, len(nodes), _BATCH):
+            batch = [digests[node].hex() for node in nodes[start : start + _BATCH]]
+            rows = self._root.state.call("unmatched_receipts", digests=batch, refresh=refresh)
+            for row in rows:
+                node = nodes[start + row["no"] - 1]  # "no" is the position in the batch, from 1
+                found[node] = _CAUSES[row["reason"]]
+        return found
+
+
+def _describe_mark(node: Node, digest: bytes) -> dict[str, Any]:
+    return {"address": show(node), "reads": [], "digest": digest.hex()}
+
+
+def find_full_plan_reason(
+    configuration: Configuration, variables: Variables, binary: TerraformBinary
+) -> str | None:
+    """Return why receipts cannot be trusted for this configuration."""
+    if configuration.unknown:
+        return configuration.unknown
+    if encryption := find_encryption(configuration):
+        return encryption
+    if variables.unreadable:
+        return f"{next(iter(variables.unreadable.values()))} cannot be read"
+    has_providers = any(not node.key.startswith("terraform_") for node in configuration.objects)
+    if has_providers and binary.has_development_providers:
+        return "dev_overrides or TF_REATTACH_PROVIDERS may replace a provider"
+    return None
+
+
+def surroundings_of(
+    binary: TerraformBinary,
+    slice_name: str,
+    always_plan: Sequence[str],
+    providers: Mapping[str, object],
+) -> Surroundings:
+    """Return the inputs outside the configuration. `providers` has the lock file's entries."""
+    environment = sorted(
+        (name, os.environ[name]) for name in filter(_ENVIRONMENT.match, os.environ)
+    )
+    return Surroundings(
+        common=(_RULES_VERSION, binary.release, slice_name, environment),
+        # Hashed only for blocks that use `abspath`, `pathexpand` or `path.cwd`, so checkouts in
+        # different directories share the other receipts.
+        location=(
+            str(binary.directory),
+            str(binary.started_in),
+            os.environ.get("PWD"),
+            str(Path.home()),
+        ),
+        providers=providers,
+        always_plan=always_plan,
+    )
+
+
+def locked_providers(directory: Path) -> dict[str, list[object]]:
+    """Return the locked versions and hashes, by provider source without the default registry."""
+    providers: dict[str, list[object]] = {}
+    for source, locked in sorted((read_lock_file(directory) or {}).items()):
+        pin = (source, locked.version, sorted(locked.hashes))
+        providers.setdefault(without_default_host(source), []).append(pin)
+    return providers

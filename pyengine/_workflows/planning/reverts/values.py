@@ -1,0 +1,112 @@
+"""Have the server compare planned values with those from before the runs that a checkout lacks.
+
+The rules are in sql/functions/plans/mere_reverts.sql. The server returns only addresses.
+"""
+
+from collections.abc import Collection, Iterable, Sequence
+from typing import Final
+
+from pyengine._workflows.configuration.addresses import Node, node_of
+from pyengine._workflows.configuration.block_arguments import configured_arguments
+from pyengine._workflows.configuration.variables import Variables
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.reverts.search import (
+    find_missing_runs,
+    objects_of,
+    only_for,
+)
+from pyengine._workflows.terraform.plan import Json, PlannedChange
+from pyengine._workflows.terraform.state_changes import (
+    as_plain_json,
+    has_unknown,
+    planned_values,
+    without_type,
+)
+
+# After this many runs in a row, a change counts as an edit of both sides.
+_MOST_RUNS: Final = 50
+
+
+def find_mere_reverts(
+    root: RootModule,
+    variables: Variables,
+    changes: Sequence[PlannedChange],
+    run_ids: Collection[str],
+    inherited: Collection[str],
+) -> tuple[list[PlannedChange], set[str]]:
+    """Return the changes that only undo missing runs, of which `run_ids` has the last ones.
+
+    Also return the IDs of all those runs. An earlier run may only seem to be missing, so a change
+    that the base plans, too (`inherited`), need not undo them all.
+    """
+    missing, restored = set(run_ids), set[str]()
+    for _ in range(_MOST_RUNS):
+        rest = [change for change in changes if change.address not in restored]
+        earlier = find_missing_runs(
+            root, variables, rest, ignored_runs=missing, trusts_own_files=False
+        )
+        earlier = [revert for revert in earlier if revert.is_missing]
+        unfinished = objects_of(earlier).difference(inherited)
+        restored |= _find_restored(root, rest, missing) - unfinished
+        earlier = only_for(objects_of(earlier) - restored, earlier)
+        if not earlier:
+            break
+        missing.update(revert.run.run_id for revert in earlier)
+    return [change for change in changes if change.address in restored], missing
+
+
+def _find_restored(
+    root: RootModule, changes: Sequence[PlannedChange], run_ids: set[str]
+) -> set[str]:
+    """Return the objects that would again be as they were before some runs."""
+    restored = root.state.call(
+        "mere_reverts",
+        changes=[{"address": each.address, "planned": _set_values(each)} for each in changes],
+        runs=sorted(run_ids),
+        slice=root.state.slice_name,
+    )
+    return set(restored)
+
+
+def _set_values(change: PlannedChange) -> Json:
+    """Return the attributes that a change sets, or None if it removes its object."""
+    if change.actions == ("delete",):
+        return None
+    planned = planned_values(change)
+    names = change.updated & planned.keys() if change.actions == ("update",) else planned
+    return {name: as_plain_json(planned[name]) for name in names}
+
+
+def find_unknown_arguments(root: RootModule, change: PlannedChange) -> dict[str, bool]:
+    """Return the arguments whose values may be unknown, each with whether it is a reference."""
+    if change.node not in root.configuration or change.actions == ("delete",):
+        return {}
+    planned = planned_values(change)
+    return {
+        name: is_reference
+        for name, is_reference in configured_arguments(root.configuration, change.node).items()
+        if has_unknown(without_type(planned.get(name)))
+    }
+
+
+def find_losing_outputs(
+    root: RootModule, flags: Sequence[str], changes: Sequence[PlannedChange], run_ids: Iterable[str]
+) -> set[Node]:
+    """Return the changing outputs that would undo some runs, or a colleague's missing one."""
+    if not changes:
+        return set()
+    reverts = find_missing_runs(root, Variables(root.directory, flags), changes, with_doubts=True)
+    runs = {*run_ids, *(revert.run.run_id for revert in reverts if not revert.run.is_own)}
+    if not runs:
+        return set()
+    outputs = []
+    for change in changes:
+        planned = None if change.actions == ("delete",) else as_plain_json(change.after)
+        outputs.append({"address": change.address, "planned": planned})
+    losing = root.state.call(
+        "outputs_losing_changes",
+        outputs=outputs,
+        runs=sorted(runs),
+        slice=root.state.slice_name,
+    )
+    return set(map(node_of, losing))
