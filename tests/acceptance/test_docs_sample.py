@@ -9,7 +9,7 @@ import pytest
 from psycopg import sql
 
 from examples.sample.recording import FILE, replay
-from pyengine._statement_reads import find_reads
+from pyengine._statements.reads import find_reads
 from tests.support.documents import encoded, resource, state
 from tests.support.pages import ROOT
 from tests.support.questions import QUESTIONS

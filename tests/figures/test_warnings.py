@@ -8,7 +8,7 @@ import msgspec
 import pglast
 import pytest
 
-from pyengine._statement_reads import find_reads
+from pyengine._statements.reads import find_reads
 from pyengine.install import _catalog
 from tests.figures.table import Table
 from tests.support.documents import instance

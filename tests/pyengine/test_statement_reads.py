@@ -3,7 +3,7 @@
 import pglast
 import pytest
 
-from pyengine._statement_reads import find_reads
+from pyengine._statements.reads import find_reads
 
 
 def reads_of(sql):

@@ -5,7 +5,7 @@
 -- There are two ways to learn what a query has read:
 -- - pg_locks. A transaction keeps a lock on every view that it has read, even through functions or
 --   the user's own views.
--- - The query's text, from which pyengine/_statement_reads.py collects columns and attributes.
+-- - The query's text, from which pyengine/_statements/reads.py collects columns and attributes.
 --   Comparisons with constants limit the warnings to some states and types (query_focus.sql).
 create or replace function kl.query_notices(
     p_environment text default null,

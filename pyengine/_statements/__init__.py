@@ -13,8 +13,8 @@ import psycopg
 from pglast import ast
 
 from pyengine import db
-from pyengine._statement_reads import Reads, find_reads
-from pyengine._statement_tree import TYPED_PREFIX
+from pyengine._statements.reads import Reads, find_reads
+from pyengine._statements.tree import TYPED_PREFIX
 from pyengine.errors import BY_SQLSTATE, KilolockError
 
 EXPLAIN: Final = re.compile(r"(\s|--[^\n]*\n|/\*.*?\*/)*explain\b", re.IGNORECASE | re.DOTALL)

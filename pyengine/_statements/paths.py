@@ -7,7 +7,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 import msgspec
 from pglast import ast
 
-from pyengine._statement_tree import array_elements, constant_of, function_name, operator_of, walk
+from pyengine._statements.tree import array_elements, constant_of, function_name, operator_of, walk
 
 # A key, or an index into a list.
 Step: TypeAlias = str | int

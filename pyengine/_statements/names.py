@@ -16,8 +16,8 @@ from msgspec import Struct
 from pglast import ast
 from pglast.enums import A_Expr_Kind, BoolExprType, JoinType
 
-from pyengine._statement_paths import Path, Step, find_paths
-from pyengine._statement_tree import (
+from pyengine._statements.paths import Path, Step, find_paths
+from pyengine._statements.tree import (
     TYPED_PREFIX,
     Placed,
     array_elements,

@@ -14,7 +14,7 @@ from msgspec import Struct
 from pglast import ast
 from pglast.enums import SetOperation
 
-from pyengine._statement_names import (
+from pyengine._statements.names import (
     NamedPath,
     Scan,
     find_named_paths,
@@ -22,7 +22,7 @@ from pyengine._statement_names import (
     find_typed_paths,
     find_types,
 )
-from pyengine._statement_tree import function_name, own_tables, source_name, walk
+from pyengine._statements.tree import function_name, own_tables, source_name, walk
 
 # The columns that hold all attributes of an object.
 _DOCUMENTS: Final = ("attributes", "properties")
