@@ -50,8 +50,7 @@ from pyengine._workflows.applying.from_file import apply_file
 from pyengine._workflows.applying.from_request import plan_and_apply
 from pyengine._workflows.configuration.expressions import CONFIGURATION
 from pyengine._workflows.conflicts.links import OVERRIDE
-from pyengine._workflows.planning.guards.verdict import ALLOW_REVERTS
-from pyengine._workflows.planning.request import Request
+from pyengine._workflows.planning.request import ALLOW_REVERTS, Request
 from pyengine._workflows.terraform import flags
 from pyengine.errors import KilolockError
 

@@ -1,22 +1,30 @@
 """Plan a root module, or a scope of it, with the real Terraform or OpenTofu binary.
 
-Start with `entry.plan_request`, which takes a `root_module` and a `request`. It chooses one of the
-strategies `plain`, `named` and `changed`, and `planner` runs `rounds` of `terraform plan` until
-that strategy accepts the result. A *round* is one such plan. An *orphan* is a resource that is in
-the state, but has no block.
+Start with `entry.plan_request`, which takes a root module and a request. It chooses a *strategy*,
+and `planner` runs rounds until that strategy accepts the result. A *round* is one `terraform plan`.
+The guards then judge the plan. An *orphan* is a resource that is in the state, but has no block.
 
-- A root module has a client for its state (`state_client`), and temporary files (`runs`).
-- Before a plan, `credentials` and `terragrunt` refuse unsafe setups.
-- A round runs Terraform with `relaying` and `foreground`. It examines the result with
-  `plan_output`, `scratch_checks` and `outdated`.
-- The strategies use `dependents`, `orphans`, `verification`, `lock_access` and `hints`.
-- `keys` finds the instances that an instance reads.
-- `concurrency` shrinks their locks, and finds the changes that would undo another run.
-  `skip_reverts` leaves those out of a plan.
-- After a plan, `moves` and `affected_states` relate it to other states. `state_reads` (with
-  `planned_reads`), `inventory` and `destroyed` update the server's records. `reverted_drift` warns
-  of undone manual changes, and `summary` renders Markdown.
-- The package `guards` then judges the plan.
-- `provider_blocks` uses a plan to evaluate provider blocks for refreshes, and `drifted_blocks` one
-  to see what an apply would do about drift. Both can run in a `mirrored_module`.
+Each line imports only those below it, and `make lint` checks that:
+
+    entry.py          the steps of one plan, from the request to the guards
+    destroyed.py      tells the server what a plan destroys
+    moves.py          lets an empty plan settle a move between states
+    planner.py        runs the rounds, and falls back to the real directory
+    changed/          the strategy of -changed
+    named/            the strategy of -f and -target
+    plain.py          the strategy without a scope
+    skip_reverts/     leaves the reverts out of a plan
+    guards/           decides whether a plan may be applied
+    reverts/          finds the changes that would undo a colleague's apply
+    caching/          receipts, with which blocks and the entries of a loop are skipped
+    concurrency/      what an apply locks, and what other runs have changed meanwhile
+    reporting/        the Markdown summary, and the warnings that stop nothing
+    values/           masks and prints the values of a plan, for -values
+    keys/             finds the instances that an instance reads
+    scoping/          what the strategies share, such as dependents and orphans
+    records/          tells the server about a root module's providers, modules and reads
+    rounds/           runs one round, and checks its result
+    preparing/        opens a root module and its state, and refuses unsafe setups
+    request.py        the options of the command
+    round_options.py  the options of one round
 """

@@ -17,7 +17,7 @@ from pyengine._workflows.planning.destroyed import record_destroyed
 from pyengine._workflows.planning.guards import policies
 from pyengine._workflows.planning.guards.judging import Case
 from pyengine._workflows.planning.guards.links import find_links, read_moves
-from pyengine._workflows.planning.guards.verdict import ALLOW_REVERTS, Objection
+from pyengine._workflows.planning.guards.verdict import Objection
 from pyengine._workflows.planning.moves import settle_followed
 from pyengine._workflows.planning.named.strategy import NamedScope
 from pyengine._workflows.planning.plain import PlainScope
@@ -31,7 +31,7 @@ from pyengine._workflows.planning.reporting.unfinished_runs import (
     read_unfinished,
     warn_of_unfinished,
 )
-from pyengine._workflows.planning.request import Request
+from pyengine._workflows.planning.request import ALLOW_REVERTS, Request
 from pyengine._workflows.planning.reverts.base.origins import Origins
 from pyengine._workflows.planning.reverts.clean_plans import record_clean_plan
 from pyengine._workflows.planning.reverts.messages import (

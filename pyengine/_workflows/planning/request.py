@@ -12,6 +12,7 @@ from pyengine._workflows.configuration.addresses import Target
 from pyengine._workflows.terraform import flags as terraform_flags
 
 NOT_REFRESHED: Final = "this plan has not refreshed; to read the planned objects, add -refresh"
+ALLOW_REVERTS: Final = "-allow-reverts"
 # The reason for planning all blocks with `Request.full` or `Request.is_plain`.
 FULL_BY_CHOICE: Final = "-changed is not given"
 

@@ -5,6 +5,7 @@ pyengine/refresh reads the objects of one state. This package adds its root modu
     one_state.py     refreshes one state, and chooses whether a root module helps
     one_root.py      refreshes one state with the configuration of its root module
     drift_inputs.py  what that configuration says about drift
+    configured/      plans parts of it, for provider settings and for drifted blocks
     sorting.py       plans the blocks that have findings, to tell changed from tolerated
     checkout.py      records its provider versions, module calls and the outputs that it reads
     every_state.py   -all: every state, with the stored provider configurations

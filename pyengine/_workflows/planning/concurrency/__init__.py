@@ -29,7 +29,7 @@ Their Python, and their files below sql/functions:
 
 1. `changes`; plans/overlapping_changes.sql
 2. roots/reviewing/later_changes.py; plans/changes_since_review.sql
-3. `reverts` and the package skip_reverts; plans/last_runs.sql
+3. the packages reverts and skip_reverts; plans/last_runs.sql
 4. `locking`; slices/slice_head.sql and plans/stale_causes.sql
 5. applying/staleness.py; plans/new_dependents.sql
 6. `locking` and changed/locked.py; plans/is_locked.sql

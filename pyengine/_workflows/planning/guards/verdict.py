@@ -20,9 +20,8 @@ from enum import Enum, StrEnum, auto
 from typing import Final
 
 from pyengine._workflows.conflicts.links import OVERRIDE as IGNORE_OTHER_STATES
+from pyengine._workflows.planning.request import ALLOW_REVERTS
 from pyengine._workflows.policies.report import OVERRIDE as IGNORE_POLICY
-
-ALLOW_REVERTS: Final = "-allow-reverts"
 
 
 class Entrance(Enum):

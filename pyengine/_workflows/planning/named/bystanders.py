@@ -14,9 +14,8 @@ from collections.abc import Sequence
 from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of
 from pyengine._workflows.configuration.cut import Scope
 from pyengine._workflows.configuration.units import unit_of
-from pyengine._workflows.planning.guards.verdict import ALLOW_REVERTS
 from pyengine._workflows.planning.preparing.root_module import RootModule
-from pyengine._workflows.planning.request import Request
+from pyengine._workflows.planning.request import ALLOW_REVERTS, Request
 from pyengine._workflows.terraform.plan import Plan, PlannedChange
 from pyengine._workflows.text import shorten
 

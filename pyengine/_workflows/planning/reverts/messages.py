@@ -9,8 +9,8 @@ from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.git import history
 from pyengine._workflows.git.work_tree import WorkTree
 from pyengine._workflows.notices import as_warning
-from pyengine._workflows.planning.guards.verdict import ALLOW_REVERTS
 from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.request import ALLOW_REVERTS
 from pyengine._workflows.planning.reverts.search import (
     Revert,
     find_missing_runs,

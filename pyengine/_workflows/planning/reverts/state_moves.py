@@ -13,8 +13,8 @@ from pyengine._features import Feature, lacks
 from pyengine._workflows.actors import actor_of
 from pyengine._workflows.configuration.addresses import node_of
 from pyengine._workflows.notices import as_warning
-from pyengine._workflows.planning.guards.verdict import ALLOW_REVERTS
 from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.request import ALLOW_REVERTS
 from pyengine._workflows.planning.reverts.last_runs import is_encrypted
 from pyengine._workflows.planning.rounds.one_round import PlanFailedError, plan_directory
 from pyengine._workflows.terraform.plan import Plan

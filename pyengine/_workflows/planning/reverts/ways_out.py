@@ -12,8 +12,8 @@ from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of
 from pyengine._workflows.notices import as_warning
-from pyengine._workflows.planning.guards.verdict import ALLOW_REVERTS
 from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.request import ALLOW_REVERTS
 from pyengine._workflows.planning.reverts.last_runs import LastRun, is_same_branch
 from pyengine._workflows.planning.reverts.merges import find_fetched_runs
 from pyengine._workflows.planning.reverts.search import Revert

@@ -1,4 +1,4 @@
-"""-skip-reverts: plan everything except the reverts that concurrency/reverts finds.
+"""-skip-reverts: plan everything except the reverts that the package `reverts` finds.
 
 `selection` leaves them out of the planner's rounds. `objections` then decides whether the remaining
 plan can be applied without them, and `report` names them. `unrecorded` adds the destructions of
