@@ -14,10 +14,10 @@ create or replace function kl_internal.index_changes(p_state_id uuid, p_until ti
 returns integer
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 set enable_mergejoin = off  -- a merge join would read all older versions for each object
 set jit = off
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_versions   int8multirange;

@@ -19,8 +19,8 @@ create or replace function kl_internal.last_stored_refreshes(p_state_id uuid)
 returns setof kl_internal.refresh_runs
 language plpgsql stable rows 2 security definer  -- analysts call it through views
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set enable_seqscan = off  -- the table grows
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
     return query

@@ -127,7 +127,7 @@ create or replace function kl_internal.judge_announced(p_origin kl_internal.read
 returns boolean
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 as $$
 declare
     v_state_id constant uuid := p_origin.state_id;

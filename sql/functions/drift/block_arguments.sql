@@ -42,7 +42,7 @@ create or replace function kl_internal.arguments_set_for(p_state_id uuid, p_addr
 returns text[]
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 as $$
 begin
     return (

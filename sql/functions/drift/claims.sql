@@ -15,7 +15,7 @@ create or replace function kl_internal.index_claims(p_state_id uuid)
 returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 set jit = off
 as $$
 declare
@@ -59,7 +59,7 @@ create or replace function kl_internal.queue_claims(p_state_id uuid, p_first_no 
 returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 as $$
 begin
     insert into kl_internal.claim_backlog (state_id, environment_id, first_no)
@@ -74,7 +74,7 @@ create or replace function kl_internal.index_state_claims(p_state_ids uuid[])
 returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 set enable_hashjoin = on  -- the caller may turn it off
 set jit = off
 as $$
@@ -112,7 +112,7 @@ create or replace function kl_internal.dequeue_claims(p_state_ids uuid[], p_batc
 returns void
 language plpgsql volatile strict
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 as $$
 begin
     delete from kl_internal.claim_backlog as done
@@ -131,7 +131,7 @@ create or replace function kl_internal.insert_claims(p_state_id uuid, p_ids bigi
 returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 set jit = off
 as $$
 begin
@@ -220,8 +220,8 @@ returns table (element uuid, ended_at timestamptz)
 language plpgsql stable rows 10
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
-set enable_seqscan = off  -- a cached plan may date from when the table was small
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set enable_seqscan = off  -- the table grows
+set plan_cache_mode = force_generic_plan  -- plan once
 set jit = off
 as $$
 declare
@@ -293,8 +293,8 @@ create or replace function kl_internal.provider_account(p_state_id uuid, p_provi
 returns text
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set enable_seqscan = off  -- the table grows
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
     return (

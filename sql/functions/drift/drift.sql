@@ -195,8 +195,8 @@ returns bigint
 language plpgsql stable cost 1000
 security definer  -- analysts call it through kl.drift_history
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set enable_seqscan = off  -- the table grows
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
     -- Query open findings separately, so that the scan can stop at the first index entry.
@@ -254,7 +254,7 @@ language plpgsql stable
 security definer  -- analysts call it through views
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 as $$
 begin
     return (
@@ -272,8 +272,8 @@ language plpgsql stable
 security definer  -- analysts call it through kl.drift_history
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
-set enable_seqscan = off  -- a cached plan may date from when the table was small
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set enable_seqscan = off  -- the table grows
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
     return (select content.attributes from kl_internal.content_of(p_state_id, p_id) as content);
@@ -294,8 +294,8 @@ language plpgsql stable
 security definer  -- analysts call it through kl.drift_history
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
-set enable_seqscan = off  -- a cached plan may date from when the table was small
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set enable_seqscan = off  -- the table grows
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_shown constant jsonb := kl_internal.shown_findings(

@@ -17,7 +17,7 @@ create or replace function kl_internal.element_keys(p_element jsonb, p_pattern t
 returns text[]
 language plpgsql immutable parallel safe
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_keys   text[] := '{null}';
@@ -103,7 +103,7 @@ create or replace function kl_internal.elements_of(
 returns table (no integer, key text, value jsonb)
 language plpgsql immutable parallel safe rows 5
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_elements constant jsonb := p_attributes -> p_argument;

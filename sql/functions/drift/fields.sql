@@ -30,7 +30,7 @@ create or replace function kl_internal.changed_fields(
 returns table (field uuid[], element uuid, name text, changes jsonb, is_part boolean)
 language plpgsql immutable rows 2
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_types   constant text[] := array[
@@ -90,7 +90,7 @@ create or replace function kl_internal.changed_elements(
 returns table (field uuid[], element uuid, name text, changes jsonb, is_part boolean)
 language plpgsql immutable rows 2
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_is_policy   constant boolean := jsonb_typeof(p_new) is not distinct from 'string';
@@ -233,7 +233,7 @@ create or replace function kl_internal.only_at(
 returns jsonb
 language plpgsql immutable
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_step   constant uuid := coalesce(p_field[1], p_element);

@@ -106,7 +106,7 @@ returns jsonb
 -- This is PL/pgSQL because a SQL function would be planned again for each finding.
 language plpgsql immutable
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
     return (
@@ -130,7 +130,7 @@ returns text
 language plpgsql immutable
 security definer  -- analysts call it through views
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
     return (

@@ -29,7 +29,7 @@ create or replace function kl_internal.judge_part(
 returns boolean
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     -- The part's findings that have not ended, oldest first. Only the last can be open; the others
@@ -117,7 +117,7 @@ create or replace function kl_internal.open_finding(
 returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_left_no bigint;
@@ -161,7 +161,7 @@ create or replace function kl_internal.object_before(
 returns bigint
 language plpgsql stable strict
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_id constant bigint := (
@@ -197,8 +197,8 @@ create or replace function kl_internal.update_finding(
 returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set enable_seqscan = off  -- the table grows
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_intended constant jsonb := kl_internal.intended_value(p_finding, p_values);

@@ -31,7 +31,7 @@ create or replace function kl_internal.judge_refresh(
 returns kl_internal.reading_origin
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 set jit = off
 as $$
 declare

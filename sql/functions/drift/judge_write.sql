@@ -113,7 +113,7 @@ create or replace function kl_internal.written_with_findings(p_version kl_intern
 returns table (state_id uuid, id bigint, path text, address text)
 language plpgsql stable rows 2
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 set jit = off
 as $$
 begin
@@ -131,7 +131,7 @@ returns bigint[]
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 set jit = off
 as $$
 begin

@@ -102,8 +102,8 @@ create or replace function kl_internal.watched_values(
 returns jsonb
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set enable_seqscan = off  -- the table grows
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
     return (
@@ -158,7 +158,7 @@ create or replace function kl_internal.real_attributes(p_state_id uuid, p_id big
 returns jsonb
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 as $$
 begin
     return (
@@ -174,8 +174,8 @@ returns jsonb
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
-set enable_seqscan = off  -- a cached plan may date from when the table was small
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set enable_seqscan = off  -- the table grows
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
     return (select content.compared from kl_internal.content_of(p_state_id, p_id) as content);
@@ -195,7 +195,7 @@ create or replace function kl_internal.comparison_for(
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 as $$
 begin
     select

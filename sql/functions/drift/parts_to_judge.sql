@@ -11,7 +11,7 @@ create or replace function kl_internal.parts_to_judge(
 returns setof kl_internal.part
 language plpgsql stable rows 2
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_argument  text;
@@ -61,7 +61,7 @@ returns setof kl_internal.part
 language plpgsql stable rows 2
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
     return query
@@ -164,7 +164,7 @@ create or replace function kl_internal.shared_elements(
 returns setof kl_internal.part
 language plpgsql stable rows 2
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_stored       constant jsonb := p_object.stored -> p_argument;
@@ -214,7 +214,7 @@ create or replace function kl_internal.ownership_of(
 returns kl_internal.ownership
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
     return (

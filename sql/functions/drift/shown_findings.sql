@@ -19,8 +19,8 @@ language plpgsql stable
 security definer  -- analysts call it through views
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
-set enable_seqscan = off  -- a cached plan may date from when the table was small
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set enable_seqscan = off  -- the table grows
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
     return (
@@ -42,7 +42,7 @@ create or replace function kl_internal.show_together(p_findings kl_internal.drif
 returns table (id bigint, shown jsonb)
 language plpgsql stable rows 2
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_any    constant kl_internal.drift := p_findings[1];
@@ -100,7 +100,7 @@ create or replace function kl_internal.show_fields(
 returns table (id bigint, shown jsonb)
 language plpgsql stable rows 2
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_argument constant text := (p_findings[1]).argument;
@@ -149,7 +149,7 @@ create or replace function kl_internal.show_shared(
 returns table (id bigint, shown jsonb)
 language plpgsql stable rows 2
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_any       constant kl_internal.drift := p_findings[1];
@@ -214,7 +214,7 @@ create or replace function kl_internal.element_changes(
 returns jsonb
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_argument constant text := (p_findings[1]).argument;

@@ -78,7 +78,7 @@ create or replace function kl_internal.sort_object(
 returns boolean
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 as $$
 declare
     v_first       constant kl_internal.drift := p_findings[1];

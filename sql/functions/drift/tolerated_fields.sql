@@ -81,7 +81,7 @@ create or replace function kl_internal.is_expected(
 returns boolean
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_tolerated constant text := (

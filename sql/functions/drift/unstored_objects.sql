@@ -10,7 +10,7 @@ create or replace function kl_internal.keep_staged_unstored(p_state_id uuid)
 returns bigint[]
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 as $$
 declare
     v_ids bigint[];

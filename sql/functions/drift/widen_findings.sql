@@ -15,8 +15,8 @@ create or replace function kl_internal.widen_findings(p_state_id uuid, p_path te
 returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set enable_seqscan = off  -- the table grows
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_list record;
@@ -69,7 +69,7 @@ create or replace function kl_internal.reshaped_lists(p_findings kl_internal.dri
 returns setof uuid[]
 language plpgsql stable rows 1
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_any  constant kl_internal.drift := p_findings[1];

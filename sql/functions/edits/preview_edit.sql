@@ -11,7 +11,7 @@ create or replace function kl.preview_edit(p_state text, p_address text, p_versi
 returns json
 language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 as $$
 declare
     v_state     kl_internal.states%rowtype := kl_internal.lock_for_operation(p_state, false);

@@ -109,8 +109,8 @@ returns boolean
 language plpgsql stable
 security definer  -- analysts call it through kl.activity
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set enable_seqscan = off  -- the table grows
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
     if exists (select from kl_internal.purged_states as purged where purged.id = p_state_id) then
@@ -175,8 +175,8 @@ returns table (
 language plpgsql stable rows 1
 security definer  -- analysts call it through kl.activity
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set enable_seqscan = off  -- the table grows
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
     return query
@@ -200,8 +200,8 @@ returns table (saves bigint, added bigint, changed bigint, removed bigint, outpu
 language plpgsql stable rows 1
 security definer  -- analysts call it through kl.activity
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set enable_seqscan = off  -- the table grows
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_earlier int8multirange;

@@ -134,7 +134,7 @@ returns kl_internal.dependency[]
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller turns it off
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 as $$
 declare
     v_edges kl_internal.dependency[] := '{}';

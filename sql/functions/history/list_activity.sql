@@ -19,7 +19,7 @@ create or replace function kl.list_activity(
 returns setof kl.activity
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 set jit = off
 as $$
 declare
@@ -189,7 +189,7 @@ create or replace function kl_internal.latest_of_states(
 returns kl_internal.change_key[]
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_candidates kl_internal.change_key[];  -- newest first
@@ -227,7 +227,7 @@ returns setof kl_internal.change_key
 language plpgsql stable rows 1
 set search_path = pg_catalog, pg_temp
 set enable_sort = off  -- forces an index that has the order, whatever the row estimates
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
     return query

@@ -91,7 +91,7 @@ create or replace function kl_internal.latest_runs(
 returns table (from_no bigint, to_no bigint, versions bigint, saves int8multirange)
 language plpgsql stable rows 20
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 set jit = off
 as $$
 begin
@@ -147,9 +147,9 @@ create or replace function kl_internal.last_listed(p_state kl_internal.states, p
 returns bigint
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 set enable_sort = off  -- read backwards by index, whatever statistics say
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
     return (

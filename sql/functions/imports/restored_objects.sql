@@ -18,7 +18,7 @@ create or replace function kl_internal.removed_imports(
 returns setof kl_internal.objects
 language plpgsql stable rows 10
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 as $$
 declare
     v_import_no constant bigint := kl_internal.mirrored_version(p_state_id);

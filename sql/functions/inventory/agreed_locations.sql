@@ -118,7 +118,7 @@ returns table (account text, region text, versions int8range)
 language plpgsql immutable rows 1
 set search_path = pg_catalog, pg_temp
 set jit = off
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
     return query
@@ -160,12 +160,12 @@ language plpgsql stable rows 2
 security definer  -- analysts call it through views
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 set enable_mergejoin = off  -- a merge join would read the whole state for each object
 set enable_hashjoin = off  -- a hash join would read the whole state for each object
 set enable_memoize = off  -- Memoize would hash each object's attributes, and none repeat
 set jit = off
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_version constant kl_internal.state_versions := (

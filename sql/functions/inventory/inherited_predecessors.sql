@@ -145,7 +145,7 @@ set enable_seqscan = off  -- the tables may lack statistics, as after a restore
 set enable_mergejoin = off  -- a merge join would read the whole state for each object
 set enable_hashjoin = off  -- a hash join would read the whole state for each object
 set jit = off
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_version kl_internal.state_versions%rowtype;

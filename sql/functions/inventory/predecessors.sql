@@ -57,7 +57,7 @@ language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = off  -- the planner cannot know the number of objects
 set jit = off
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_is_one_state constant boolean := p_old_state_id = p_version.state_id;
@@ -128,7 +128,7 @@ returns boolean
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller turns it off
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 as $$
 declare
     v_earlier constant bigint[] := array(
@@ -226,9 +226,9 @@ create or replace function kl_internal.record_successors(
 returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 set jit = off
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_earlier int8multirange;

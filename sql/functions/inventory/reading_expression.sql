@@ -21,7 +21,7 @@ returns text
 language plpgsql stable parallel safe
 security definer  -- analysts call it through views, and may not call its helpers
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 set enable_nestloop = on  -- the caller may turn it off
 set jit = off
 as $$

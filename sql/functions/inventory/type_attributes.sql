@@ -86,7 +86,7 @@ returns table (steps jsonb, json_type text, is_set boolean, is_masked boolean)
 language plpgsql immutable parallel safe rows 5
 security definer  -- analysts call it through views, and may not call its helpers
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 set enable_nestloop = on  -- the caller may turn it off
 set jit = off
 as $$

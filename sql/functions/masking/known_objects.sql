@@ -80,7 +80,7 @@ create or replace function kl_internal.forget_known_objects(
 returns bigint[]
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 as $$
 declare
     v_ids bigint[];
@@ -112,7 +112,7 @@ create or replace function kl_internal.are_known(p_state_id uuid, p_ids bigint[]
 returns boolean
 language sql stable
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 as $$
     select bool_and(exists (
         select

@@ -232,7 +232,7 @@ create or replace function kl_internal.mask_values(
 returns jsonb
 language plpgsql immutable parallel safe
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
     return case

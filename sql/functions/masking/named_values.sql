@@ -17,7 +17,7 @@ create or replace function kl_internal.mask_named(p_value jsonb, p_type text, p_
 returns jsonb
 language plpgsql immutable parallel safe
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 set jit = off
 as $$
 declare

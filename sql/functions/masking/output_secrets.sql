@@ -13,7 +13,7 @@ returns text
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 set jit = off
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_added    text;
@@ -175,7 +175,7 @@ create or replace function kl_internal.confirm_candidates(p_state_id uuid, p_ids
 returns text
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_candidates constant text := (

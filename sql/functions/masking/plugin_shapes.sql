@@ -15,7 +15,7 @@ create or replace function kl_internal.unknown_to_plugins(
 returns jsonb
 language plpgsql stable parallel safe
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 set jit = off
 as $$
 declare

@@ -24,7 +24,7 @@ create or replace function kl_internal.mark_secrets(p_state_id uuid, p_ids bigin
 returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_states   uuid[] := array[p_state_id];  -- the states to search in this round
@@ -75,7 +75,7 @@ language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 set jit = off
 set enable_memoize = off  -- Memoize would hash each document, although none repeats
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_paths text[];

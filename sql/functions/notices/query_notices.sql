@@ -174,7 +174,7 @@ create or replace function kl_internal.has_own_code(p_read text[], p_sources tex
 returns boolean
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_ours constant regnamespace[] := '{kl, kl_internal, pg_catalog}';

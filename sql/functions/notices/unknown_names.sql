@@ -278,7 +278,7 @@ create or replace function kl_internal.shape_along(p_shape jsonb, p_steps jsonb)
 returns jsonb
 language plpgsql immutable parallel safe
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
     if p_steps = '[]' then

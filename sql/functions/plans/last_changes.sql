@@ -16,7 +16,7 @@ create or replace function kl_internal.last_object_changes(
 returns table (address text, paths text[], version_no bigint, run_id uuid, is_certain boolean)
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 set jit = off
 as $$
 declare

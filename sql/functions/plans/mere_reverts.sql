@@ -14,7 +14,7 @@ create or replace function kl.mere_reverts(
 returns text[]
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 set jit = off
 as $$
 declare
@@ -63,7 +63,7 @@ create or replace function kl.outputs_losing_changes(
 returns text[]
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 set jit = off
 as $$
 declare

@@ -10,7 +10,7 @@ create or replace function kl.moved_away(
 returns table (address text, new_address text, actor text, version_no bigint, only_warns boolean)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 set jit = off
 as $$
 declare

@@ -165,7 +165,7 @@ returns table (path text, name text, value text)
 language plpgsql immutable parallel safe rows 10
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller turns it off
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_wanted constant jsonb := jsonb_build_object('values', p_names);

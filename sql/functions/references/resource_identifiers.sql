@@ -101,7 +101,7 @@ returns table (identifier text, attribute text, role text)
 language plpgsql immutable parallel safe rows 3
 security definer  -- analysts call it through views, and may not call its helpers
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 set jit = off
 as $$
 declare

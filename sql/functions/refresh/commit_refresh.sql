@@ -38,7 +38,7 @@ create or replace function kl.commit_refresh(
 returns table (version_no bigint, serial numeric, changes json, superseded bigint)
 language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 as $$
 declare
     v_state  constant kl_internal.states := kl_internal.lock_state_row(p_state);
@@ -162,7 +162,7 @@ create or replace function kl_internal.choose_refreshed(
 returns kl_internal.refresh_outcome
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 as $$
 declare
     -- The imported objects that earlier refreshes removed from a mirrored state. A refresh reads

@@ -20,7 +20,7 @@ create or replace function kl_internal.refuse_other_account(p_run kl_internal.re
 returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 set jit = off
 as $$
 declare

@@ -2,7 +2,7 @@ create or replace function kl.changed_owners(p_state text, p_version_no bigint)
 returns table (address text, former_slice text, slice text)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 set jit = off
 as $$
 declare

@@ -6,7 +6,7 @@ create or replace function kl.dropped_objects(
 returns table (address text, deposed_key text, moved_to text, is_replaced boolean)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 set jit = off
 as $$
 declare

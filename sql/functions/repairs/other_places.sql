@@ -7,9 +7,9 @@
 create or replace function kl_internal.later_contents(p_state_id uuid, p_id bigint)
 returns table (id bigint, version_no bigint, closed_no bigint, path text, address text)
 language plpgsql stable rows 2
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 set jit = off
 as $$
 begin
@@ -36,7 +36,7 @@ create or replace function kl_internal.reappearances(p_state_id uuid, p_ids bigi
 returns table (old_id bigint, id bigint)
 language sql stable
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 set jit = off
 as $$
     with old as materialized (
@@ -86,7 +86,7 @@ create or replace function kl_internal.second_addresses(
 returns table (address text, other_address text, actor text)
 language sql stable
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 set jit = off
 as $$
     with restored as materialized (
@@ -152,7 +152,7 @@ create or replace function kl_internal.warn_of_other_states(p_state_id uuid, p_r
 returns text[]
 language sql stable
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 set jit = off
 as $$
     with absent as materialized (

@@ -87,7 +87,7 @@ create or replace function kl_internal.warn_of_moved_in(
 returns text[]
 language sql stable
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 set jit = off
 as $$
     select array(
@@ -117,7 +117,7 @@ create or replace function kl_internal.warn_of_several_changes(
 returns text[]
 language sql stable
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 set jit = off
 as $$
     with writes as (

@@ -74,7 +74,7 @@ create or replace function kl_internal.refuse_later_writes(
 returns void
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 set jit = off
 as $$
 declare
@@ -119,7 +119,7 @@ create or replace function kl_internal.later_writes(
 )
 returns setof bigint
 language plpgsql stable rows 1
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 set search_path = pg_catalog, pg_temp
 as $$
 begin

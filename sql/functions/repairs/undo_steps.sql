@@ -19,7 +19,7 @@ create or replace function kl_internal.undo_steps(p_state_id uuid, p_saves int8m
 returns setof kl_internal.undo_step
 language sql stable
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 set jit = off
 as $$
     with changes as materialized (

@@ -28,7 +28,7 @@ create or replace function kl_internal.unreviewed_values(
 returns jsonb
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_unbound     constant text[] := kl_internal.unbound_paths(p_type, p_reviewed -> 'unbound');
@@ -118,7 +118,7 @@ create or replace function kl_internal.unreviewed_below(
 returns setof jsonb
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     -- These values count as equal, because providers use them interchangeably.

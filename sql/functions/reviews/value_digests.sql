@@ -21,7 +21,7 @@ create or replace function kl_internal.value_digests(
 returns jsonb
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
     return jsonb_strip_nulls(jsonb_build_object(
@@ -68,7 +68,7 @@ create or replace function kl_internal.masked_parts(p_shown jsonb, p_clear jsonb
 returns jsonb
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
     if p_shown in ('"(sensitive value)"', '"(new sensitive value)"') then

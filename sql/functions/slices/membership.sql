@@ -132,7 +132,7 @@ create or replace function kl_internal.restored_arrivals(p_state_id uuid, p_ids 
 returns kl_internal.arrival[]
 language sql stable
 set search_path = pg_catalog, pg_temp
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 set jit = off
 as $$
     with owners as materialized (

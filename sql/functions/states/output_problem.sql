@@ -112,7 +112,7 @@ create or replace function kl_internal.fits_type(p_value jsonb, p_type jsonb)
 returns boolean
 language plpgsql immutable
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_is    constant text := jsonb_typeof(p_value);

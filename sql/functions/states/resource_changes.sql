@@ -187,10 +187,10 @@ language plpgsql stable strict
 security definer  -- analysts call it through kl.resource_changes
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 set enable_mergejoin = off  -- a merge join would read the whole state for each object
 set enable_hashjoin = off  -- a hash join would read the whole state for each object
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
     return (
@@ -210,10 +210,10 @@ language plpgsql stable strict
 security definer  -- analysts call it through kl.resource_changes
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 set enable_mergejoin = off  -- a merge join would read the whole state for each object
 set enable_hashjoin = off  -- a hash join would read the whole state for each object
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_type     text;
@@ -245,10 +245,10 @@ language plpgsql stable strict
 security definer  -- analysts call it through kl.resource_changes
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
-set enable_seqscan = off  -- a cached plan may date from when the table was small
+set enable_seqscan = off  -- the table grows
 set enable_mergejoin = off  -- a merge join would read the whole state for each object
 set enable_hashjoin = off  -- a hash join would read the whole state for each object
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
     return (

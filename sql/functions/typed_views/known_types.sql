@@ -9,7 +9,7 @@ create or replace function kl_internal.known_types(p_types text[], p_attribute t
 returns setof jsonb
 language plpgsql stable parallel safe rows 3
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
     return query
@@ -29,7 +29,7 @@ create or replace function kl_internal.types_in_block(p_block jsonb, p_attribute
 returns jsonb
 language plpgsql immutable parallel safe
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
     return (

@@ -12,7 +12,7 @@ create or replace function kl_internal.renew_typed_view(
 )
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_generic_plan  -- planning would take longer than the work
+set plan_cache_mode = force_generic_plan  -- plan once
 set jit = off
 as $$
 declare
