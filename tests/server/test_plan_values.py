@@ -21,9 +21,9 @@ def masked(backend, before, after, actions=("update",), secret=(), review_id=Non
 
 
 @pytest.mark.variant
-def test_a_mark_on_the_input_of_a_store_block_masks_its_output(backend):
+def test_the_output_of_a_store_block_is_masked(backend):
     before, after = ({"store": {"input": None, "output": text}} for text in ("Old-1", "New-2"))
-    shown = masked(backend, before, after, secret=["store.input"], type="terraform_data")["values"]
+    shown = masked(backend, before, after, type="terraform_data")["values"]
     assert shown["before"]["store"]["output"] == MASK
     assert shown["after"]["store"]["output"] == "(new sensitive value)"
 

@@ -159,18 +159,18 @@ def test_what_is_masked_and_what_is_not(analyst: Connection) -> None:
     assert outputs == {"secret": MASK, "open": {"sensitive": True}}
 
 
-def test_a_mark_on_the_input_of_a_store_block_masks_its_output(database: Database) -> None:
-    def stored(name: str, text: str, marked: str) -> Json:
-        store = {"input": None, "output": {"value": text, "type": "string"}}
-        paths = [[attribute("store"), attribute(marked)]]
-        return resource(name, instance({"id": name, "store": store}, sensitive_attributes=paths))
+def test_the_output_of_a_store_block_is_masked(database: Database) -> None:
+    def stored(text: str) -> Json:
+        # For `input = { dsn = var.secret }`, Terraform marks only the unused sensitive_output.
+        output = {"value": {"dsn": text}, "type": ["object", {"dsn": "string"}]}
+        store = {"input": None, "output": output, "replace": True}
+        paths = [[attribute("store"), attribute("sensitive_output")]]
+        return resource("a", instance({"id": "a", "store": store}, sensitive_attributes=paths))
 
-    public = stored("public", "seen", "sensitive_output")
-    put(database, "s", *(state(n, stored("a", f"{SECRET}{n}", "input"), public) for n in (1, 2)))
+    put(database, "s", *(state(n, stored(f"{SECRET}{n}")) for n in (1, 2)))
     with database.connect("kl_query") as analyst:
-        query = "select r.attributes -> 'store' from resources as r where r.name = %s"
-        assert _value(analyst, query, "a") == {"input": None, "output": MASK}
-        assert _value(analyst, query, "public")["output"]["value"] == "seen"
+        shown = _value(analyst, "select r.attributes -> 'store' from resources as r")
+        assert shown == {"input": None, "output": MASK, "replace": True}
         for query in (
             "select v.raw_state from state_versions as v",
             "select * from resource_changes",

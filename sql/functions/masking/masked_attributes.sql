@@ -26,14 +26,6 @@ begin
             if v_path = '[]' or jsonb_typeof(v_path) <> 'array' then
                 -- An empty or malformed path masks everything: the whole output, or each attribute.
                 v_path := case p_type when '' then '[]' else '[{}]' end;
-            elsif p_type = 'terraform_data' and v_path #>> '{0,value}' = 'store'
-                and v_path #>> '{1,value}' = 'input'
-            then
-                -- store.input is write-only, so it is null, and mask_copies has no value to search
-                -- for. Terraform copies that value to store.output without the mark.
-                v_value := kl_internal.mask_path(
-                    v_value, jsonb_set(v_path, '{1,value}', '"output"')
-                );
             end if;
             -- Skip an attribute that is unset or already masked. This saves time, because it is
             -- true of most sensitive attributes of a schema.
@@ -57,6 +49,13 @@ begin
             v_value := kl_internal.mask_path(v_value, jsonb_build_array(jsonb_build_object(
                 'type', 'get_attr', 'value', kl_internal.known_secrets() -> p_type
             )));
+        end if;
+        -- Terraform copies store.input to store.output without its marks. The input is write-only,
+        -- so the state has neither its value nor any mark inside it. Any output may thus be secret.
+        if p_type = 'terraform_data' then
+            v_value := kl_internal.mask_path(v_value, '[
+                {"type": "get_attr", "value": "store"}, {"type": "get_attr", "value": "output"}
+            ]');
         end if;
         -- Do not search for copies of the value of an SSM parameter that is not a SecureString. The
         -- provider marks every parameter's value as sensitive, so a value such as "production"
