@@ -120,6 +120,8 @@ def test_an_installed_library_is_bound_like_a_module(tmp_path):
         ("${a::merge({ k = 1 }).k}", "a::merge"),
         ("${core::upper(1)} ${provider::terraform::encode_expr(1)}", None),
         ("a script that calls log::info()", None),
+        ('${trimspace("select price::numeric(9, 2)")}', None),
+        ('${trimspace("nested ${a::b(1)}")}', "a::b"),
     ],
 )
 def test_a_function_of_another_namespace_is_unknown(tmp_path, name, value, unknown):

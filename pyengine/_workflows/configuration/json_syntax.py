@@ -23,7 +23,7 @@ from pyengine._workflows.configuration.expressions import (
 )
 from pyengine._workflows.configuration.items import Reference, UnreadableError
 from pyengine._workflows.configuration.language import LABELS
-from pyengine._workflows.configuration.syntax import Edit, PathUse, blank
+from pyengine._workflows.configuration.syntax import Edit, NativeFile, PathUse, blank
 
 _TOKEN: Final = re.compile(rb'"[^"\\]*(?:\\.[^"\\]*)*"|[][{}]|[^][{}\s,:"]+')
 _PATH_MODULE: Final = re.compile(rb"(?<!\$)\$\{(path\.module)\}")
@@ -143,8 +143,8 @@ class JsonElement:
 
     def unknown_calls(self) -> list[str]:
         tokens = _TOKEN.findall(self._source, self.start, self.end)
-        codes = (template_code(_unquoted(token)) for token in tokens if b"::" in token)
-        return [called_name(call) for code in codes for call in UNKNOWN_CALL.finditer(code)]
+        templates = (_unquoted(token) for token in tokens if b"::" in token)
+        return [name for template in templates for name in _unknown_calls(template)]
 
     def contains(self, text: bytes) -> bool:
         return text in self.text()
@@ -191,3 +191,16 @@ def _read(first: re.Match[bytes], tokens: Iterator[re.Match[bytes]]) -> _Value:
 
 def _unquoted(token: bytes) -> bytes:
     return msgspec.json.decode(token, type=str).encode() if token.startswith(b'"') else token
+
+
+def _unknown_calls(template: bytes) -> list[str]:
+    """Return the functions of an unknown namespace that a template calls."""
+    guesses = [called_name(call) for call in UNKNOWN_CALL.finditer(template_code(template))]
+    if not guesses:
+        return []
+    # The scan also matches text in a nested string, such as the SQL cast "price::numeric(9, 2)".
+    try:
+        elements = NativeFile(b"value = <<KL_END\n%s\nKL_END\n" % template).elements()
+    except UnreadableError:
+        return guesses
+    return [name for element in elements for name in element.unknown_calls()]
