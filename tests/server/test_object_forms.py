@@ -1,4 +1,4 @@
-"""An object is stored if, and only if, a release of Terraform or OpenTofu can load it."""
+"""A known field is refused if no release of Terraform or OpenTofu can load its form."""
 
 import json
 
