@@ -18,6 +18,7 @@ A *fact* is something that the parser has noted about an item, usually the text 
 """
 
 from collections.abc import Iterator
+from functools import cached_property
 from typing import Final, Protocol, Self
 
 from msgspec import Struct
@@ -145,11 +146,16 @@ class ProviderGraph:
         """Return whether a provider block has no arguments for the provider."""
         return self._configuration.fact(block, "configured") is None
 
-    @property
+    @cached_property
     def has_computed_source(self) -> bool:
         """Return whether any source is computed, so that `resolve` may miss a block."""
         required = self._configuration.nodes("required")
         return any(is_template(self.source_of(node)) for node in required)
+
+    @property
+    def is_complete(self) -> bool:
+        """Return whether kl knows every provider block and its source."""
+        return not (self._configuration.unreadable or self.has_computed_source)
 
     def source(self, module: str, local: str) -> str:
         """Return the source address of a provider, without the default registry.

@@ -367,8 +367,7 @@ class Workplace:
             )
         # `show -json` does not say whether a module's empty provider block is a mere placeholder.
         configuration = root.configuration
-        is_unsure = configuration.unreadable or configuration.providers.has_computed_source
-        resources = [] if is_unsure else configuration.nodes("resource")
+        resources = configuration.nodes("resource") if configuration.providers.is_complete else []
         return Pulled(document, {node: configuration.providers.of(node) for node in resources})
 
     def _run(self, attempt: Attempt, texts: Texts) -> None:

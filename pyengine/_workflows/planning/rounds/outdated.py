@@ -71,7 +71,6 @@ def planned_provider(root: RootModule, plan: Plan, node: Node) -> ProviderAddres
         return plan.providers.get(node)
     configuration = root.configuration
     is_planned_resource = node.kind == "resource" and node in plan.evaluated
-    is_unsure = configuration.unreadable or configuration.providers.has_computed_source
-    if is_planned_resource and not is_unsure and node in configuration:
+    if is_planned_resource and configuration.providers.is_complete and node in configuration:
         return configuration.providers.of(node)
     return None
