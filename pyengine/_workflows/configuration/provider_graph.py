@@ -63,6 +63,9 @@ class ProviderAddress(Struct, frozen=True, gc=False):
 class ItemLookup(Protocol):
     """The methods of `graph.Configuration` that the resolution of providers needs."""
 
+    @property
+    def unreadable(self) -> list[str]: ...
+
     def module(self, module: str) -> ModuleDirectory: ...
 
     def nodes(self, *kinds: str) -> list[Node]: ...
