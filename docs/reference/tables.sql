@@ -87,6 +87,12 @@ create index apply_runs_awaiting_idx on kl_internal.apply_runs (state_id, slice)
         awaits_finish;
 create index apply_runs_finished_idx on kl_internal.apply_runs (state_id, finished_at);
 create index apply_runs_id_idx on kl_internal.apply_runs (id);
+create index apply_runs_invocation_idx on kl_internal.apply_runs using hash (coalesce(nullif(info
+        ->> 'invocation', ''), id::text));
+create index apply_runs_started_idx on kl_internal.apply_runs (started_at);
+create index apply_runs_state_started_idx on kl_internal.apply_runs (state_id, started_at);
+create index apply_runs_status_idx on kl_internal.apply_runs (state_id, status) where status <>
+        'committed';
 
 -- The types of attributes, from the catalog and from kl provider import. They decide the columns of
 -- typed views (functions/typed_views), and never what is masked. Rows are only added.
@@ -198,12 +204,16 @@ create table kl_internal.checkouts (
         delete cascade
 );
 
--- The claims of a state's objects are indexed up to the highest of these versions. Only a cache.
-create table kl_internal.claimed_versions (
-    state_id    uuid not null,
-    version_no  bigint not null
+-- The objects that a state has opened from version first_no on may lack their rows in claims. The
+-- table is a queue, so that a refresh need not visit the states that nobody has written.
+create table kl_internal.claim_backlog (
+    state_id        uuid not null,
+    batch           uuid not null default gen_random_uuid(),
+    environment_id  uuid not null,
+    first_no        bigint not null,
+    constraint claim_backlog_pkey primary key (state_id, batch)
 );
-create index claimed_versions_state_idx on kl_internal.claimed_versions (state_id, version_no);
+create index claim_backlog_environment_idx on kl_internal.claim_backlog (environment_id);
 
 -- The object id owns an element of another object's shared argument, or all of it if element is
 -- null. Both are digests. account: the object's, if it is known and matters.
@@ -324,6 +334,7 @@ create table kl_internal.drift (
     constraint drift_state_id_fkey foreign key (state_id) references kl_internal.states(id) on
         delete cascade
 );
+create index drift_accepted_idx on kl_internal.drift (settled_at) where settled_by = 'accepted';
 create index drift_listed_idx on kl_internal.drift (state_id) where settled_at is null and (kind =
         any (array['changed', 'deleted']));
 create index drift_open_idx on kl_internal.drift (open_state, path,
@@ -399,10 +410,16 @@ create table kl_internal.events (
     occurred_at  timestamptz not null default clock_timestamp(),
     constraint events_pkey primary key (state_id, id)
 );
+create index events_apply_lock_idx on kl_internal.events (state_id, occurred_at) where kind =
+        'lock' and (detail #>> '{lock,Operation}'::text[]) = 'OperationTypeApply';
 create index events_deletion_idx on kl_internal.events (state_id, id) where kind = any
         (array['delete', 'undelete']);
+create index events_departure_idx on kl_internal.events (state_id, occurred_at) where kind = 'lock'
+        and (detail #>> '{lock,Operation}'::text[]) = 'migration source state';
 create index events_migrate_idx on kl_internal.events (state_id, id) where kind = 'migrate';
 create index events_occurred_at_idx on kl_internal.events (occurred_at);
+create index events_rare_idx on kl_internal.events (state_id, kind, occurred_at) where kind = any
+        (array['backup', 'export', 'switch']);
 
 -- The objects that the plan of a running kl apply has found changed outside Terraform. The first
 -- save of that run turns them into drift, and removes these rows.
@@ -784,9 +801,14 @@ create table kl_internal.refresh_runs (
     constraint refresh_runs_status_check check (status = any (array['running', 'succeeded',
         'failed', 'cancelled', 'superseded']))
 );
-create index refresh_runs_finished_at_idx on kl_internal.refresh_runs (state_id, finished_at) where
-        status = 'succeeded';
+create index refresh_runs_failed_idx on kl_internal.refresh_runs (state_id, slice, finished_at)
+        where (status = any (array['failed', 'cancelled', 'superseded'])) and not dry_run;
 create index refresh_runs_id_idx on kl_internal.refresh_runs (id);
+create index refresh_runs_running_idx on kl_internal.refresh_runs (state_id, renewed_at) where
+        status = 'running';
+create index refresh_runs_started_idx on kl_internal.refresh_runs (started_at);
+create index refresh_runs_stored_idx on kl_internal.refresh_runs (state_id, slice, finished_at)
+        where to_no is not null;
 create index refresh_runs_to_no_idx on kl_internal.refresh_runs (state_id, to_no) where to_no is
         not null;
 
@@ -1136,52 +1158,78 @@ create table kl_internal.state_schemas (
 -- pruned: only this row is left, and none of its objects that no other version has.
 -- request: the digest of the delta that made the version, so that a retry gets the same answer.
 create table kl_internal.state_versions (
-    state_id           uuid not null,
-    version_no         bigint not null,
-    id                 uuid not null default gen_random_uuid(),
-    serial             numeric(20,0) not null,
-    lineage            text not null,
-    terraform_version  text,
-    source             text not null,
-    operation          text,
-    run_id             text,
-    actor              text not null,
-    principal          text not null,
-    rest               json,
-    rest_no            bigint not null,
+    state_id             uuid not null,
+    version_no           bigint not null,
+    id                   uuid not null default gen_random_uuid(),
+    serial               numeric(20,0) not null,
+    lineage              text not null,
+    terraform_version    text,
+    source               text not null,
+    operation            text,
+    run_id               text,
+    actor                text not null,
+    principal            text not null,
+    rest                 json,
+    rest_no              bigint not null,
     -- resource objects
-    object_count       bigint not null,
-    output_count       bigint not null,
-    digest             bigint not null,
-    encrypted          boolean not null default false,
-    pruned             boolean not null default false,
-    request            uuid,
-    created_at         timestamptz not null default clock_timestamp(),
-    identity           jsonb,
+    object_count         bigint not null,
+    output_count         bigint not null,
+    digest               bigint not null,
+    encrypted            boolean not null default false,
+    pruned               boolean not null default false,
+    request              uuid,
+    created_at           timestamptz not null default clock_timestamp(),
+    identity             jsonb,
     -- A refresh wrote this version while Terraform still used the state's source. The next import
     -- replaces its objects, so it is evidence of drift, but no part of the state's history.
-    is_mirror_refresh  boolean not null default false,
+    is_mirror_refresh    boolean not null default false,
     -- imported: the version was copied from another backend, which recorded its date but not its
     -- author. The importer stays in the event.
-    imported           boolean not null default false,
+    imported             boolean not null default false,
     -- When a mirror's refresh really ran, if an import has since moved its created_at back.
-    refreshed_at       timestamptz,
+    refreshed_at         timestamptz,
     -- See functions/inventory/unknown_ages.sql, with which the installer fills both columns.
-    follows_unknown    boolean not null default false,
+    follows_unknown      boolean not null default false,
+    -- Most versions of an old state are refreshes that found nothing. This flag is set on the other
+    -- refreshes, so that an index can leave the former out: see
+    -- functions/core/changing_versions.sql. Flagging the exceptions keeps the update below small,
+    -- and Terraform waits for it.
+    is_changing_refresh  boolean not null default false,
+    -- A refresh of a single slice wrote this version.
+    is_slice_refresh     boolean not null default false,
     constraint state_versions_pkey primary key (state_id, version_no),
     constraint state_versions_source_check check (source = any (array['http_backend', 'import',
         'apply', 'refresh', 'remove', 'move', 'rollback', 'edit'])) not valid,
     constraint state_versions_state_id_fkey foreign key (state_id) references
         kl_internal.states(id) on delete cascade
 );
+create index state_versions_activity_author_idx on kl_internal.state_versions ("left"( case
+        when imported then actor     when identity ? 'username' then identity ->> 'username'
+        when starts_with(actor, 'token:') then coalesce(identity ->> 'token_name', actor)     else
+        actor end, 200), created_at, state_id, version_no) where source <> 'refresh' or
+        is_changing_refresh;
+create index state_versions_activity_idx on kl_internal.state_versions (created_at, state_id,
+        version_no) where source <> 'refresh' or is_changing_refresh;
+create index state_versions_activity_state_idx on kl_internal.state_versions (state_id, created_at,
+        version_no) where source <> 'refresh' or is_changing_refresh;
+create index state_versions_applied_idx on kl_internal.state_versions (state_id, version_no) where
+        source = 'apply' or imported;
+create index state_versions_changing_idx on kl_internal.state_versions (state_id, version_no) where
+        source <> 'refresh' or is_changing_refresh;
 create index state_versions_encrypted_idx on kl_internal.state_versions (state_id, version_no)
         where encrypted;
+create index state_versions_first_idx on kl_internal.state_versions (state_id) where version_no =
+        1;
 create index state_versions_id_idx on kl_internal.state_versions (id);
 create index state_versions_imported_idx on kl_internal.state_versions (digest) where imported;
+create index state_versions_refreshed_idx on kl_internal.state_versions (state_id, version_no)
+        where source = 'refresh' and not is_slice_refresh;
 create index state_versions_run_id_idx on kl_internal.state_versions (state_id, run_id, request);
 create index state_versions_serial_idx on kl_internal.state_versions (state_id, serial);
 create index state_versions_unreadable_idx on kl_internal.state_versions (state_id, version_no)
         where pruned or encrypted;
+create index state_versions_written_idx on kl_internal.state_versions (state_id, version_no) where
+        source <> 'refresh';
 
 -- One state. Its row lock orders its writers, and deleting the state only sets deleted_at.
 -- version_no: the current version. 0: nothing has been written yet.
@@ -1197,14 +1245,20 @@ create table kl_internal.states (
     -- The last version that was stored although the update of its drift failed. Null: there is
     -- none, or the whole state was refreshed since.
     drift_failed_no  bigint,
+    -- The versions whose flag "pruned" is set, so that queries need not read them all.
+    pruned_versions  int8multirange not null default '{}'::int8multirange,
     constraint states_pkey primary key (id),
     constraint states_environment_id_fkey foreign key (environment_id) references
         kl_internal.environments(id)
 );
 create index states_any_environment_idx on kl_internal.states (name);
+create index states_deleted_idx on kl_internal.states (deleted_at) where deleted_at is not null;
+create index states_deleted_import_idx on kl_internal.states (id) where deleted_at is not null and
+        origin is not null;
 create unique index states_name_idx on kl_internal.states (environment_id, name) where deleted_at
         is null;
 create index states_origin_idx on kl_internal.states using hash (origin);
+create index states_prefix_idx on kl_internal.states (environment_id, name collate "C");
 
 -- An access token. Only its hash is stored.
 create table kl_internal.tokens (
