@@ -5,12 +5,13 @@ import shlex
 
 import pytest
 
-from pyengine._workflows.configuration.addresses import Node
+from pyengine._workflows.configuration.addresses import Node, node_of
 from pyengine._workflows.configuration.checkout import Checkout
 from pyengine._workflows.configuration.evaluation import UNKNOWN, constant
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.input_files import find_inputs, users_of_file
 from pyengine._workflows.configuration.installed import InstalledModule, write_installed
+from pyengine._workflows.configuration.statements import Statements
 from pyengine._workflows.configuration.unknown_files import find_unknown_files
 from pyengine._workflows.configuration.value_flow import Read, ValueFlow
 from pyengine._workflows.configuration.value_parts import Part
@@ -144,3 +145,12 @@ def test_an_unknown_block_passes_on_what_it_reads(tmp_path):
     found = checkout(tmp_path, {"main.tf": main})
     reads = ValueFlow(found).reads(Node("", "terraform_data.service"), Part(("input",)))
     assert Read(Node("", "var.key")) in reads
+
+
+def test_each_call_of_a_module_has_its_own_imports(tmp_path):
+    """Terraform 1.16 allows `import` blocks in modules."""
+    block = 'import {\nto = terraform_data.db\nid = "1"\n}\nresource "terraform_data" "db" {}\n'
+    calls = 'module "a" { source = "./m" }\nmodule "b" { source = "./m" }'
+    found = checkout(tmp_path, {"main.tf": block + calls, "m/main.tf": block})
+    addresses = [f"{module}terraform_data.db" for module in ("", "module.a.", "module.b.")]
+    assert Statements(found).imports == {address: node_of(address) for address in addresses}

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from pyengine._workflows.configuration.addresses import Node, enclosing, node_of
+from pyengine._workflows.configuration.addresses import Node, enclosing, node_of, show
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.items import STATEMENTS
 
@@ -17,7 +17,8 @@ class Statements:
     def __init__(self, configuration: Configuration) -> None:
         # The addresses in each statement, by "from" and "to".
         self.ends: dict[Node, dict[str, Node]] = {}
-        self.imports: dict[str, Node] = {}  # the blocks that are imported into, by `to` as written
+        # The blocks that are imported into, by `to` as written, after the address of its module.
+        self.imports: dict[str, Node] = {}
         # The reverse of `ends`. For each address, it has the statements and sides that name it.
         self._naming: dict[Node, list[tuple[Node, str]]] = {}
         for statement in configuration.nodes(*STATEMENTS):
@@ -29,7 +30,8 @@ class Statements:
                     )
                     self._naming.setdefault(ends[side], []).append((statement, side))
                     if statement.kind == "import" and ends[side].is_object:
-                        self.imports[text] = ends[side]
+                        prefix = f"{show(Node(statement.module))}." if statement.module else ""
+                        self.imports[prefix + text] = ends[side]
 
     def earlier(self, nodes: Iterable[Node]) -> set[Node]:
         """Add the addresses at which the state may still have the objects of some nodes."""
