@@ -7,6 +7,7 @@ import pytest
 
 from tests.support.choosing import some
 from tests.support.scoped_plans import applied, commit, inputs, run, saved_plan
+from tests.support.terraform import programs, require_opentofu_1_12
 
 pytestmark = pytest.mark.slow
 
@@ -52,6 +53,19 @@ def test_a_broken_dependent_stops_the_apply(terraform, backend, text):
     assert backend.versions() == 1
     run(terraform, "apply -f main.tf -auto-approve -with-dependents")
     assert "No changes" in terraform("plan")
+
+
+@pytest.mark.parametrize("folder", ["tofu"] if "tofu" in programs() else [], indirect=True)
+def test_a_creation_triggers_a_replacement_since_opentofu_1_12(terraform):
+    require_opentofu_1_12(terraform)
+    rule = "{\nlifecycle { replace_triggered_by = [terraform_data.a] }\n}\n"
+    terraform.apply('resource "terraform_data" "old" {}')
+    blocks = {"a": "{}\n", "old": rule, "new": rule}
+    terraform.write("".join(f'resource "terraform_data" "{n}" {b}' for n, b in blocks.items()))
+    done = run(terraform, "apply -target T.a -auto-approve", 1)
+    assert "dependents behind: terraform_data.old; add -with-dependents" in done.err
+    done = run(terraform, "apply -target T.a -auto-approve -with-dependents")
+    assert "terraform_data.old will be replaced" in done.out
 
 
 @pytest.mark.parametrize("protocol", ["state-engine", "http"])

@@ -45,7 +45,12 @@ from pyengine._workflows.planning.reverts.messages import advise_update
 from pyengine._workflows.planning.reverts.search import Revert
 from pyengine._workflows.planning.round_options import RoundOptions
 from pyengine._workflows.planning.rounds.one_round import Coverage, Round
-from pyengine._workflows.planning.scoping.dependents import Impact, find_broken, find_impacts
+from pyengine._workflows.planning.scoping.dependents import (
+    Impact,
+    find_broken,
+    find_impacts,
+    find_triggered_by_creation,
+)
 from pyengine._workflows.planning.scoping.hints import as_targets, names
 from pyengine._workflows.planning.scoping.lock_access import explain_refused_lock
 from pyengine._workflows.planning.scoping.orphans import Orphans
@@ -338,7 +343,11 @@ class NamedScope:
 
     def _find_broken(self, changes: list[PlannedChange]) -> dict[Node, Impact]:
         """Return the blocks that need a destroyed object, or whose replacement is triggered."""
-        impacts = find_broken(self.root.certain_dependents, changes)
+        dependents = self.root.certain_dependents
+        triggered = find_triggered_by_creation(dependents, changes, self.root.binary.release)
+        # A block without objects has nothing to replace.
+        existing = self.orphans.with_objects(triggered.keys() - self._covered_blocks())
+        impacts = {node: triggered[node] for node in existing} | find_broken(dependents, changes)
         # Only the state knows the dependents of an orphan.
         for node in {change.node for change in changes if change.destroys}:
             impact = Impact(f"still uses {show(node)}, which is destroyed", breaks=True)

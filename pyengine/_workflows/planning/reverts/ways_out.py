@@ -17,7 +17,7 @@ from pyengine._workflows.planning.request import ALLOW_REVERTS
 from pyengine._workflows.planning.reverts.last_runs import LastRun, is_same_branch
 from pyengine._workflows.planning.reverts.merges import find_fetched_runs
 from pyengine._workflows.planning.reverts.search import Revert
-from pyengine._workflows.planning.scoping.dependents import find_broken
+from pyengine._workflows.planning.scoping.dependents import find_broken, find_triggered_by_creation
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.plan import PlannedChange
 from pyengine._workflows.text import shorten
@@ -145,6 +145,9 @@ def _select(root: RootModule, objects: set[str], changes: Sequence[PlannedChange
     # Dependents count as whole blocks, even if no instance uses these objects. The user's own
     # command plans them afterwards, but a replacement that these changes trigger would be lost.
     dependents: set[Node] = set(find_broken(root.certain_dependents, selected))
+    dependents.update(
+        find_triggered_by_creation(root.certain_dependents, selected, root.binary.release)
+    )
     targets.update(
         each.address for each in changes if each.is_triggered and each.node in dependents
     )

@@ -6,6 +6,7 @@ strategies use these results to widen the scope, or to warn about the blocks out
 The search works on blocks, so a change of one instance affects the readers of all instances.
 """
 
+import re
 from collections import defaultdict
 from collections.abc import Callable, Container, Iterable, Mapping
 from dataclasses import dataclass
@@ -88,8 +89,27 @@ def find_broken(dependents: Dependents, changes: Iterable[PlannedChange]) -> dic
     return {node: impact for node, impact in impacts.items() if node.kind == "resource"}
 
 
+def find_triggered_by_creation(
+    dependents: Dependents, changes: Iterable[PlannedChange], release: str
+) -> dict[Node, Impact]:
+    """Return the resources whose `replace_triggered_by` fires because an object is created.
+
+    Only OpenTofu does that, since 1.12. `release` is the binary's, such as "OpenTofu v1.12.6".
+    """
+    minor = re.match(r"OpenTofu v1\.(\d+)", release)
+    if minor is None or int(minor[1]) < 12:
+        return {}
+    created = {change.node: change for change in changes if change.actions == ("create",)}
+    return {
+        dependent: Impact(f"has replace_triggered_by on {show(source)}", breaks=True)
+        for source, change in created.items()
+        for dependent, _ in dependents.of(source)
+        if _is_triggered(dependents.configuration, dependent, change)
+    }
+
+
 def _is_triggered(configuration: Configuration, node: Node, change: PlannedChange) -> bool:
-    """Return whether a node's `replace_triggered_by` names something that an update changes."""
+    """Return whether a node's `replace_triggered_by` names something that a change sets."""
     for item in configuration.items(node):
         for trigger in item.triggers:
             for other, attribute in configuration.resolve(node.module, trigger):

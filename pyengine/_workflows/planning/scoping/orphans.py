@@ -105,6 +105,18 @@ class Orphans:
                 users.update(map(node_of, row.dependents))
         return users & self.deleted
 
+    def with_objects(self, nodes: set[Node]) -> set[Node]:
+        """Return those of some blocks for which the state may have objects, before any move."""
+        if not nodes or self.unknown:
+            return nodes
+        try:
+            rows = self._query(node for node in self._configuration.objects if node not in nodes)
+        except KilolockError as exc:
+            if exc.code != "state_not_found":
+                raise
+            return set()
+        return nodes & self._statements.later(node_of(row.address) for row in rows)
+
     def _query(self, known: Iterable[Node]) -> list[_Orphan]:
         rows = self._root.state.call(
             "unconfigured_resources",
