@@ -3,8 +3,8 @@
 -- means a mistake in the statement, or a different provider release. A name that is in a known
 -- schema is not reported as a mistake.
 --
--- pyengine/_statements/names.py finds the names, and the types and states that each one concerns. It
--- passes each attribute path (p_path below) as a JSON object, with these fields among others:
+-- pyengine/_statements/names.py finds the names, and the types and states that each one concerns.
+-- It passes each attribute path (p_path below) as a JSON object, with these fields among others:
 -- - steps: the keys and indexes, such as ["ingress", 0, "from_port"].
 -- - is_clear: it is certain from which FROM item the value comes.
 -- - is_compared: the value decides something, as in a condition, and is not merely selected.
