@@ -12,7 +12,9 @@ BIN := .venv/bin
 # Terraform and its providers spend much of a short run collecting garbage.
 PYTEST := GOGC=400 $(BIN)/python -m pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 # With KL_TEST_STRICT, a benchmark fails if it lacks a tool.
-MEASURE := KL_TEST_STRICT=1 $(BIN)/python -m pytest -m bench -s --durations=0 --durations-min=10
+MEASURE := KL_TEST_STRICT=1 $(BIN)/python -m pytest -m bench --durations=0 --durations-min=10
+# Benchmarks count work or compare CPU times, so two can run at once. Their tables come at the end.
+BENCH := $(MEASURE) -n 2 --dist loadfile --no-loadscope-reorder --capture=sys -rfEP tests/bench
 # Without cached bytecode, each of the thousands of kl processes would compile its source again.
 unexport PYTHONDONTWRITEBYTECODE
 PROGRAMS := .venv/.kilolock-programs
@@ -105,13 +107,13 @@ chaos: setup ## inject faults under concurrent writes, and fuzz the parsers
 	$(BIN)/python -m pytest -m chaos tests/chaos -s $(PYTEST_ARGS)
 
 bench: setup ## compare counts and timings with tests/bench/recorded.toml; check growth and memory
-	$(MEASURE) tests/bench $(PYTEST_ARGS) 2>.venv/bench.log
+	$(BENCH) $(PYTEST_ARGS) 2>.venv/bench.log
 
 bench-record: setup ## run the same benchmarks, and rewrite that file
-	KL_BENCH_RECORD=1 $(MEASURE) tests/bench $(PYTEST_ARGS) 2>.venv/bench.log
+	KL_BENCH_RECORD=1 $(BENCH) $(PYTEST_ARGS) 2>.venv/bench.log
 
 figures: setup ## print the figures of docs/reference/performance.md, without limits
-	$(MEASURE) tests/figures $(PYTEST_ARGS) 2>.venv/figures.log
+	$(MEASURE) -s tests/figures $(PYTEST_ARGS) 2>.venv/figures.log
 
 sample: setup ## record the sample company again; needs the AWS provider that .ci/get-tools installs
 	GOGC=800 $(BIN)/python -m examples.sample.record

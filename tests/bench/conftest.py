@@ -13,17 +13,10 @@ from tests.support.measuring import fill_database
 from tests.support.service import running_server
 
 
-def pytest_collection_finish(session):
+def pytest_configure(config):
     """Refuse to run benchmarks on a PostgreSQL whose counts would differ from the record."""
-    has_benchmarks = any(
-        item.get_closest_marker("bench") and item.path.parent == record_file.PATH.parent
-        for item in session.items
-    )
-    if (
-        has_benchmarks
-        and NEWEST != record_file.POSTGRESQL
-        and not session.config.option.collectonly
-    ):
+    runs_benchmarks = config.option.markexpr == "bench" and not config.option.collectonly
+    if runs_benchmarks and NEWEST != record_file.POSTGRESQL:
         pytest.exit(
             f"the record is from PostgreSQL {record_file.POSTGRESQL}, but the tests would use"
             f" {NEWEST}; run: .venv/bin/python -m tests.support.prerequisites --newest",
@@ -31,14 +24,13 @@ def pytest_collection_finish(session):
         )
 
 
-@pytest.hookimpl(wrapper=True)
+@pytest.hookimpl(wrapper=True, trylast=True)  # inside the capture of the benchmark's output
 def pytest_runtest_call(item):
     """Judge or record the results of a benchmark that has run to its end."""
     yield
     results = item.funcargs.get("results")
     if results is None:
         return
-    print(f"\n\n## {item.name}", flush=True)
     results.show()
     if results.exceeded_limits:
         pytest.fail("\n".join(results.exceeded_limits), pytrace=False)

@@ -6,6 +6,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
+from unittest.mock import patch
 
 from tests.bench.results import (
     CLOUD_REQUESTS,
@@ -16,6 +17,7 @@ from tests.bench.results import (
     TERRAFORM_RUNS,
     Results,
 )
+from tests.support import forking
 from tests.support.clusters import Database
 from tests.support.measuring import flush_statistics
 from tests.support.rest_cloud import RestCloud, running_rest_cloud
@@ -84,7 +86,11 @@ def running_meter(database: Database, results: Results, directory: Path) -> Iter
         "from tests.bench import server_setup\n"
         f"server_setup.prepare_for_counts({str(request_log)!r})"
     )
-    with running_server(database, prelude=prelude) as server, running_rest_cloud() as cloud:
+    with (
+        running_server(database, prelude=prelude) as server,
+        running_rest_cloud() as cloud,
+        patch.object(forking, "is_enabled", new=True),  # no count depends on how kl starts
+    ):
         yield Meter(server, cloud, folder, results, request_log, run_log)
 
 

@@ -1,8 +1,11 @@
 """Read and write recorded.toml, which has the expected values of `make bench`."""
 
+import fcntl
 import json
 import re
 import tomllib
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -27,7 +30,8 @@ Values = dict[Key, float]
 
 def read(benchmark: str, path: Path = PATH) -> Values:
     """Return the recorded values of a benchmark."""
-    operations = tomllib.loads(path.read_text()).get(benchmark, {})
+    with _locked(path):
+        operations = tomllib.loads(path.read_text()).get(benchmark, {})
     return {
         Key(operation, measure, int(size)): value
         for operation, measures in operations.items()
@@ -38,16 +42,17 @@ def read(benchmark: str, path: Path = PATH) -> Values:
 
 def write(benchmark: str, values: Values, path: Path = PATH) -> None:
     """Replace the values of a benchmark, and keep those of the others that still exist."""
-    benchmarks = tomllib.loads(path.read_text())
-    benchmarks[benchmark] = nested(values)
-    lines = _HEADER.splitlines()
-    for name in sorted(benchmarks.keys() & _benchmarks_in(path.parent)):
-        for operation, measures in benchmarks[name].items():
-            lines += ["", f"[{name}.{json.dumps(operation)}]"]
-            for measure, by_size in measures.items():
-                pairs = ", ".join(f"{size} = {value}" for size, value in by_size.items())
-                lines.append(f"{json.dumps(measure)} = {{ {pairs} }}")
-    path.write_text("\n".join(lines) + "\n")
+    with _locked(path):
+        benchmarks = tomllib.loads(path.read_text())
+        benchmarks[benchmark] = nested(values)
+        lines = _HEADER.splitlines()
+        for name in sorted(benchmarks.keys() & _benchmarks_in(path.parent)):
+            for operation, measures in benchmarks[name].items():
+                lines += ["", f"[{name}.{json.dumps(operation)}]"]
+                for measure, by_size in measures.items():
+                    pairs = ", ".join(f"{size} = {value}" for size, value in by_size.items())
+                    lines.append(f"{json.dumps(measure)} = {{ {pairs} }}")
+        path.write_text("\n".join(lines) + "\n")
 
 
 def nested(values: Values) -> dict[str, dict[str, dict[int, float]]]:
@@ -58,6 +63,14 @@ def nested(values: Values) -> dict[str, dict[str, dict[int, float]]]:
             measures = operations.setdefault(key.operation, {})
             measures.setdefault(key.measure, {})[key.size] = value
     return operations
+
+
+@contextmanager
+def _locked(path: Path) -> Iterator[None]:
+    """The benchmarks run in two processes."""
+    with path.open() as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        yield
 
 
 def _benchmarks_in(directory: Path) -> set[str]:
