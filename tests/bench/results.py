@@ -55,6 +55,8 @@ class Results:
         self._values: Values = {}
         self._limited: list[tuple[str, float, float]] = []
         self.exceeded_limits: list[str] = []
+        # By how many rows a count may exceed its limit on growth.
+        self.spare_rows = _TOLERANCES[ROWS].at_least
 
     def add(
         self, operation: str, measure: str, size: int, value: float, growth: float = LINEAR
@@ -64,7 +66,8 @@ class Results:
         assert key not in self._values, f"{_describe(key)} was measured twice"
         self._values[key] = value
         smaller = self._values.get(Key(operation, measure, size // 10))
-        if smaller is not None and value > growth * smaller + _TOLERANCES[measure].at_least:
+        spare = self.spare_rows if measure == ROWS else _TOLERANCES[measure].at_least
+        if smaller is not None and value > growth * smaller + spare:
             self.exceeded_limits.append(
                 f"{_describe(key)}: {value:,} is over {growth} times {smaller:,}"
             )

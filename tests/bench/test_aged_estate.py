@@ -1,0 +1,102 @@
+"""An installation is as fast after a year as on its first day.
+
+Each benchmark makes the estate ten times as large in one respect.
+"""
+
+from contextlib import ExitStack
+from dataclasses import replace
+from functools import cache
+
+import pytest
+
+from tests.bench.meter import running_meter
+from tests.bench.results import CONSTANT, LINEAR
+from tests.bench.server_setup import WITHOUT_BACKGROUND_WORK
+from tests.support import aged_estate
+from tests.support.aged_estate import APP, NETWORK, Estate, Team
+from tests.support.everyday_work import ALL_STATES, HISTORY, LATEST, ONE_STATE
+from tests.support.measuring import settle
+from tests.support.scoped_plans import run
+from tests.support.service import running_server
+
+pytestmark = pytest.mark.bench
+
+# It is older than the 30 days for which a temporary slice stays.
+_YOUNG = Estate(states=50, days=32, days_per_apply=2)
+# The usual allowance would hide one row for each apply, or for each state.
+_SPARE_ROWS = 100
+
+
+@pytest.fixture(scope="module")
+def database_of(quiet_cluster):
+    """Return a function that builds each estate once."""
+    with ExitStack() as stack:
+
+        @cache
+        def build(estate):
+            database = stack.enter_context(quiet_cluster.clone())
+            with running_server(database, prelude=WITHOUT_BACKGROUND_WORK) as server:
+                aged_estate.build(server, estate)
+                Team(server).refresh(NETWORK)  # the first one indexes the owners in all states
+                settle(server.superuser)
+            return database
+
+        yield build
+
+
+@pytest.fixture
+def meters(database_of, results, tmp_path):
+    """Return a function that yields the size and a meter for the young estate, and a larger one."""
+    results.spare_rows = _SPARE_ROWS
+
+    def at_both_sizes(field):
+        for size in (getattr(_YOUNG, field), 10 * getattr(_YOUNG, field)):
+            database = database_of(replace(_YOUNG, **{field: size}))
+            directory = tmp_path.resolve() / str(size)
+            directory.mkdir()
+            with (
+                database.cluster.clone(database) as copy,
+                running_meter(copy, results, directory) as meter,
+            ):
+                yield size, meter
+
+    return at_both_sizes
+
+
+def test_age_of_an_estate(meters):
+    for days, meter in meters("days"):
+        count(meter, days, ALL_STATES | LATEST | ONE_STATE, CONSTANT)
+        count_plan_and_apply(meter, days)
+
+
+def test_states_of_an_aged_estate(meters):
+    for states, meter in meters("states"):
+        count(meter, states, ALL_STATES, LINEAR)
+        count(meter, states, LATEST | HISTORY | ONE_STATE, CONSTANT)
+        count_plan_and_apply(meter, states)
+
+
+def test_refreshes_that_found_nothing(meters):
+    for refreshes, meter in meters("refreshes_per_day"):
+        count(meter, refreshes, LATEST | HISTORY, CONSTANT)
+
+        meter.server.call("prune_state", state=NETWORK, keep="20 days", apply=True)
+        settle(meter.server.superuser)
+        after_prune = {f"after a prune, {name}": work for name, work in HISTORY.items()}
+        count(meter, refreshes, after_prune, CONSTANT)
+
+
+def count(meter, size, operations, sql_growth):
+    for name, work in operations.items():
+        with meter.counting(name, size, growth=CONSTANT, sql_growth=sql_growth):
+            work(meter.server)
+
+
+def count_plan_and_apply(meter, size):
+    terraform = meter.folder(meter.server.backend(APP))
+    blocks = aged_estate.configuration(meter.server)
+    terraform.write(blocks)
+    terraform.write('resource "terraform_data" "added" {}', "added.tf")
+    for line in ("plan -f added.tf", "apply -changed -auto-approve"):
+        with meter.counting(f"kl {line}", size, growth=CONSTANT, sql_growth=CONSTANT):
+            assert "1 to add, 0 to change, 0 to destroy" in run(terraform, line).out

@@ -1,0 +1,100 @@
+"""An estate after a year of nightly refreshes: its upgrade from the last release, and its costs."""
+
+import asyncio
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from functools import partial
+from threading import Event, Timer
+
+import httpx
+import pytest
+
+from pyengine import install
+from tests.figures.table import Table
+from tests.support import aged_estate
+from tests.support.aged_estate import NETWORK, Estate, Team
+from tests.support.clusters import running_cluster
+from tests.support.costs import cpu_seconds, postmaster
+from tests.support.documents import lock_info
+from tests.support.everyday_work import ALL_STATES, HISTORY, LATEST, ONE_STATE
+from tests.support.forking import KL
+from tests.support.measuring import milliseconds, process_of, settle, sizes
+from tests.support.releases import LATEST as LAST_RELEASE
+from tests.support.releases import Checkout
+from tests.support.service import Server, running_server
+from tests.support.terraform import Terraform
+
+pytestmark = pytest.mark.bench
+
+_ANALYST_SECONDS = 15
+_ROUNDS = 5
+
+
+@pytest.mark.parametrize("states", sizes(2000, setting="KL_BENCH_STATES"))
+def test_a_year(states, tmp_path):
+    table, release = Table(), Checkout(LAST_RELEASE, tmp_path)
+    table.note("states", states)
+    with running_cluster(durable=True) as cluster, cluster.empty_database() as database:
+        release.run("kld migrate", tmp_path, KL_DATABASE_URL=database.conninfo("postgres"))
+        with serving_release(release, database) as server:
+            aged_estate.build(server, Estate(states, days=365, days_per_apply=10))
+            time_upgrade(server, table)
+
+        with running_server(database) as server:
+            # A single round, while the server rebuilds its cache.
+            for name, work in LATEST.items():
+                table.note(f"right after it, {name}, s", milliseconds(partial(work, server)) / 1000)
+            settle(server.superuser)
+            Team(server).refresh(NETWORK)  # the first one indexes the owners in all states
+            kl = Terraform(tmp_path / "kl", (KL,), {"KL_STATE_URL": server.url})
+            table.note("kl drift, CPU s", mean_cpu_seconds(server, partial(kl, "drift")))
+            for name, work in (ALL_STATES | LATEST | HISTORY | ONE_STATE).items():
+                table.note(f"{name}, CPU s", mean_cpu_seconds(server, partial(work, server)))
+    table.show()
+
+
+@contextmanager
+def serving_release(release, database):
+    with (
+        release.serving(database) as url,
+        httpx.Client(base_url=url, timeout=600) as client,
+        database.connect("postgres") as superuser,
+        database.connect("kl_server") as kl_server,
+    ):
+        yield Server(url, database, client, superuser, kl_server)
+
+
+def time_upgrade(server, table):
+    """Upgrade the database of a running server, beside an analyst's open transaction."""
+    backend, is_upgraded = server.backend(NETWORK), Event()
+
+    def longest_lock():
+        waits = []
+        while not is_upgraded.wait(0.5):
+            waits.append(milliseconds(lambda: backend.lock(lock_info("poll"))))
+        return max(waits) / 1000
+
+    with server.database.connect("kl_query", autocommit=False) as analyst:
+        analyst.execute("select count(*) from kl.inventory")
+        Timer(_ANALYST_SECONDS, analyst.commit).start()
+        postgresql = postmaster(server.superuser)
+        before = cpu_seconds(postgresql)
+        with ThreadPoolExecutor(1) as thread:
+            longest = thread.submit(longest_lock)
+            try:
+                asyncio.run(install.migrate(server.database.conninfo("postgres")))
+            finally:
+                is_upgraded.set()
+    table.note("upgrade, CPU s of PostgreSQL", cpu_seconds(postgresql) - before)
+    table.note("upgrade, longest wait of a LOCK, s", longest.result())
+    server.rows("delete from kl_internal.reservations where holder = 'poll' returning holder")
+
+
+def mean_cpu_seconds(server, work):
+    """Return the CPU time of kld and PostgreSQL. A first run fills their caches."""
+    daemons = (process_of(server), postmaster(server.superuser))
+    work()
+    before = sum(map(cpu_seconds, daemons))
+    for _ in range(_ROUNDS):
+        work()
+    return (sum(map(cpu_seconds, daemons)) - before) / _ROUNDS
