@@ -29,11 +29,17 @@ begin
     );
     if v_identifiers <> '{}' then
         return query
+        with links as (
+            select l.*
+            from kl_internal.object_links(v_identifiers) as l
+            where l.used_state_id = v_state_id and (p_same_state or l.state_id <> v_state_id)
+                and (p_addresses is null or l.used_address = any (p_addresses))
+        )
         select l.used_address, l.relation, s.short_name, l.address, l.attribute
-        from kl_internal.object_links(v_identifiers) as l
+        from links as l
         join kl.states as s on s.state_id = l.state_id
-        where l.used_state_id = v_state_id and (p_same_state or l.state_id <> v_state_id)
-            and (p_addresses is null or l.used_address = any (p_addresses))
+        -- Unlike the join, this condition passes the view's security barrier, and uses the index.
+        where s.state_id = any (array(select user_link.state_id from links as user_link))
         order by 1, 2, 3, 4, 5;
     end if;
     perform set_config('kl.local', coalesce(v_local, ''), true);
