@@ -6,7 +6,12 @@ select
     c.status in ('fail', 'error') as failing
 from kl_internal.visible_states as s
 join kl_internal.state_versions as v on v.state_id = s.id and v.version_no = s.version_no
-join kl_internal.state_versions as r on r.state_id = s.id and r.version_no = v.rest_no
+cross join lateral (
+    select r.rest
+    from kl_internal.state_versions as r
+    where r.state_id = v.state_id and r.version_no = v.rest_no
+    offset 0  -- keeps the planner from listing the results of every version before the join
+) as r
 cross join lateral kl_internal.list_check_results(r.rest) as c
 where not v.encrypted;
 
