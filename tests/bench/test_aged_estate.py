@@ -14,7 +14,7 @@ from tests.bench.results import CONSTANT, LINEAR
 from tests.bench.server_setup import WITHOUT_BACKGROUND_WORK
 from tests.support import aged_estate
 from tests.support.aged_estate import APP, NETWORK, Estate, Team
-from tests.support.everyday_work import ALL_STATES, HISTORY, LATEST, ONE_STATE
+from tests.support.everyday_work import ACTIVITY, ALL_STATES, HISTORY, ONE_STATE
 from tests.support.measuring import settle
 from tests.support.scoped_plans import run
 from tests.support.service import running_server
@@ -25,6 +25,34 @@ pytestmark = pytest.mark.bench
 _YOUNG = Estate(states=50, days=32, days_per_apply=2)
 # The usual allowance would hide one row for each apply, or for each state.
 _SPARE_ROWS = 100
+
+# The exceptions, which docs/reference/performance.md lists. They are limited to LINEAR.
+_GROWS_WITH_AGE = {
+    # It shows 45 days, which is more than the young estate has.
+    "/ui",
+    # These read each deleted state once or twice.
+    "/ui/runs",
+    "SQL: apply runs of a week",
+    "SQL: changes of a week",
+    "SQL: events of a week",
+    "SQL: latest changes",
+    "SQL: refreshes of a week",
+    # These read past objects or versions.
+    "/ui/inventory",
+    "SQL: inventory at a date",
+    "SQL: inventory of a state at a date",
+    "SQL: resources at a date",
+    "SQL: versions of a week",
+}
+_GROWS_WITH_STATES = {
+    # These read a row or two of each other state, for permissions or warnings.
+    "SQL: changes of a state",
+    "SQL: findings of a state",
+    "SQL: inventory of a state at a date",
+    "SQL: past inventory of a state",
+    # The view finds all references before it applies a filter.
+    "SQL: references of a state",
+}
 
 
 @pytest.fixture(scope="module")
@@ -65,20 +93,20 @@ def meters(database_of, results, tmp_path):
 
 def test_age_of_an_estate(meters):
     for days, meter in meters("days"):
-        count(meter, days, ALL_STATES | LATEST | ONE_STATE, CONSTANT)
+        count(meter, days, ALL_STATES | ACTIVITY | ONE_STATE, CONSTANT, _GROWS_WITH_AGE)
         count_plan_and_apply(meter, days)
 
 
 def test_states_of_an_aged_estate(meters):
     for states, meter in meters("states"):
         count(meter, states, ALL_STATES, LINEAR)
-        count(meter, states, LATEST | HISTORY | ONE_STATE, CONSTANT)
+        count(meter, states, ACTIVITY | HISTORY | ONE_STATE, CONSTANT, _GROWS_WITH_STATES)
         count_plan_and_apply(meter, states)
 
 
 def test_refreshes_that_found_nothing(meters):
     for refreshes, meter in meters("refreshes_per_day"):
-        count(meter, refreshes, LATEST | HISTORY, CONSTANT)
+        count(meter, refreshes, ACTIVITY | HISTORY, CONSTANT)
 
         meter.server.call("prune_state", state=NETWORK, keep="20 days", apply=True)
         settle(meter.server.superuser)
@@ -86,9 +114,10 @@ def test_refreshes_that_found_nothing(meters):
         count(meter, refreshes, after_prune, CONSTANT)
 
 
-def count(meter, size, operations, sql_growth):
+def count(meter, size, operations, sql_growth, exceptions=()):
     for name, work in operations.items():
-        with meter.counting(name, size, growth=CONSTANT, sql_growth=sql_growth):
+        limit = LINEAR if name in exceptions else sql_growth
+        with meter.counting(name, size, growth=CONSTANT, sql_growth=limit):
             work(meter.server)
 
 

@@ -2,11 +2,12 @@
 
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from threading import Event, Timer
 
 import httpx
+import psutil
 import pytest
 
 from pyengine import install
@@ -16,13 +17,13 @@ from tests.support.aged_estate import NETWORK, Estate, Team
 from tests.support.clusters import running_cluster
 from tests.support.costs import cpu_seconds, postmaster
 from tests.support.documents import lock_info
-from tests.support.everyday_work import ALL_STATES, HISTORY, LATEST, ONE_STATE
+from tests.support.everyday_work import ACTIVITY, ALL_STATES, HISTORY, ONE_STATE
 from tests.support.forking import KL
 from tests.support.measuring import milliseconds, process_of, settle, sizes
-from tests.support.releases import LATEST as LAST_RELEASE
-from tests.support.releases import Checkout
+from tests.support.releases import LATEST, Checkout
 from tests.support.service import Server, running_server
 from tests.support.terraform import Terraform
+from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.bench
 
@@ -32,7 +33,7 @@ _ROUNDS = 5
 
 @pytest.mark.parametrize("states", sizes(2000, setting="KL_BENCH_STATES"))
 def test_a_year(states, tmp_path):
-    table, release = Table(), Checkout(LAST_RELEASE, tmp_path)
+    table, release = Table(), Checkout(LATEST, tmp_path)
     table.note("states", states)
     with running_cluster(durable=True) as cluster, cluster.empty_database() as database:
         release.run("kld migrate", tmp_path, KL_DATABASE_URL=database.conninfo("postgres"))
@@ -42,13 +43,13 @@ def test_a_year(states, tmp_path):
 
         with running_server(database) as server:
             # A single round, while the server rebuilds its cache.
-            for name, work in LATEST.items():
+            for name, work in ACTIVITY.items():
                 table.note(f"right after it, {name}, s", milliseconds(partial(work, server)) / 1000)
             settle(server.superuser)
             Team(server).refresh(NETWORK)  # the first one indexes the owners in all states
             kl = Terraform(tmp_path / "kl", (KL,), {"KL_STATE_URL": server.url})
             table.note("kl drift, CPU s", mean_cpu_seconds(server, partial(kl, "drift")))
-            for name, work in (ALL_STATES | LATEST | HISTORY | ONE_STATE).items():
+            for name, work in (ALL_STATES | ACTIVITY | HISTORY | ONE_STATE).items():
                 table.note(f"{name}, CPU s", mean_cpu_seconds(server, partial(work, server)))
     table.show()
 
@@ -93,8 +94,14 @@ def time_upgrade(server, table):
 def mean_cpu_seconds(server, work):
     """Return the CPU time of kld and PostgreSQL. A first run fills their caches."""
     daemons = (process_of(server), postmaster(server.superuser))
+
+    def total():
+        with suppress(psutil.NoSuchProcess):  # each SQL query has a session, which then ends
+            return sum(map(cpu_seconds, daemons))
+        return None
+
     work()
-    before = sum(map(cpu_seconds, daemons))
+    before = wait_for(total)
     for _ in range(_ROUNDS):
         work()
-    return (sum(map(cpu_seconds, daemons)) - before) / _ROUNDS
+    return (wait_for(total) - before) / _ROUNDS

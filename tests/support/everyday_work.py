@@ -79,7 +79,6 @@ ONE_STATE: Final = {
         "/healthz",
         "/ui/held",
         f"/ui/find?state={NETWORK}",
-        f"/ui/find?q={VPC_ID}",
         f"/ui/impact?{_RESOURCE}",
         f"/ui/drift?state={NETWORK}",
         f"/ui/outputs?state={NETWORK}",
@@ -87,8 +86,6 @@ ONE_STATE: Final = {
     ),
     **_queries(
         {
-            "inventory of a state": f"inventory where {_OWN}",
-            "owner of an ID": f"inventory where resource_id = '{VPC_ID}'",
             "references of a state": f"resource_references where state_name = '{APP}'",
             "freshness of a state": f"freshness where {_OWN}",
             "findings of a state": f"findings where {_OWN}",
@@ -96,27 +93,20 @@ ONE_STATE: Final = {
             "resources at a date": f"resources_at('{NETWORK}', {_LAST_WEEK})",
             "inventory of a state at a date": f"inventory_at({_LAST_WEEK}) where {_OWN}",
             "diff since a date": f"diff_versions('{NETWORK}', {_LAST_WEEK})",
-            "latest events of a state": f"events where {_OWN} order by occurred_at desc limit 10",
-            "latest runs of a state": f"apply_runs where {_OWN} order by started_at desc limit 10",
         }
     ),
+    **_queries({"inventory of a state": f"inventory where {_OWN}"}, "address, attributes, region"),
     "lock and unlock": _lock_and_unlock,
     "refresh": _refresh,
     "upload": _upload,
 }
 
-# The first page of a list of all states, newest first. The same rule holds.
-LATEST: Final = {
+# The first page of the activity of all states. The same rule holds.
+ACTIVITY: Final = {
     **_pages("/ui/activity"),
     **_calls("list_activity", limit=20),
     **_calls("list_activity", prefix=TEAM, limit=20),
     **_calls("list_activity", author=AUTHOR, limit=20),
-    **_queries(
-        {
-            "latest activity": "activity order by created_at desc limit 20",
-            "latest changes": "resource_changes order by created_at desc limit 20",
-        }
-    ),
 }
 
 # The present of all states, or their last week. Only more states may add to the cost.
@@ -133,10 +123,12 @@ ALL_STATES: Final = {
         "/ui/outputs",
         "/ui/versions",
         "/ui/find?q=vpc",
+        f"/ui/find?q={VPC_ID}",
     ),
     **_queries(
         {
             "inventory": "inventory where region = 'eu-west-1'",
+            "owner of an ID": f"inventory where resource_id = '{VPC_ID}'",
             "references": "resource_references",
             "freshness": f"freshness where last_apply_at > {_LAST_WEEK}",
             "inventory at a date": f"inventory_at({_LAST_WEEK})",
@@ -148,6 +140,7 @@ ALL_STATES: Final = {
         },
         columns="count(*)",
     ),
+    **_queries({"latest changes": "resource_changes order by created_at desc limit 20"}),
 }
 
 # The history of one state, of which a page shows up to 200 changes. Only its own changes may add to
@@ -164,7 +157,9 @@ HISTORY: Final = {
         {
             "changes of a state": f"resource_changes where {_OWN}",
             "objects that a state ever had": f"resource_history where {_OWN}",
-            "history of an ID": f"inventory_history where resource_id = '{VPC_ID}'",
+            "past inventory of a state": f"inventory_history where {_OWN}",
+            "events of a state": f"events where {_OWN}",
+            "runs of a state": f"apply_runs where {_OWN}",
         }
     ),
     "rebuilding the cache": _rebuild_cache,
