@@ -23,7 +23,7 @@ LOCK_TIMEOUT: Final = "55P03"
 
 _POLL_SECONDS: Final = 0.1
 _LOCKS: Final = """
-    select held.virtualtransaction, held.pid, relation.relkind = 'v' as is_on_view
+    select held.virtualtransaction, held.pid, held.mode, relation.relkind
     from pg_locks as held
     join pg_database as database on database.oid = held.database
     join pg_class as relation on relation.oid = held.relation
@@ -31,6 +31,14 @@ _LOCKS: Final = """
         and relation.relnamespace in (to_regnamespace('kl'), to_regnamespace('kl_internal'))
         and held.pid is distinct from pg_backend_pid()
 """
+# Autovacuum gives way to a request for its lock, but may run for hours if nobody asks. It has that
+# mode on a table, and other modes on the table's indexes.
+_READERS: Final = f"""
+    select held.virtualtransaction
+    from ({_LOCKS}) as held
+    where (held.relkind = 'v' or held.relkind = 'r' and %s)
+        and held.mode <> 'ShareUpdateExclusiveLock'
+"""  # noqa: S608
 # Never the session's query, which can contain values. Without pg_read_all_stats, the state and the
 # times of another role's session are null. A prepared transaction has no session.
 _HOLDERS: Final = f"""
@@ -74,8 +82,8 @@ async def _outwait_readers(conn: db.Connection, *, with_tables: bool) -> None:
     """Wait until the transactions that are in the way now have ended."""
     timeout = "select extract(epoch from current_setting('lock_timeout')::interval)::float8"
     deadline = time.monotonic() + await db.fetch_value(conn, timeout)
-    locks = await (await conn.execute(_LOCKS)).fetchall()
-    blockers = {holder for holder, _, is_on_view in locks if is_on_view or with_tables}
+    readers = await conn.execute(_READERS, (with_tables,))
+    blockers = {transaction for (transaction,) in await readers.fetchall()}
     while blockers:
         if time.monotonic() >= deadline:
             message = "another transaction is still open"

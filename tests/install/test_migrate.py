@@ -231,6 +231,24 @@ def test_an_open_transaction_does_not_make_the_installer_stop_writers(
 
 
 @pytest.mark.variant
+def test_the_installer_does_not_wait_for_the_end_of_a_vacuum(database: Database) -> None:
+    """Like autovacuum, this session keeps its lock until another one waits for it."""
+    release = _with_migration("alter table kl_internal.tokens add note text;")
+    waiters = """
+        select from pg_locks where not granted and pg_backend_pid() = any (pg_blocking_pids(pid))
+    """
+    with database.connect("postgres") as vacuum, ThreadPoolExecutor(1) as thread:
+        with vacuum.transaction():
+            vacuum.execute("lock table kl_internal.objects in share update exclusive mode")
+            upgrade = thread.submit(
+                _migrate, database, release, wait_seconds=0, lock_timeout_ms=30_000
+            )
+            while not upgrade.done() and not vacuum.execute(waiters).fetchall():
+                wait([upgrade], timeout=0.05)
+        assert upgrade.result().applied == ("9999_test",)
+
+
+@pytest.mark.variant
 def test_a_reader_cannot_deadlock_with_a_running_migration(database: Database) -> None:
     """It could if it were able to lock one relation, and then had to wait for another."""
     release = _with_migration("""
