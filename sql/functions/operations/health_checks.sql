@@ -37,7 +37,7 @@ begin
             (1, 'settings', 'committed writes survive a crash'),
             (2, 'vacuum', 'dead rows and old transactions are cleaned up'),
             (3, 'locks', 'no lock is older than a day'),
-            (4, 'versions', 'the current version of each state is complete'),
+            (4, 'versions', 'current versions are complete; kl verify also checks past ones'),
             (5, 'tokens', 'no long-lived token expires in the next two weeks'),
             (6, 'backup', 'no backup is overdue'),
             (7, 'places', 'all environments are connected'),
