@@ -1,7 +1,9 @@
 """Changes made outside Terraform, in all states or in one."""
 
+from datetime import UTC, datetime, timedelta
 from itertools import chain
 from typing import Any, Final
+from uuid import UUID
 
 from server.web.drift_coverage import read_coverage
 from server.web.hidden_values import label_hidden
@@ -46,6 +48,7 @@ _ACCEPTED_DRIFT: Final = """
         (select s.short_name from kl.states as s where s.state_id = h.state_id) as state
     from kl.drift_history as h
     where h.settled_by = 'accepted' and (%(id)s::uuid is null or h.state_id = %(id)s)
+        and h.settled_at > %(since)s
     order by h.settled_at desc
     limit %(most)s
 """
@@ -92,9 +95,20 @@ async def show_drift(reader: Reader, arguments: Arguments) -> Page:
         "q": terms,
         "skipped": skipped,
         "page_size": _PAGE_OBJECTS,
-        "accepted": await reader.rows(_ACCEPTED_DRIFT, most=_ACCEPTED, **selected),
+        "accepted": await _read_accepted(reader, state.state_id if state else None),
         "ignored": (await reader.rows(_IGNORED, **selected))[0].total,
         "coverage": await read_coverage(reader, name or None, like_patterns(terms)),
         # These objects belong to no state, so no name of a state selects them.
         "unmanaged": None if state or terms else await read_unmanaged(reader),
     }
+
+
+async def _read_accepted(reader: Reader, state_id: UUID | None) -> list[Any]:
+    """Return the drift that was accepted last, in one state or in all."""
+    # The view reads every row of the period before the limit applies, so start with a short one.
+    now = datetime.now(UTC)
+    for since in (*(now - timedelta(days=days) for days in (1, 10, 100)), "-infinity"):
+        rows = await reader.rows(_ACCEPTED_DRIFT, id=state_id, since=since, most=_ACCEPTED)
+        if len(rows) == _ACCEPTED:
+            break
+    return rows

@@ -3,6 +3,7 @@
 Each test surrounds the row that decides with rows that a shortcut could mistake for it.
 """
 
+import re
 from uuid import uuid4
 
 import pytest
@@ -139,6 +140,22 @@ def test_deleting_a_state_ends_only_its_open_drift(team):
     ended = select(team, "address, settled_by, settled_at is not null", "drift_history")
     assert ended == [(A, "accepted", True), (B, "delete", True)]
     assert select(team, "address", "drift") == []
+
+
+def test_the_drift_page_lists_the_last_acceptances_of_any_age(backend):
+    team, ages = Team(backend), [0, 2, 3, 20, 30, 200, 300, 400, 500, 900, 1000]
+    team.apply(*(aws(f"x_thing.r{days}", size=1) for days in ages))
+    team.refresh(*(aws(f"x_thing.r{days}", size=2) for days in ages))
+    for days in ages:
+        team.call("accept_drift", addresses=[f"x_thing.r{days}"], reason=f"age-{days}")
+    backend.server.superuser.execute(
+        "update kl_internal.drift"
+        " set settled_at = now() - substr(reason, 5)::int * interval '1 day' where state_id = %s",
+        [team.call("state_id")],
+    )
+
+    page = backend.server.client.get("/ui/drift", params={"state": backend.name})
+    assert [int(days) for days in re.findall(r">age-([0-9]+)<", page.text)] == ages[:10]
 
 
 def test_a_state_stays_departed_until_a_write_other_than_a_refresh(team):
