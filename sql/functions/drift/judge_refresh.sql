@@ -119,13 +119,20 @@ create or replace function kl_internal.is_first_reading(
 returns boolean
 language sql stable
 set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- the planner would expect an early match
 as $$
+    -- The first search has its own index, because all nightly refreshes may have run elsewhere.
     select not exists (
         select
         from kl_internal.refresh_runs as earlier
         where earlier.state_id = p_state_id and earlier.slice in (p_slice, '')
-            and earlier.had_configuration >= p_has_configuration
-    );
+            and earlier.had_configuration
+    ) and (p_has_configuration or not exists (
+        select
+        from kl_internal.refresh_runs as earlier
+        where earlier.state_id = p_state_id and earlier.slice in (p_slice, '')
+            and not earlier.had_configuration
+    ));
 $$;
 
 -- Return a reading for each stored object in p_read. The reading's live object is:

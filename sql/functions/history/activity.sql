@@ -55,7 +55,7 @@ comment on column kl.activity.pruned is 'Whether kl prune has removed the versio
 comment on column kl.activity.state_deleted_at is 'When the state was deleted. Null if it exists.';
 
 -- The versions that may end a change, without a permission check. The expression of author must
--- stay the same as in the index state_versions_activity_author_idx.
+-- stay the same as in the two indexes state_versions_activity_*author_idx.
 create or replace view kl_internal.authored_saves as
 select
     version.state_id, version.version_no, version.created_at, version.run_id, version.source,

@@ -136,9 +136,11 @@ end;
 $$;
 
 -- The keys of the changes that match p_search and precede p_before. Inlined.
+-- p_has_author: whether p_search has an author. The planner must know that to choose the index.
 create or replace function kl_internal.matching_changes(
-    p_search kl_internal.activity_search,
-    p_before kl_internal.change_key
+    p_search     kl_internal.activity_search,
+    p_before     kl_internal.change_key,
+    p_has_author boolean
 )
 returns setof kl_internal.change_key
 language sql stable
@@ -149,7 +151,7 @@ as $$
         and (save.created_at, save.state_id, save.version_no)
             < (p_before.created_at, p_before.state_id, p_before.version_no)
         and (
-            p_search.author is null
+            not p_has_author
             -- The index has only the start of an author, whose length is not limited.
             or left(save.author, 200) = left(p_search.author, 200)
                 and save.author = p_search.author
@@ -171,7 +173,7 @@ as $$
 begin
     return array(
         select (change.created_at, change.state_id, change.version_no)::kl_internal.change_key
-        from kl_internal.matching_changes(p_search, p_before) as change
+        from kl_internal.matching_changes(p_search, p_before, p_search.author is not null) as change
         order by change.created_at desc, change.state_id desc, change.version_no desc
         limit p_search.max_rows
     );
@@ -230,12 +232,22 @@ set enable_sort = off  -- forces an index that has the order, whatever the row e
 set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
-    return query
-    select change.*
-    from kl_internal.matching_changes(p_search, p_before) as change
-    where change.state_id = p_state_id
-    order by change.created_at desc, change.version_no desc
-    limit 1;
+    -- Each statement keeps its own plan, with its own index.
+    if p_search.author is null then
+        return query
+        select change.*
+        from kl_internal.matching_changes(p_search, p_before, false) as change
+        where change.state_id = p_state_id
+        order by change.created_at desc, change.version_no desc
+        limit 1;
+    else
+        return query
+        select change.*
+        from kl_internal.matching_changes(p_search, p_before, true) as change
+        where change.state_id = p_state_id
+        order by change.created_at desc, change.version_no desc
+        limit 1;
+    end if;
 end;
 $$;
 

@@ -60,17 +60,17 @@ create or replace function kl_internal.was_planned(p_state_id uuid)
 returns boolean
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- the planner would expect an early match
 as $$
-declare
-    v_import_lock constant text := kl_internal.import_lock_id();
 begin
     return exists (
         select from kl_internal.inventories as inventory where inventory.state_id = p_state_id
     ) or exists (
         select
         from kl_internal.events as event
+        -- This is the condition of the index events_planned_idx.
         where event.state_id = p_state_id and event.kind = 'lock'
-            and event.detail #>> '{lock,ID}' is distinct from v_import_lock
+            and event.detail #>> '{lock,ID}' is distinct from kl_internal.import_lock_id()
     );
 end;
 $$;

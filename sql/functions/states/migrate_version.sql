@@ -178,8 +178,6 @@ begin
         coalesce(i.origin = p_origin, false) and i.only_refreshed,
         i.origin,
         not c.encrypted and c.object_count + c.output_count = 0,
-        -- was_planned and is_mirrored read all events of the state. Testing is_latest first avoids
-        -- that cost for each version of an unfinished import.
         i.is_latest and kl_internal.was_planned(s.id),
         i.is_latest and i.only_refreshed and (kl_internal.is_mirrored(s.id) or not exists (
             select
