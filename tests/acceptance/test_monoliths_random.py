@@ -29,9 +29,8 @@ locals {
   guests    = { for name in fileset("guests", "*") : name => trimspace(file("guests/${name}")) }
   muted     = fileset("muted", "*")
   directory = yamldecode(file("directory.yml"))
-  docs = {
-    for name, topic in local.topics : name => try(file("${local.directory}/${name}"), topic)
-  }
+  texts     = { for name in fileset("docs", "*") : name => file("docs/${name}") }
+  docs      = { for name, topic in local.topics : name => try(%(doc)s, topic) }
 }
 resource "restapi_object" "repo" {
   for_each          = %(repos)s
@@ -95,8 +94,15 @@ def cloud():
         yield running
 
 
+def has_computed_path(seed):
+    """Such a path makes every plan refresh all repositories."""
+    return seed % 2 == 0
+
+
 def create_team(folder, backend, cloud, seed):
-    choices = {"repos": ["local.docs", "local.topics"][seed % 2], "stars": STARS[seed % 3]}
+    choices = {"repos": "local.topics", "doc": "local.texts[name]", "stars": STARS[seed % 3]}
+    if has_computed_path(seed):
+        choices |= {"repos": "local.docs", "doc": 'file("${local.directory}/${name}")'}
     text = f"{CONFIGURATION % choices}-- provider.tf --\n{PROVIDER % cloud.url}"
     team = Team(folder, backend, text, providers=["restapi"])
     run(team.main.terraform, "plan -changed -refresh -verify", fault=LOW_LIMITS)
@@ -164,7 +170,7 @@ def test_each_plan_equals_that_of_terraform(folder, backend, cloud, seed):
         assert changes_in(main.terraform, "plan.log") == full_changes(main.terraform), notices
         main.kl(APPLY_SAVED)
     print(f"{narrow} of {len(EDITS)} plans were narrow")
-    assert narrow >= len(EDITS) // 2
+    assert has_computed_path(seed) or narrow >= len(EDITS) // 2
 
 
 @pytest.mark.parametrize("seed", SEEDS)

@@ -31,19 +31,23 @@ def point_elsewhere(estate):
     estate.cloud.objects |= {f"/other/repos/{key}": {"id": key, "topic": "other"} for key in KEYS}
 
 
-@pytest.mark.parametrize(
-    "text",
-    [REPOS + FROM_DATA, pytest.param(COMPUTED + FROM_DATA, marks=pytest.mark.costly)],
-    ids=["cached", "computed"],
-)
-def test_only_a_new_address_reads_all_keys(estate, text):
-    estate.create(text, "local")
+def test_only_a_new_address_reads_all_keys(estate):
+    estate.create(REPOS + FROM_DATA, "local")
     estate.edit(r1="new")
     estate.kl(APPLY)
     assert estate.reads == repos("r1")
 
     point_elsewhere(estate)
     assert "20 to change" in estate.kl("plan -changed -refresh").out
+    assert "20 to change" in estate.kl("plan -changed -refresh").out
+
+
+@pytest.mark.costly
+def test_a_computed_block_reads_all_keys_after_a_plan_without_a_refresh(estate):
+    estate.create(COMPUTED + FROM_DATA, "local")
+    estate.kl("refresh")
+    point_elsewhere(estate)
+    estate.kl("plan -changed")
     assert "20 to change" in estate.kl("plan -changed -refresh").out
 
 

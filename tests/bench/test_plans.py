@@ -41,14 +41,9 @@ resource "restapi_object" "grant" {
 }
 """
 _NOISY = """
-locals {
-  data = jsondecode(file("organization.json"))
-  topics = {
-    for name, topic in local.data.repos : name => try(file("topics/${topic}"), topic)
-  }
-}
+locals { data = jsondecode(file("organization.json")) }
 resource "restapi_object" "repo" {
-  for_each          = local.topics
+  for_each          = local.data.repos
   path              = "/repos"
   data              = jsonencode({ id = each.key, topic = each.value })
   ignore_changes_to = ["etag"]

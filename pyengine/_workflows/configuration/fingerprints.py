@@ -142,31 +142,10 @@ class Fingerprints:
         ]
         return _hash(self._common, block, items, settings)
 
-    def is_computed(self, block: Node) -> bool:
-        """Return whether a volatile block is a resource that only its arguments make volatile.
-
-        A plan without a refresh shows new arguments. It does not show what a provider with other
-        settings would read, and a volatile type may compare its inputs with the refreshed object.
-        """
-        if block.kind != "resource" or self._volatile_kind(block, block.kind):
-            return False
-        return not any(self._own(node)[0].volatile for node in self._behind_provider(block))
-
     def settings_reads(self, block: Node) -> list[Edge]:
         """Return the attributes of resources and data sources that a block's provider reads."""
         items = self._behind_provider(block)
         return sorted({edge for node in items for edge in self._own(node)[0].reads})
-
-    def omits_named_files(self, block: Node) -> bool:
-        """Return whether a volatile input of a block names files that only a provider may read."""
-        for node in self._with_intermediates(block):
-            for item in self._configuration.items(node) if self._own(node)[0].volatile else ():
-                if any(function == "fileset" for function, _ in item.files):
-                    return True
-                for read in self._reads.of_strings(node, item.paths):
-                    if isinstance(read, Unknown) or read.path not in self._read_by_function:
-                        return True
-        return False
 
     def editable_inputs(self, block: Node) -> set[Node | Path]:
         """Return the local values, variables and files whose edit can change a block."""

@@ -82,9 +82,6 @@ class Receipts:
         self.digests: dict[Node, bytes] = {}
         # The blocks that never get a receipt, each with the reason.
         self.volatile: dict[Node, str] = {}
-        # The *computed* blocks among them, with the hashes of their known inputs. Only their own
-        # arguments make them volatile, so a probe finds their changes (`Fingerprints.is_computed`).
-        self.computed: dict[Node, bytes] = {}
         # The hashes of the volatile blocks in which kl would see an edit. See `find_unedited`.
         self._texts: dict[Node, bytes] = {}
         # The blocks in `digests` that read a data source.
@@ -94,8 +91,6 @@ class Receipts:
         for node, fingerprint in self.fingerprints.blocks():
             if fingerprint.volatile:
                 self.volatile[node] = fingerprint.volatile
-                if self.fingerprints.is_computed(node):
-                    self.computed[node] = fingerprint.digest
                 is_lookup = node.kind in ("data", "ephemeral")
                 if is_lookup or not self.fingerprints.reads_files(node):
                     self._texts[node] = with_values(fingerprint.digest, [b"volatile"])

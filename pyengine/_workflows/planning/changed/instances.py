@@ -29,7 +29,6 @@ from pyengine._workflows.planning.rounds.one_round import Round
 from pyengine._workflows.terraform.plan import PlannedChange
 
 _MOST_TARGETS: Final = 1000  # for one unit
-_ALWAYS_PLANNED: Final = "it is always planned"
 
 
 def needs_large_block(
@@ -160,20 +159,15 @@ class InstanceChoice:
             elif unit in self.chosen:
                 self.chosen[unit].add(target)
 
-        # With `timestamp()`, for example, all instances change. -explain names that cause.
-        computed = set(map(self._unit_of, self._receipts.computed))
         for unit, targets in list(self.chosen.items()):
             is_most = len(targets) > self._sizes[unit] / 2 and unit not in self._shared
             if is_most or len(targets) > _MOST_TARGETS:
-                reason = "so many of them change or must be read"
-                self._exclude(
-                    [unit], f"{_ALWAYS_PLANNED}, and {reason}" if unit in computed else reason
-                )
+                self._exclude([unit], "so many of them change or must be read")
 
     def _exclude_edited(self) -> None:
         """Plan a unit whole if an edit may be meant to undo drift, which a probe cannot see."""
         readings = self._readings
-        without_receipt = self._causes.with_reason(Reason.INPUT) | self._receipts.computed.keys()
+        without_receipt = self._causes.with_reason(Reason.INPUT)
         candidates = without_receipt.intersection(self._blocks)
         rewritten = map(self._unit_of, readings.with_new_text(candidates))
         self._exclude(rewritten, "its own text or its provider's settings may have been edited")
@@ -196,10 +190,9 @@ class InstanceChoice:
         if any(change.moved_from or change.is_import for change in self.probe.plan.managed):
             self.give_up("the plan moves or imports an object")
         # The probe has read all data sources. But the final plan must show which states are read.
-        volatile = self._receipts.volatile.keys() - self._receipts.computed.keys()
-        always_planned = [node for node in volatile if node.kind == "resource"]
+        always_planned = [node for node in self._receipts.volatile if node.kind == "resource"]
         always_planned += remote_states(self._root.configuration)
-        self._exclude(map(self._unit_of, always_planned), _ALWAYS_PLANNED)
+        self._exclude(map(self._unit_of, always_planned), "it is always planned")
         self._exclude(map(self._unit_of, self.probe.outdated), "its stored settings change")
 
     def _add_dependencies(self, changes: Sequence[PlannedChange]) -> None:

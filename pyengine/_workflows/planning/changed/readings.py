@@ -42,11 +42,10 @@ class Readings:
         Without it, the blocks of such providers have no readings.
         """
         self._root, self._receipts, self._state = root, receipts, state
-        self._digests = receipts.digests | receipts.computed
 
     def keyed(self, nodes: Iterable[Node]) -> list[Node]:
-        """Return the blocks that have such records. Any other one is always refreshed whole."""
-        configuration, digests = self._root.configuration, self._digests
+        """Return the blocks that have such records. A volatile one is always refreshed whole."""
+        configuration, digests = self._root.configuration, self._receipts.digests
         return sorted(node for node in nodes if node in digests and is_keyed(configuration, node))
 
     def unread(self, blocks: Iterable[Node]) -> list[str]:
@@ -121,4 +120,4 @@ class Readings:
         return with_values(text, [self._state.digest(*read) for read in reads])
 
     def _inputs(self, node: Node) -> bytes:
-        return with_values(self._digests[node], [b"refreshed"])
+        return with_values(self._receipts.digests[node], [b"refreshed"])

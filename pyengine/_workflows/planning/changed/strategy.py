@@ -117,8 +117,6 @@ class ChangedScope:
                 named = [*terraform_flags.values(self.flags, "-replace"), *request.reviewed]
                 self.entries = Entries(root, self._receipts, table, named)
             self._choose(self._receipts)
-            if self.entries and self._probing.phase is not Phase.PROBING:
-                self.entries.evaluate_computed()
 
     def _choose(self, receipts: Receipts) -> None:
         """Fill `causes` for the first round, or set the reason for a full plan."""
@@ -150,7 +148,7 @@ class ChangedScope:
     def _probe_if_worthwhile(self, receipts: Receipts) -> None:
         """Find the changes first, if a refresh of the scope would be costly or meet a lock."""
         if self._probing.phase is Phase.UNDECIDED:
-            blocks = self.causes.keys() & (receipts.digests.keys() | receipts.computed.keys())
+            blocks = self.causes.keys() & receipts.digests
             has_large = needs_large_block(self.root, self.outline, self._refreshed_keys, blocks)
             if has_large or self._locked.has_waiting(self.causes):
                 self._probing.start()
@@ -394,16 +392,10 @@ class ChangedScope:
         if not self.refreshes:
             return set()
         shown = self._unused.hide(last, self.choice) if last.cut else last
-        # A small computed block needs no stored drift, because every plan refreshes it whole.
-        large = filter(self.outline.is_large, self._computed())
-        return find_drift_to_store(self.root, shown, self._edited().union(large))
+        return find_drift_to_store(self.root, shown, self._edited())
 
     def _edited(self) -> set[Node]:
         return self.causes.with_reason(Reason.INPUT)
-
-    def _computed(self) -> set[Node]:
-        """Return the computed blocks of the scope. No receipt tells whether they were edited."""
-        return self.causes.keys() & self._receipts.computed.keys() if self._receipts else set()
 
     def verify(self, last: Round) -> bool:
         """Return whether the plan equals the full plan, and drop contradicted receipts."""
@@ -413,8 +405,7 @@ class ChangedScope:
         """Store receipts for the planned blocks that neither change nor read a changing value."""
         if self._receipts:
             choice = self._probing.partial_choice if last.cut else None
-            edited = self._edited() | self._computed()
-            self._recorder.record(last, self.outline, self._seen_no, edited, choice)
+            self._recorder.record(last, self.outline, self._seen_no, self._edited(), choice)
             if not (last.cut and self.choice):  # otherwise the probe has done this
                 self._record_entries(last)
 

@@ -6,7 +6,7 @@ any module, and its plan has the sensitive marks. The values stay in this proces
 """
 
 import re
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -98,16 +98,6 @@ class Table:
         """Return `each.value` by key, or None if a key is unknown or needs escaping."""
         cells = self._columns.get(self._column(unit, "each.value"))
         return cells if cells is not None and all(map(_is_plain, cells)) else None
-
-    def find_unedited(self, units: Collection[Node]) -> set[str]:
-        """Evaluate the entries of some units again. Return the instances with the same entry."""
-        again = Table(self._root, self._flags)
-        again.evaluate((), with_entries=units)
-        found = set()
-        for unit in units:
-            before, now = self.entries(unit) or {}, again.entries(unit) or {}
-            found |= {instance_address(unit, key) for key in now if before.get(key) == now[key]}
-        return found
 
     def reads(self, reader: Node, unit: Node) -> dict[str, set[str]] | None:
         """Return the instances of a unit that each instance of a reader reads, if that is known.

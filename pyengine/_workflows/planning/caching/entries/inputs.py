@@ -13,7 +13,7 @@ import msgpack
 from pyengine._workflows.configuration.addresses import Node, parse_target, show
 from pyengine._workflows.configuration.cut import find_created_first
 from pyengine._workflows.configuration.expressions import MODULE, PATH_NAME
-from pyengine._workflows.configuration.fingerprints import Fingerprint, with_values
+from pyengine._workflows.configuration.fingerprints import with_values
 from pyengine._workflows.configuration.graph import Edge
 from pyengine._workflows.configuration.loops import block_of
 from pyengine._workflows.configuration.named_files import NamedFiles, content_digest
@@ -70,8 +70,7 @@ class EntryInputs:
             return f"it {obstacle}"
         if source := self._loops.describe(unit).loops_over:
             return f"it has a for_each that depends on {show(source)}"
-        volatile = self._receipts.volatile.keys() & self._loops.members(unit)
-        if volatile and not self._is_computed_by_for_each(unit, volatile):
+        if volatile := self._receipts.volatile.keys() & self._loops.members(unit):
             return f"{show(min(volatile))} is always planned"
         if unit in self._loops.closure(self._loops.needs(unit)):
             return "its instances may read one another"
@@ -79,24 +78,11 @@ class EntryInputs:
             return "a moved, import or removed block may name any of its instances"
         return None
 
-    def _is_computed_by_for_each(self, unit: Node, volatile: set[Node]) -> bool:
-        """Return whether the evaluated entries have all that makes a unit's blocks volatile."""
-        if not volatile <= self._receipts.computed.keys():
-            return False
-        omits_files = self._receipts.fingerprints.omits_named_files(block_of(unit))
-        return not (omits_files or self._body(unit).volatile)
-
-    def _members(self, unit: Node) -> set[Node]:
-        return {node for node in self._loops.members(unit) if node.kind != "check"}
-
-    def _body(self, unit: Node) -> Fingerprint:
-        fingerprints = self._receipts.fingerprints
-        return fingerprints.of_body(self._members(unit), block_of(unit), self._loops.body(unit))
-
     def _describe(self, unit: Node) -> Loop | None:
         """Return the loop of a unit without an obstacle, or None if the table lacks its entries."""
         cells = self._table.entries(unit)
-        members, body = self._members(unit), self._body(unit)
+        members = {node for node in self._loops.members(unit) if node.kind != "check"}
+        body = self._receipts.fingerprints.of_body(members, block_of(unit), self._loops.body(unit))
         if cells is None or body.volatile:
             return None
 

@@ -3,7 +3,7 @@
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import replace
-from functools import cache, cached_property
+from functools import cached_property
 from typing import Any, Final
 
 from pyengine._features import Feature
@@ -62,11 +62,6 @@ class Entries:
     def _inputs(self) -> EntryInputs:
         return EntryInputs(self._root, self._receipts, self._table)
 
-    @cached_property
-    def _computed_units(self) -> list[Node]:
-        units = set(map(self._loops.reader_of, self._receipts.computed))
-        return sorted(filter(self._loops.repetition, units))
-
     def probe(
         self, cut: Cut, options: RoundOptions, plan: Callable[[RoundOptions], Round]
     ) -> Round:
@@ -78,17 +73,6 @@ class Entries:
             self._omitted, self._doubt = {}, str(doubt)
         return plan(options)
 
-    def evaluate_computed(self) -> None:
-        """Evaluate the entries of computed blocks before a huge plan that has no probe to do so.
-
-        kl cannot watch the files behind such entries, and the user may edit one during the plan. So
-        an entry gets a receipt only if it is the same before and after the plan.
-        """
-        objects = self._root.configuration.objects
-        if self._computed_units and not self._find_size_reason(objects):
-            units = [each for each in self._computed_units if not self._inputs.find_obstacle(each)]
-            self._table.evaluate((), with_entries=units)
-
     def describe_receipts(self, last: Round) -> list[dict[str, Any]]:
         """Return receipts for the entries that a huge plan has evaluated, and found unchanged."""
         options = last.options
@@ -97,21 +81,17 @@ class Entries:
         planned = last.cut.keep if last.cut else set(self._root.configuration.objects)
         if self._find_size_reason(planned):
             return []
-        evaluated_before = [unit for unit in self._computed_units if self._table.entries(unit)]
         loops = self._find_loops(planned)
         if not loops or self._receipts.fingerprints.users_of_written_files():
             return []
 
         effects, receipts = Effects(self._loops, last), []
-        find_unedited = cache(lambda: self._table.find_unedited(evaluated_before))
         for loop in loops:
             items = {node for node in self._loops.members(loop.unit) if node.kind in _EVALUATED}
             if last.cut and not items <= planned:
                 continue
             omitted = self._omitted.get(loop.unit, set()) if options.is_probe else set()
             unchanged = effects.unaffected(loop) - omitted
-            if unchanged and loop.unit in self._computed_units:
-                unchanged &= find_unedited()
             with_data = _with_data(loop, unchanged, last.plan.state)
             for address in sorted(unchanged):
                 digest, reads = loop.entries[address]
