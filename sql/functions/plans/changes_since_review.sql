@@ -182,13 +182,12 @@ as $$
         case when kl_internal.has_blocks(run) then
             array(select kl_internal.config_path(block) from unnest(run.blocks) as block)
         end
-    from kl_internal.state_versions as version
-    left join kl_internal.state_versions as previous
-        on previous.state_id = p_state_id and previous.version_no = version.version_no - 1
-    left join kl_internal.apply_runs as run
-        on run.state_id = p_state_id and run.id = kl_internal.uuid_or_null(version.run_id)
-    where version.state_id = p_state_id and version.version_no = any (p_versions)
-        and not kl_internal.is_refresh(version);
+    from (select distinct unnest(p_versions)) as given (version_no)
+    cross join lateral kl_internal.version_of(p_state_id, given.version_no) as version
+    left join lateral kl_internal.version_of(p_state_id, version.version_no - 1) as previous on true
+    left join lateral kl_internal.run_of(p_state_id, kl_internal.uuid_or_null(version.run_id))
+        as run on true
+    where not kl_internal.is_refresh(version);
 $$;
 
 -- Whether kl refresh or terraform refresh has written a version. Inlined.
