@@ -58,6 +58,20 @@ def test_a_weak_password_of_a_container_does_not_hide_its_image(database):
     assert json.loads(shown(database)["c"]) == containers(MASK)
 
 
+def test_the_arn_of_a_key_stays_visible_and_shields_no_secret(database):
+    arn = "arn:aws:kms:eu-west-1:123456789012:key/1234abcd"
+    values = {
+        "arn": arn,
+        "script": f"KMS={arn} DB_PASS=k3Jd9",
+        "url": "postgres://app:key/k3Jd9@db/app",
+        "escaped": f'{{"kms": "{arn}", "pa\\u0073sword": "k3Jd9"}}',
+    }
+    put(database, "s", state(1, marked(values)))
+    masked = shown(database)
+    assert json.loads(masked.pop("escaped")) == {"kms": arn, "password": MASK}
+    assert masked == {"arn": arn, "script": MASK, "url": MASK}
+
+
 def test_the_name_of_a_secret_does_not_hide_its_object(database):
     values = {"id": "shop-k8s-prod-api", "variables": {"DB_SECRET": "shop-k8s-prod"}}
     put(database, "s", state(1, marked(values)))

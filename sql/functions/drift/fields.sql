@@ -36,15 +36,22 @@ declare
     v_types   constant text[] := array[
         coalesce(jsonb_typeof(p_old), 'null'), coalesce(jsonb_typeof(p_new), 'null')
     ];
-    v_keys    constant text[] := array(select kl_internal.member_names(p_old, p_new));
-    -- Computed and dynamic values are not split. A state wraps a dynamic value as {type, value} and
-    -- a plan does not, so a path into it would not match both.
-    v_is_atom constant boolean := kl_internal.is_computed(p_schema)
-        or (p_schema ->> 'type' = 'dynamic') is true
-        or cardinality(v_keys) = 2 and v_keys @> '{type,value}';
     v_is_map  constant boolean := p_schema is null
         or 'map' in (p_schema #>> '{type,0}', lower(kl_internal.nesting(p_schema)));
+    v_keys    text[] := '{}';
+    v_is_atom boolean;
 begin
+    if 'object' = any (v_types) then
+        v_keys := array(select jsonb_object_keys(
+            case v_types[1] when 'object' then p_old else '{}' end
+            || case v_types[2] when 'object' then p_new else '{}' end
+        ));
+    end if;
+    -- Computed and dynamic values are not split. A state wraps a dynamic value as {type, value} and
+    -- a plan does not, so a path into it would not match both.
+    v_is_atom := kl_internal.is_computed(p_schema)
+        or (p_schema ->> 'type' = 'dynamic') is true
+        or cardinality(v_keys) = 2 and v_keys @> '{type,value}';
     -- Looking up a finding's field scans all keys, so an object with over 1000 keys is not split.
     if not v_is_atom and v_types <@ '{object,null}' and cardinality(v_keys) between 1 and 1000 then
         return query
@@ -70,9 +77,12 @@ begin
         select *
         from kl_internal.changed_elements(p_path, p_real_old, p_real_new, p_old, p_new, p_schema);
     else
-        return query
-        select '{}'::uuid[], null::uuid, null::text,
-            kl_internal.changes_below(p_path, p_real_old, p_real_new, p_old, p_new, p_schema), true;
+        field := '{}';
+        changes := kl_internal.changes_below(
+            p_path, p_real_old, p_real_new, p_old, p_new, p_schema
+        );
+        is_part := true;
+        return next;
     end if;
 end;
 $$;
@@ -166,26 +176,33 @@ $$;
 -- or 1000 other values, or both must be JSON policies that differ only in their statements.
 create or replace function kl_internal.are_lists(p_old jsonb, p_new jsonb)
 returns boolean
-language sql immutable
+-- This is PL/pgSQL because a SQL function would start a query for each value.
+language plpgsql immutable
+set search_path = pg_catalog, pg_temp
 as $$
-    select coalesce(case
-        when jsonb_typeof(p_old) = 'string' or jsonb_typeof(p_new) = 'string' then (
-            select old.document - 'Statement' = new.document - 'Statement'
-            from kl_internal.parsed_document(p_old) as old (document),
-                kl_internal.parsed_document(p_new) as new (document)
-            where old.document ? 'Statement' and new.document ? 'Statement'
-        )
-        else (
-            -- The limit is lower for JSON objects, whose digests cost much more than those of
-            -- strings.
-            select bool_and(
-                jsonb_array_length(list)
-                    <= case jsonb_typeof(list -> 0) when 'object' then 100 else 1000 end
-            )
-            from unnest(array[kl_internal.as_list(p_old), kl_internal.as_list(p_new)]) as list
-            having count(list) = 2
-        )
-    end, false);
+declare
+    v_old  jsonb;
+    v_new  jsonb;
+    v_list jsonb;
+begin
+    if jsonb_typeof(p_old) = 'string' or jsonb_typeof(p_new) = 'string' then
+        v_old := kl_internal.parsed_document(p_old);
+        v_new := kl_internal.parsed_document(p_new);
+        return (
+            v_old ? 'Statement' and v_new ? 'Statement'
+            and v_old - 'Statement' = v_new - 'Statement'
+        ) is true;
+    end if;
+    foreach v_list in array array[kl_internal.as_list(p_old), kl_internal.as_list(p_new)] loop
+        -- The limit is lower for JSON objects, whose digests cost much more than those of strings.
+        if v_list is null or jsonb_array_length(v_list)
+            > (case jsonb_typeof(v_list -> 0) when 'object' then 100 else 1000 end)
+        then
+            return false;
+        end if;
+    end loop;
+    return true;
+end;
 $$;
 
 -- The elements of a list, or the statements of a JSON policy, as an array. Returns [] for null, and

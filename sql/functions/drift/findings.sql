@@ -216,8 +216,8 @@ declare
         kl_internal.parsed_document(p_value) -> 'Statement', p_value
     );
 begin
-    return case jsonb_typeof(v_value)
-        when 'object' then (
+    if jsonb_typeof(v_value) = 'object' then
+        return (
             select concat('{', string_agg(
                 format('%s: %s', to_json(field.key), kl_internal.describe_value(field.value)), ', '
             ), '}')
@@ -226,15 +226,16 @@ begin
                 where not kl_internal.is_empty(member.value)
                 limit 30
             ) as field
-        )
-        when 'array' then (
+        );
+    elsif jsonb_typeof(v_value) = 'array' then
+        return (
             select concat('[', string_agg(
                 case when item.no > 10 then '...' else kl_internal.describe_value(item.value) end,
                 ', '
             ), ']')
             from jsonb_path_query(v_value, '$[0 to 10]') with ordinality as item (value, no)
-        )
-        else kl_internal.short_value(v_value)
-    end;
+        );
+    end if;
+    return kl_internal.short_value(v_value);
 end;
 $$;

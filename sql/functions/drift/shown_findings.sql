@@ -46,14 +46,20 @@ set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_any    constant kl_internal.drift := p_findings[1];
-    v_old    constant jsonb := kl_internal.compared_attributes(v_any.state_id, v_any.before_id);
-    v_new    record;
+    v_pair   record;
     v_schema jsonb;
     v_shared jsonb;
     v_group  record;
 begin
-    select content.compared, content.type, content.provider into v_new
-    from kl_internal.content_of(v_any.state_id, v_any.after_id) as content;
+    -- One query reads both objects, because starting it takes longer than masking a small object.
+    select
+        (array_agg(content.compared) filter (where not side.is_new))[1] as old,
+        (array_agg(content.compared) filter (where side.is_new))[1] as new,
+        min(content.type) filter (where side.is_new) as type,
+        min(content.provider) filter (where side.is_new) as provider
+    into v_pair
+    from (values (v_any.before_id, false), (v_any.after_id, true)) as side (id, is_new)
+    cross join lateral kl_internal.content_of(v_any.state_id, side.id) as content;
     for v_group in
         select finding.argument, array_agg(finding) as findings
         from unnest(p_findings) as finding
@@ -63,26 +69,26 @@ begin
             return query
             select finding.id, jsonb_build_object('changes', kl_internal.real_changes(
                 kl_internal.value_changes(
-                    v_any.state_id, v_new.provider, v_new.type, v_old, v_new.compared
+                    v_any.state_id, v_pair.provider, v_pair.type, v_pair.old, v_pair.new
                 )
             ))
             from unnest(v_group.findings) as finding;
             continue;
         end if;
         if v_shared is null then
-            v_schema := kl_internal.type_block(v_any.state_id, v_new.type, v_new.provider);
-            v_shared := coalesce(kl_internal.shared_arguments_of(v_new.type), '{}');
+            v_schema := kl_internal.type_block(v_any.state_id, v_pair.type, v_pair.provider);
+            v_shared := coalesce(kl_internal.shared_arguments_of(v_pair.type), '{}');
         end if;
         if v_shared ? v_group.argument then
             return query
             select *
             from kl_internal.show_shared(
-                v_group.findings, v_old, v_new.compared, v_schema, v_shared
+                v_group.findings, v_pair.old, v_pair.new, v_schema, v_shared
             );
         else
             return query
             select *
-            from kl_internal.show_fields(v_group.findings, v_old, v_new.compared, v_schema);
+            from kl_internal.show_fields(v_group.findings, v_pair.old, v_pair.new, v_schema);
         end if;
     end loop;
 end;

@@ -48,10 +48,13 @@ create or replace function kl_internal.may_name_secret(p_text text)
 returns boolean
 language sql immutable parallel safe
 as $$
-    select replace(replace(replace(
+    select replace(replace(replace(replace(
         lower(p_text collate "C"), '": "(sensitive value)"', 'x'),
         -- Ignore these two names, which are frequent and never name a secret.
-        '"key": ', 'x'), 'http_tokens', 'x'
+        '"key": ', 'x'), 'http_tokens', 'x'),
+        -- Ignore "key" in the ARN of a KMS key too, because no name ends before a slash. The
+        -- exception is a text with Unicode escapes, which could hide a name from this prefilter.
+        ':key/', case when strpos(p_text, '\u') = 0 then ':x/' else ':key/' end
     ) ~ (
         '(?x)' || kl_internal.hinted_name()
         -- The name must end here. Skip a JSON key whose value is null, a Boolean or empty.
