@@ -85,6 +85,24 @@ def test_a_deleted_object_is_no_witness_of_the_account(terraform, tmp_path, edit
 
 
 @pytest.mark.costly
+def test_a_moved_object_is_a_witness_of_the_account(terraform, tmp_path):
+    own = install_disk(terraform)
+    block = 'resource "disk_item" "%s" {\n%s\nname = "%s"\nsize = 1\n}\n'
+    terraform.write(REQUIRED + block % ("a", "", "a") + block % ("old", "", "old"))
+    terraform("init")
+    terraform.apply()
+    terraform.write(REQUIRED + block % ("a", "count = 1", "a"))  # an implied move
+    minimal = _without_reads(terraform, tmp_path)
+    line = "apply -changed -auto-approve -allow-removed"
+
+    use_account(minimal, "other")
+    assert "probably for another account" in run(minimal, line, 1).err
+    use_account(minimal, "own")
+    run(minimal, line)
+    assert [path.stem for path in own.iterdir()] == ["a"]
+
+
+@pytest.mark.costly
 def test_a_destruction_checks_the_account(folder, backend, tmp_path):
     terraform = _without_reads(folder(), tmp_path)
     own = install_disk(terraform)

@@ -62,8 +62,9 @@ def find_wrong_account(root: RootModule, last: Round, request: Request) -> str |
                 f"kl could not read {shorten(sample)} to check the account of the credentials. To"
                 " go on without that check, add -accept-deletions"
             )
+        moved = {each.moved_from: each.address for each in last.plan.managed if each.moved_from}
         for provider, addresses in samples.items():
-            if any(map(state.has_instance, addresses)):
+            if any(state.has_instance(moved.get(address, address)) for address in addresses):
                 lost.discard(provider)
             else:
                 lost.add(provider)
