@@ -5,6 +5,7 @@ import shlex
 
 import pytest
 
+from pyengine._workflows import git
 from pyengine._workflows.configuration.addresses import Node, node_of
 from pyengine._workflows.configuration.checkout import Checkout
 from pyengine._workflows.configuration.evaluation import UNKNOWN, constant
@@ -82,6 +83,16 @@ def test_paths_are_followed_through_libraries(tmp_path):
         "unused/c.sym.hcl": "",
     }
     found = find_unknown_files(checkout(tmp_path, bound | others))
+    assert found == {(tmp_path / name).resolve() for name in bound}
+
+
+def test_a_computed_path_in_a_library_binds_the_tracked_data_files(tmp_path):
+    bound = {"lib/a.sym.hcl": "values { tag = file(param.p) }", "app/data/tag.txt": "v1"}
+    free = dict.fromkeys(["app/ci.tfvars", "app/.terraform.lock.hcl", "app/README.md", "b/x"], "")
+    checkout(tmp_path, bound | free | {"app/main.tf": SYMBOLS.replace("./", "../")})
+    assert git.output(tmp_path, "init") is not None
+    assert git.output(tmp_path, "add", ".") is not None
+    found = find_unknown_files(checkout(tmp_path / "app", {"job.log": ""}))
     assert found == {(tmp_path / name).resolve() for name in bound}
 
 

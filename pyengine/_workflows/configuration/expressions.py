@@ -16,6 +16,9 @@ from pyengine.quoting import interpolations
 
 # The suffixes of configuration files, such as ".tf" and ".tf.json".
 CONFIGURATION: Final = module_directory.CONFIGURATION
+LOADED_BY_NAME: Final = (*CONFIGURATION, ".tfvars", ".tfvars.json")
+# An unknown path is not taken to mean one of these.
+NO_DATA: Final = (*LOADED_BY_NAME, ".md")
 # A path pattern is a path with two placeholders. ANY stands for computed text, and MODULE for
 # `path.module`. So "${path.module}/${var.name}.json" has the pattern f"{MODULE}/{ANY}.json".
 ANY: Final = "\0"

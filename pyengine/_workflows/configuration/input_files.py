@@ -5,22 +5,17 @@ import re
 from collections import defaultdict
 from collections.abc import Collection, Container, Iterable
 from pathlib import Path
-from typing import Final
 
 from pyengine._workflows import git
 from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.configuration.data_files import expression_of, is_vague
-from pyengine._workflows.configuration.expressions import CONFIGURATION
+from pyengine._workflows.configuration.expressions import CONFIGURATION, LOADED_BY_NAME, NO_DATA
 from pyengine._workflows.configuration.file_reads import File, FileReads, Pattern, Read, Unknown
 from pyengine._workflows.configuration.file_sets import Listing
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.unknown_files import find_unknown_files
 from pyengine._workflows.configuration.variables import Variables
 from pyengine.provider.lockfile import LOCK_FILE
-
-_LOADED_BY_NAME: Final = (*CONFIGURATION, ".tfvars", ".tfvars.json")
-# An unknown path is not taken to mean one of these.
-_NO_DATA: Final = (*_LOADED_BY_NAME, ".md")
 
 
 def users_of_file(configuration: Configuration, variables: Variables, path: Path) -> set[Node]:
@@ -60,7 +55,7 @@ def find_inputs(
 
     found, others = set(), []
     for path in paths:
-        has_loaded_name = path.parent in directories and path.name.endswith(_LOADED_BY_NAME)
+        has_loaded_name = path.parent in directories and path.name.endswith(LOADED_BY_NAME)
         is_submodule = path.is_dir() and any(each.is_relative_to(path) for each in directories)
         if path.resolve() in loaded or is_submodule or (has_loaded_name and not path.exists()):
             found.add(path)
@@ -82,7 +77,7 @@ def _find_read(configuration: Configuration, reads: list[Read], paths: list[Path
     data_files = [path for path in paths if not path.name.endswith(CONFIGURATION)]
     found = _find_listed(reads, paths) | _find_matching(configuration, patterns, data_files)
     if any(map(_may_be_any_file, reads)):
-        possible = {path for path in paths if not (path.name.endswith(_NO_DATA) or path.is_dir())}
+        possible = {path for path in paths if not (path.name.endswith(NO_DATA) or path.is_dir())}
         if possible - found:
             tracked = git.list_tracked(configuration.directory)
             found.update(path for path in possible if path in tracked or not path.exists())

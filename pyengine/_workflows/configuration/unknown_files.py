@@ -2,7 +2,8 @@
 
 kl cannot interpret these blocks, so it follows the paths in their text, and then the paths in the
 HCL files that it finds there. It does not take the whole checkout: jobs write logs, plans and
-variable files into it, and those must not stop the apply of a review.
+variable files into it, and those must not stop the apply of a review. Only if a path is
+computed, it takes the data files that git tracks below the root and its modules.
 """
 
 import os
@@ -11,11 +12,13 @@ from collections.abc import Container, Iterator
 from pathlib import Path
 from typing import Final
 
+from pyengine._workflows import git
 from pyengine._workflows.configuration.addresses import Node
-from pyengine._workflows.configuration.expressions import ANY, MODULE, file_calls
+from pyengine._workflows.configuration.expressions import ANY, MODULE, NO_DATA, file_calls
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.items import UNKNOWN_BLOCKS
 from pyengine.module_directory import configuration_files
+from pyengine.provider.lockfile import LOCK_FILE
 
 _RELATIVE_PATH: Final = re.compile(rb'"(\.\.?(?:/[^"\0\n]*)?)"')
 _SYMBOL_FILE: Final = ".sym.hcl"
@@ -66,11 +69,22 @@ def _unknown_texts(configuration: Configuration, module: str) -> Iterator[bytes]
 def _named_files(configuration: Configuration, directory: Path, text: bytes) -> Iterator[Path]:
     """Yield the files that some text in a directory names. File functions start at the root."""
     paths = [directory / os.fsdecode(path) for path in _RELATIVE_PATH.findall(text)]
-    for _, pattern in file_calls(text):
-        if ANY not in pattern:
-            paths.append(configuration.directory / pattern.replace(MODULE, str(directory)))
+    patterns = {pattern.replace(MODULE, str(directory)) for _, pattern in file_calls(text)}
+    paths += [configuration.directory / pattern for pattern in patterns if ANY not in pattern]
+    if any(ANY in pattern for pattern in patterns):
+        yield from _tracked_data_files(configuration, directory)
     for path in paths:
         if os.path.isfile(path):  # noqa: PTH113 - a string may be too long for a file name
             yield path.resolve()
         elif os.path.isdir(path):  # noqa: PTH112
             yield from library_files(configuration, path.resolve())
+
+
+def _tracked_data_files(configuration: Configuration, library: Path) -> Iterator[Path]:
+    """Yield the tracked files below a library and the modules, which a computed path may mean."""
+    modules = (configuration.module(module).path for module in configuration.modules)
+    directories = {path.resolve() for path in (library, *modules)}
+    for path in git.list_tracked(configuration.directory.resolve()):
+        is_data = not path.name.endswith((*NO_DATA, LOCK_FILE))
+        if is_data and not directories.isdisjoint(path.parents) and path.is_file():
+            yield path.resolve()
