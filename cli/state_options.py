@@ -22,6 +22,7 @@ from pyengine._workflows.terraform.backend_sources import (
     advise_root_option,
     declared_states,
     describe_difference,
+    refuse_computed_address,
 )
 from pyengine._workflows.terraform.flags import ADDED
 from pyengine._workflows.text import TERRAGRUNT_HINT
@@ -189,11 +190,12 @@ def slice_of(
 def check_backend(ctx: click.Context) -> None:
     """Check a state that comes from the directory's backend, before a command uses it.
 
-    Raises if `kl env` has set it for another directory. Prints a notice if the backend block and
-    the last `init` name different states.
+    Raises if `kl env` has set it for another directory, or if only `init` can tell it. Prints a
+    notice if the backend block and the last `init` name different states.
     """
     if os.environ.get(ADDED):
         _refuse_foreign_environment()
+    refuse_computed_address(Path.cwd())
     _print_once(ctx, describe_difference(Path.cwd()))
 
 

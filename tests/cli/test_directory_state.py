@@ -361,3 +361,21 @@ def test_an_init_for_another_http_backend_still_runs_terraform(project):
     assert done.exit_code == 0
     assert "init -reconfigure" in done.err
     assert "no guard or policy applies" in done.err
+
+
+def test_the_address_variable_does_not_stand_in_for_a_computed_address(project):
+    project.store("app/dev", "own")
+    variable = {"TF_HTTP_ADDRESS": project.address("app/dev")}
+    backend = 'terraform {\nbackend "http" {\naddress = %s\n}\n}\n'
+    write({f"{name}/main.tf": backend % "var.url" for name in ("app", "other")})
+    refused = project.kl("other", "output", **variable)
+    assert refused.exit_code == 2
+    assert "the backend block computes its address" in refused.err
+    assert project.read("other", f"-state {project.prefix}/own", **variable) == "own"
+
+    write({"unset/main.tf": backend % "null"})
+    assert project.read("unset", **variable) == "app/dev"
+    project.record("other", address=project.address("own"))
+    assert project.read("other", **variable) == "own"
+    project.select("app/dev")
+    assert project.read("app") == "app/dev"

@@ -35,6 +35,8 @@ class _Block(NamedTuple):
     kind: str = ""
     # The literal address of an http backend, or "".
     address: str = ""
+    # Whether the address is an expression, which OpenTofu allows.
+    is_computed: bool = False
 
     @property
     def is_other_backend(self) -> bool:
@@ -70,7 +72,22 @@ def uses_address_variable(directory: Path) -> bool:
     recorded = initialized_backend(directory, os.environ)
     if recorded is not None:
         return not recorded.get("address")
-    return _read_block(directory) == _Block("http")
+    block = _read_block(directory)
+    return block.kind == "http" and not block.address
+
+
+def refuse_computed_address(directory: Path) -> None:
+    """Raise if TF_HTTP_ADDRESS would stand in for an address that only `init` can evaluate."""
+    variable = StateUrl.parse(os.environ.get(ADDRESSES["address"]))
+    if variable is None or initialized_backend(directory, os.environ) is not None:
+        return
+    # A [[root]] table overrides the block, and `kl env` may have set the variable from one.
+    if _read_block(directory).is_computed and variable not in declared_states(directory):
+        raise KilolockError(
+            "invalid_configuration",
+            "the backend block computes its address, so TF_HTTP_ADDRESS may name another state;"
+            " run tofu init, or add -state NAME",
+        )
 
 
 def describe_difference(directory: Path) -> str | None:
@@ -158,6 +175,8 @@ def _read_block(directory: Path) -> _Block:
         return _Block()
     kind, body = found
     address = body.literals().get("address") if kind == "http" else None
+    if kind == "http" and address is None:
+        return _Block(kind, is_computed=body.expressions.get("address", "null") != "null")
     return _Block(kind, address if isinstance(address, str) else "")
 
 
