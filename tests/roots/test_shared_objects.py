@@ -1,6 +1,7 @@
 """Plans and applies of objects that another state uses, manages, imports or has received."""
 
 import json
+import shlex
 import uuid
 from dataclasses import replace
 
@@ -167,6 +168,23 @@ def test_an_object_that_another_root_imports_is_not_destroyed(repository, import
     assert "destroys" not in repository.apply(MERGE).err
     assert "db" not in ids(repository, "a")
     assert ids(repository, "b")["db"] == identifier
+
+
+@pytest.mark.costly
+def test_an_import_that_only_the_plan_shows_counts(repository):
+    """Since Terraform 1.16, a downloaded module may have the block. Here a wrapper writes it."""
+    identifier = start(repository)
+    repository.root("a", KEEP)
+    repository.root("b", KEEP + DB)
+    wrapper = repository.terraform.folder / "wrapper"
+    block = shlex.quote(importing(identifier).removeprefix(DB))
+    wrapper.write_text(
+        f'#!/bin/sh\ngrep -qs \'"db"\' main.tf && [ "$1" = plan ] && echo {block} > import.tf\n'
+        f'exec {shlex.join(repository.terraform.program)} "$@"\n'
+    )
+    wrapper.chmod(0o755)
+    done = repository.client(KL_IAC_BIN=str(wrapper)).attempt("plan", "-recursive")
+    assert f"objects that b (state {repository.prefix}/b) imports: terraform_data.db" in done.err
 
 
 @pytest.mark.costly

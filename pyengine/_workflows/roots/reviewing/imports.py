@@ -51,7 +51,7 @@ class ImportSearch:
             # An old server will never answer, so it stops an apply only for an obvious candidate.
             types = {identity.type for identity in self.effects.destroyed}
             is_too_old = lacks(exc, Feature.PLAN_CONFLICTS)
-            can_go_on = is_too_old and types.isdisjoint(_imported_types(other))
+            can_go_on = is_too_old and types.isdisjoint(_imported_types(other, outcome))
             cause = f"the imports of {other.name} cannot be compared: {exc.message}"
             return [Link(Relation.UNSEARCHED if can_go_on else Relation.UNKNOWN, cause)]
 
@@ -64,7 +64,8 @@ class ImportSearch:
             for link in self.effects.links
             if link.relation is Relation.MANAGES and link.state == state
         }
-        candidates = [own for own in self._of_types_in(other) if own.address not in already_linked]
+        matching = self._of_types_in(other, outcome)
+        candidates = [own for own in matching if own.address not in already_linked]
         if not candidates:
             return []
 
@@ -86,13 +87,13 @@ class ImportSearch:
             imported=[(state, identity) for identity in imported],
         )
 
-    def _of_types_in(self, other: DiscoveredRoot) -> list[Identity]:
+    def _of_types_in(self, other: DiscoveredRoot, outcome: RootOutcome | None) -> list[Identity]:
         """Return the destroyed objects that the types of a root's `import` blocks can manage."""
         destroyed = self.effects.destroyed
         if _imports_of(other) is None:
             return destroyed
         types = sorted({identity.type for identity in destroyed})
-        imported_types = _imported_types(other)
+        imported_types = _imported_types(other, outcome)
         if not imported_types:
             return []
         pairs = self._call(
@@ -131,8 +132,15 @@ def _concealed(identity: Identity, key: bytes) -> Identity:
     return replace(identity, values=digests)
 
 
-def _imported_types(root: DiscoveredRoot) -> set[str]:
-    return {target.type for target in (_imports_of(root) or {}).values()}
+def _imported_types(root: DiscoveredRoot, outcome: RootOutcome | None) -> set[str]:
+    """Return the types that a root imports. Only its plan shows those of downloaded modules."""
+    types = {target.type for target in (_imports_of(root) or {}).values()}
+    return types | {identity.type for identity in _planned_imports(outcome) or ()}
+
+
+def _planned_imports(outcome: RootOutcome | None) -> list[Identity] | None:
+    """Return the objects that a root's plan imports, or None if they are unknown."""
+    return outcome.effects.imported if outcome and outcome.effects else None
 
 
 @cache
@@ -165,13 +173,12 @@ def _find_imported(
     stored = [Identity.of(row["address"], row["attributes"]) for row in rows]
     stored_addresses = {identity.address for identity in stored}
     are_all_stored = imports is not None and imports.keys() <= stored_addresses
-    if are_all_stored or (outcome and outcome.status is Status.SKIPPED):
-        return stored
+    planned = _planned_imports(outcome)
+    if outcome is None or planned is None:
+        is_skipped = outcome is not None and outcome.status is Status.SKIPPED
+        return stored if are_all_stored or is_skipped else None
 
-    if outcome is None or outcome.effects is None or outcome.effects.imported is None:
-        return None
     masked = outcome.masked_addresses
-    planned = outcome.effects.imported
     return stored + [
         replace(identity, address=masked.get(identity.address, identity.address))
         for identity in planned
