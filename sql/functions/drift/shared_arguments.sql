@@ -293,18 +293,20 @@ from (
         {google_bigquery_dataset_iam_policy, dataset_id, ""}
     }', '{"known_as": "dataset_id", "is_name": true}')
 ) as shared (types, arguments, key, owners, options)
-cross join string_to_table(shared.types, ' ') as type
-cross join string_to_table(shared.arguments, ' ') as argument;
+-- The planner would expect 1,000 rows from each string_to_table, and so start parallel workers.
+cross join unnest(string_to_array(shared.types, ' ')) as type
+cross join unnest(string_to_array(shared.arguments, ' ')) as argument;
 
 -- One row for each shared argument and resource type that can own it or its elements.
 -- name identifies the argument, such as aws_security_group.ingress.
 create or replace view kl_internal.shared_owners as
 select distinct
-    shared.name, shared.owners[no][1] as type, split_part(shared.owners[no][2], ' ', 1) as link,
+    shared.name, owner.type, split_part(shared.owners[no][2], ' ', 1) as link,
     nullif(split_part(shared.owners[no][2], ' ', 2), '') as condition,
     nullif(shared.owners[no][3], '') as key
 from kl_internal.shared_arguments as shared
-cross join generate_subscripts(shared.owners, 1) as no;
+-- Here, too, the planner would expect 1,000 rows from generate_subscripts.
+cross join unnest(shared.owners[:][1:1]) with ordinality as owner (type, no);
 
 -- The shared arguments of a resource type, as {argument: {"name", "key", options...}}, or null if
 -- it has none. Only a collection has "key", the pattern of its elements' keys.
