@@ -160,6 +160,10 @@ def test_a_query_names_the_states_without_a_record_or_a_refresh(newest_cluster):
         for sql, words in queries.items():
             assert words in warnings_of(backend, sql)
         assert warnings_of(backend, "select reads_state from remote_state_reads") == ""
+        for view in ("provider_versions", "module_calls", "root_modules", "drift"):
+            one_state = f"select * from {view} where state_name = "
+            assert " app" in warnings_of(backend, one_state + "'app'")
+            assert warnings_of(backend, one_state + "'other'") == ""
 
         see(backend, outputs={"data.terraform_remote_state.upstream": []})
         run_id = server.call("begin_refresh", state="app")["run_id"]

@@ -48,11 +48,17 @@ begin
     end if;
 
     if exists (select from kl_internal.state_versions as version where version.encrypted) then
-        v_gaps := array(select gap from kl_internal.encrypted_gaps as gap);
+        v_gaps := array(
+            select gap
+            from kl_internal.encrypted_gaps as gap
+            where p_states is null or gap.state_name = any (p_states)
+        );
     end if;
     if exists (select from kl_internal.import_findings as finding) then
         v_gaps := v_gaps || array(
-            select row(gap.*, null)::kl_internal.encrypted_gaps from kl_internal.import_gaps as gap
+            select row(gap.*, null)::kl_internal.encrypted_gaps
+            from kl_internal.import_gaps as gap
+            where p_states is null or gap.state_name = any (p_states)
         );
     end if;
     if p_has_past then
@@ -70,8 +76,7 @@ begin
         from unnest(v_gaps) as gap
         left join kl_internal.named_environments as environment
             on environment.id = gap.environment_id
-        where (v_environment is null or environment.public_id = v_environment)
-            and (p_states is null or gap.state_name = any (p_states));
+        where v_environment is null or environment.public_id = v_environment;
     end if;
     if p_has_strings then
         return query

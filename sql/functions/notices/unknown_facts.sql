@@ -12,6 +12,7 @@ create or replace function kl_internal.describe_uncovered(
 returns setof text
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_custom_plan  -- to use the index on the names in p_states
 set enable_nestloop = on  -- the user's query may have run with nested loops off
 set jit = off
 as $$
@@ -24,11 +25,12 @@ begin
     return query
     select format(
         'results may be incomplete: no refresh covers %s (%s); see last_refreshes()',
-        kl_internal.first_names(array_agg(state.name order by state.name collate "C")),
+        kl_internal.first_names(array_agg(state.short_name order by state.short_name collate "C")),
         state.coverage
     )
-    from kl.last_refreshes() as state
-    where state.coverage <> 'covered' and (v_names is null or state.name = any (v_names))
+    from kl.refresh_coverage as state
+    where (p_states is null or state.state_name = any (p_states)) and state.coverage <> 'covered'
+        and (v_names is null or state.short_name = any (v_names))
     group by state.coverage
     order by state.coverage;
 end;
@@ -39,6 +41,7 @@ create or replace function kl_internal.describe_unknown_runs(p_environment text,
 returns setof text
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_custom_plan  -- to use the index on the names in p_states
 set enable_nestloop = on  -- the user's query may have run with nested loops off
 set jit = off
 as $$
@@ -67,7 +70,7 @@ create or replace function kl_internal.describe_outdated(
 returns setof text
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set plan_cache_mode = force_custom_plan  -- to use the index on type
+set plan_cache_mode = force_custom_plan  -- to use the indexes on name and type
 set enable_nestloop = on  -- the user's query may have run with nested loops off
 set jit = off
 as $$
@@ -90,7 +93,8 @@ begin
         array_agg(source.state_id) filter (where source.is_missing and source.is_mirrored),
         array_agg(source.state_id) filter (where source.has_stopped)
     into v_missing, v_stopped
-    from kl.state_sources as source;
+    from kl.state_sources as source
+    where p_states is null or source.state_name = any (p_states);
     -- Filter only the missing states by type. If a mirror has stopped, its source may since have
     -- gained objects of any type.
     if v_missing is not null and p_types is not null then
@@ -123,6 +127,7 @@ create or replace function kl_internal.describe_unrecorded(
 returns setof text
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_custom_plan  -- to use the index on the names in p_states
 set enable_nestloop = on  -- the user's query may have run with nested loops off
 set jit = off
 as $$
@@ -133,7 +138,9 @@ begin
         return query
         select kl_internal.name_unrecorded(
             'provider versions', v_either, p_environment, p_states, array(
-                select listed.state_id from kl.provider_versions as listed where not listed.known
+                select listed.state_id
+                from kl.provider_versions as listed
+                where (p_states is null or listed.state_name = any (p_states)) and not listed.known
             )
         );
     end if;
@@ -141,7 +148,9 @@ begin
         return query
         select kl_internal.name_unrecorded(
             'module calls', v_either, p_environment, p_states, array(
-                select listed.state_id from kl.module_calls as listed where not listed.known
+                select listed.state_id
+                from kl.module_calls as listed
+                where (p_states is null or listed.state_name = any (p_states)) and not listed.known
             )
         );
     end if;
@@ -151,7 +160,8 @@ begin
             'repository', 'kl apply', p_environment, p_states, array(
                 select listed.state_id
                 from kl.root_modules as listed
-                where listed.recorded_at is null
+                where (p_states is null or listed.state_name = any (p_states))
+                    and listed.recorded_at is null
             )
         );
     end if;
@@ -161,7 +171,8 @@ begin
             'read outputs', v_either, p_environment, p_states, array(
                 select listed.state_id
                 from kl.remote_state_sources as listed
-                where listed.recorded_by is null
+                where (p_states is null or listed.state_name = any (p_states))
+                    and listed.recorded_by is null
             )
         );
     end if;
@@ -196,6 +207,7 @@ create or replace function kl_internal.name_states(
 returns setof text
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_custom_plan  -- to use the index on the names in p_states
 as $$
 declare
     v_environment constant text := (kl_internal.named_environment(p_environment)).public_id;
@@ -225,6 +237,7 @@ create or replace function kl_internal.names_in_focus(
 returns text[]
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_custom_plan  -- to use the index on the names in p_states
 as $$
 declare
     v_environment constant text := (kl_internal.named_environment(p_environment)).public_id;
