@@ -274,11 +274,15 @@ as $$
     cross join kl_internal.read_location(
         jsonb_build_object('attributes', remote.attributes), p_origin
     ) as location (origin)
-    join kl_internal.states as state on state.name = kl.unqualified_name(url.name) or state.id in (
+    cross join lateral (
+        select named.id
+        from kl_internal.states as named
+        where named.name = kl.unqualified_name(url.name)
+        union
         select known.state_id
         from kl_internal.state_locations as known
         where known.location = location.origin
-    );
+    ) as state;
 $$;
 
 -- Return the possible secrets in planned outputs that are or were sensitive: their strings of 8 or

@@ -77,12 +77,7 @@ begin
     ) then
         return query select null, 'in a database that cannot be reached';
     end if;
-    if exists (
-        select
-        from kl_internal.states as s
-        where s.deleted_at is null and s.version_no > 0
-            and s.id not in (select v.id from kl_internal.visible_states as v)
-    ) or exists (
+    if kl_internal.has_hidden_states() or exists (
         select
         from kl_internal.placed_environments as e
         where not kl_internal.may('state:view', e.id, '')
@@ -111,6 +106,31 @@ with a null state_name stands for all states that are "not visible to this calle
 database that cannot be reached".
 The list can include p_state itself: the identifiers to search for may then be unknown.
 Raises: KL101, KL102.';
+
+-- Whether this database has a state that the caller may not view.
+create or replace function kl_internal.has_hidden_states()
+returns boolean
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    -- The empty prefix covers every state, and the search below would visit them all in vain.
+    if exists (select from kl_internal.readable_places() as place where '' = any (place.prefixes))
+    then
+        return false;
+    end if;
+    return exists (
+        select
+        from kl_internal.states as state
+        where state.deleted_at is null and state.version_no > 0 and not exists (
+            select
+            from kl_internal.visible_states as visible
+            where visible.id = state.id
+            offset 0  -- stops at the first hidden state, instead of listing all visible ones first
+        )
+    );
+end;
+$$;
 
 -- If the database of another environment is down, return true and turn on kl.local for the
 -- transaction, which limits the views to this database.

@@ -19,7 +19,9 @@ comment on view kl.resource_references is
 
 A bare name counts within one state and provider configuration, if it is the other object''s id or
 name, and the argument''s name contains the last word of that object''s type. For example, QueueName
-can refer to an aws_sqs_queue. Masked values are not matched.';
+can refer to an aws_sqs_queue. Masked values are not matched.
+
+A query reads all states, whatever its filter. kl.object_users finds one state''s users faster.';
 comment on column kl.resource_references.state_id is
 'The state of the object that has the attribute.';
 comment on column kl.resource_references.state_name is
@@ -55,7 +57,8 @@ where link.relation = 'manages' and exists (select from kl.states as state);
 comment on view kl.duplicate_resources is
 'The objects that several states manage, with the same type and identifier.
 
-Each pair has two rows, one for each direction. Synonyms such as aws_alb and aws_lb are one type.';
+Each pair has two rows, one for each direction. Synonyms such as aws_alb and aws_lb are one type.
+A query reads all states, whatever its filter. kl.object_users checks one state faster.';
 
 -- The pairs of objects that share one of p_identifiers, or any identifier if that is null. relation
 -- is 'uses' for a reference, and 'manages' for a duplicate. The rows include the state names,
