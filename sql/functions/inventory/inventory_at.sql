@@ -44,7 +44,9 @@ begin
         union all
         select oldest.state_id, oldest.state_name, 'unknown history'
         from kl.state_versions as oldest
-        where oldest.version_no = 1 and oldest.created_at > p_at and oldest.follows_unknown_history
+        where oldest.version_no = 1 and oldest.created_at > p_at
+            -- The CASE prevents a join that would start from the first versions of all states.
+            and case when oldest.follows_unknown_history then true end is not null
         order by 2
     loop
         v_causes := v_causes || cause;
@@ -92,10 +94,16 @@ as $$
 declare
     -- Only kl.state_versions has the versions in other databases, and omits those that a deleted
     -- state shares with a later import. The states v_listed are therefore searched in that view,
-    -- which reads all their versions. Null means all states.
+    -- which reads all their versions.
     v_listed uuid[];
 begin
-    if not exists (select from kl_internal.placed_environments as placed) then
+    if exists (select from kl_internal.placed_environments as placed) then
+        v_listed := array(
+            select distinct version.state_id
+            from kl.state_versions as version
+            where (version.pruned or version.encrypted) and version.created_at <= p_at
+        );
+    else
         v_listed := array(select repeat.deleted_id from kl_internal.repeated_imports() as repeat);
         return query
         select state.id, state.name, case when newest.pruned then 'pruned' else 'encrypted' end
@@ -105,24 +113,24 @@ begin
             join kl_internal.states as stored on stored.id = state.id
             where state.id <> all (v_listed) and (state.deleted_at <= p_at) is not true
                 and not state.pruned_versions @> state.version_no
-                and (
-                    exists (
-                        select
-                        from kl_internal.version_of(state.id, upper(state.pruned_versions)) as kept
-                        where not isempty(state.pruned_versions) and kept.created_at > p_at
-                    ) or state.id in (
-                        select version.state_id
-                        from kl_internal.state_versions as version
-                        where version.encrypted
-                    )
-                )
+                and state.id = any (array(
+                    select pruned.id
+                    from kl_internal.states as pruned
+                    cross join kl_internal.version_of(pruned.id, upper(pruned.pruned_versions))
+                        as kept
+                    where pruned.pruned_versions <> '{}' and kept.created_at > p_at
+                    union
+                    select version.state_id
+                    from kl_internal.state_versions as version
+                    where version.encrypted
+                ))
             offset 0  -- looks up the version only for these states
         ) as state
         cross join lateral kl_internal.version_of(state.id, state.version_no) as newest
         where newest.pruned or newest.encrypted;
-        if v_listed = '{}' then
-            return;
-        end if;
+    end if;
+    if v_listed = '{}' then
+        return;
     end if;
     return query
     select
@@ -132,7 +140,7 @@ begin
         select distinct on (version.state_id)
             version.state_id, version.state_name, version.pruned, version.encrypted
         from kl.state_versions as version
-        where (v_listed is null or version.state_id = any (v_listed)) and version.created_at <= p_at
+        where version.state_id = any (v_listed) and version.created_at <= p_at
             and (version.state_deleted_at is null or version.state_deleted_at > p_at)
         order by version.state_id, version.version_no desc
     ) as newest
@@ -140,6 +148,7 @@ begin
         select
         from kl.state_versions as kept
         where kept.state_id = newest.state_id and not kept.pruned
+            and kept.state_id = any (v_listed)  -- unlike the join, this reaches other databases
     );
 end;
 $$;
