@@ -25,7 +25,7 @@ _ONLY_OF_PLAN: Final = (
 _WITH_VALUE: Final = (
     *("-var", "-var-file", "-replace", "-lock-timeout", "-parallelism", "-backend-config"),
     *(*_TARGETING, *_FILES_OF_PLAN, "-state", "-state-out", "-backup"),
-    *("-json-into", "-deprecation"),
+    *("-json-into", "-deprecation", "-policies"),
 )
 # These flags would widen or narrow the scope.
 _REFUSED: Final = (*_TARGETING, *_FILES_OF_PLAN, "-destroy", "-refresh-only", "-state")
