@@ -342,6 +342,7 @@ create index drift_open_idx on kl_internal.drift (open_state, path,
         (left_no is not null), id);
 create index drift_settled_idx on kl_internal.drift (state_id, path, settled_at) where settled_at
         is not null;
+create index drift_unsettled_idx on kl_internal.drift (state_id, path) where settled_at is null;
 create index drift_watched_idx on kl_internal.drift (watched_state, path) where watched_state is
         not null;
 
@@ -418,6 +419,8 @@ create index events_departure_idx on kl_internal.events (state_id, occurred_at) 
         and (detail #>> '{lock,Operation}'::text[]) = 'migration source state';
 create index events_migrate_idx on kl_internal.events (state_id, id) where kind = 'migrate';
 create index events_occurred_at_idx on kl_internal.events (occurred_at);
+create index events_planned_idx on kl_internal.events (state_id) where kind = 'lock' and (detail
+        #>> '{lock,ID}'::text[]) is distinct from 'kl-migrate-has-not-finished';
 create index events_rare_idx on kl_internal.events (state_id, kind, occurred_at) where kind = any
         (array['backup', 'export', 'switch']);
 
@@ -606,7 +609,7 @@ create table kl_internal.objects (
     former_slice  text,
     constraint objects_pkey primary key (state_id, id)
 );
-create index objects_block_idx on kl_internal.objects (state_id, block);
+create index objects_block_idx on kl_internal.objects (state_id, block, closed_no);
 create index objects_closed_idx on kl_internal.objects (state_id, path) where closed_no is not
         null;
 create index objects_closed_no_idx on kl_internal.objects (state_id, closed_no) where closed_no is
@@ -801,6 +804,8 @@ create table kl_internal.refresh_runs (
     constraint refresh_runs_status_check check (status = any (array['running', 'succeeded',
         'failed', 'cancelled', 'superseded']))
 );
+create index refresh_runs_configured_idx on kl_internal.refresh_runs (state_id, slice) where
+        had_configuration;
 create index refresh_runs_failed_idx on kl_internal.refresh_runs (state_id, slice, finished_at)
         where (status = any (array['failed', 'cancelled', 'superseded'])) and not dry_run;
 create index refresh_runs_id_idx on kl_internal.refresh_runs (id);
@@ -1210,6 +1215,11 @@ create index state_versions_activity_author_idx on kl_internal.state_versions ("
         is_changing_refresh;
 create index state_versions_activity_idx on kl_internal.state_versions (created_at, state_id,
         version_no) where source <> 'refresh' or is_changing_refresh;
+create index state_versions_activity_state_author_idx on kl_internal.state_versions (state_id,
+        "left"( case     when imported then actor     when identity ? 'username' then identity ->>
+        'username'     when starts_with(actor, 'token:') then coalesce(identity ->> 'token_name',
+        actor)     else actor end, 200), created_at, version_no) where source <> 'refresh' or
+        is_changing_refresh;
 create index state_versions_activity_state_idx on kl_internal.state_versions (state_id, created_at,
         version_no) where source <> 'refresh' or is_changing_refresh;
 create index state_versions_applied_idx on kl_internal.state_versions (state_id, version_no) where
@@ -1218,7 +1228,7 @@ create index state_versions_changing_idx on kl_internal.state_versions (state_id
         source <> 'refresh' or is_changing_refresh;
 create index state_versions_encrypted_idx on kl_internal.state_versions (state_id, version_no)
         where encrypted;
-create index state_versions_first_idx on kl_internal.state_versions (state_id) where version_no =
+create index state_versions_first_idx on kl_internal.state_versions (created_at) where version_no =
         1;
 create index state_versions_id_idx on kl_internal.state_versions (id);
 create index state_versions_imported_idx on kl_internal.state_versions (digest) where imported;
@@ -1259,6 +1269,8 @@ create unique index states_name_idx on kl_internal.states (environment_id, name)
         is null;
 create index states_origin_idx on kl_internal.states using hash (origin);
 create index states_prefix_idx on kl_internal.states (environment_id, name collate "C");
+create index states_pruned_idx on kl_internal.states (id) where pruned_versions <>
+        '{}'::int8multirange;
 
 -- An access token. Only its hash is stored.
 create table kl_internal.tokens (
