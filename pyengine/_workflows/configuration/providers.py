@@ -2,7 +2,7 @@
 
 A plan does not show the values in a provider block. So for each block, this module adds a
 `terraform_data` resource with the same arguments to a temporary copy of the configuration.
-`planning.provider_blocks` plans that copy, and reads the values from the plan.
+refreshing/configured/provider_blocks.py plans that copy, and reads the values from the plan.
 """
 
 import re

@@ -7,6 +7,8 @@
   `shown_plan`. `state_changes` tells whether its apply must write the state.
 - `releases` lists the releases whose plan files and `init` kl knows.
 - `state_blocks` reads the state documents for `prior_state`.
+- `key_spellings` handles the instance keys that Terraform and the server print differently.
+- `targeting` removes the warnings about -target from its output.
 - `errors` parses the errors in its output, and `masking` removes known secrets from it.
 - `own_commands` says what to run instead of the commands that kl lacks.
 - `relay` serves large providers to Terraform, to shorten a plan.

@@ -3,4 +3,7 @@
 `receipts` looks up and stores those of blocks, and `reasons` says why a block has none. A receipt
 notes the `drift` that its plan has seen. In huge loops, the package `entries` has a receipt for
 each instance. The strategy of -changed uses all of this, and so does the plan of a branch's base.
+
+configuration/fingerprints.py hashes the files and the input variables. `receipts` lists the other
+inputs, such as environment variables and the binary's release, also for whole root modules.
 """

@@ -2,4 +2,6 @@
 
 `provider_blocks` evaluates the provider blocks. `drifted_blocks` shows what an apply would do about
 drift, with `stored_keys` where a variable is missing. Both can run in a `mirrored_module`.
+
+configuration/providers.py and configuration/arguments.py rewrite a provider block for that plan.
 """

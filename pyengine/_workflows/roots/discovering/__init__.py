@@ -5,4 +5,5 @@
 - repository.py combines those two: the selected roots, each with its state.
 - order.py puts each root after the roots whose outputs it reads.
 - readers.py finds all readers of one root, for -destroy.
+- mirrored.py and hosted.py find the states of a root that still has its old backend, for a refresh.
 """

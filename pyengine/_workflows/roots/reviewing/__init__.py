@@ -19,6 +19,7 @@ Checks across roots:
 Bounding the apply:
 
 - review_file.py writes and reads the file of -out, and digests.py hashes a root's files for it.
+  releases.py identifies the downloaded modules.
 - bounds.py compares a root's files and its new plan with that file, and
   bound_values.py its values.
 - bound_inputs.py binds unknown values by the inputs that reach them, and inputs.py looks those up.
