@@ -124,8 +124,9 @@ class Places:
 
     async def _find(self, state: str | None, caller: Caller) -> list[tuple[Database, Caller]]:
         """Return the other database that has a state, or all others, and the caller there."""
-        async with self.main.transaction(caller, read_only=True) as conn:
-            found = await db.call_rows(conn, "placed_databases", state=state)
+        found = await self.main.run(
+            lambda conn: db.call_rows(conn, "placed_databases", state=state), caller, read_only=True
+        )
         return [
             (
                 await self._open(row.database),

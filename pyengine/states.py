@@ -148,26 +148,30 @@ async def read_state(
     read = partial(_read, places, caller, state)
     each_page = {"limit": _PAGE_OBJECTS, "slice": slice_name}
 
+    async def read_beginning(
+        database: db.Database, there: db.Caller, conn: db.Connection
+    ) -> _Beginning:
+        (start,) = await db.call_rows(
+            conn, "read_state", state=state, version=version, slice=slice_name
+        )
+        if start.encrypted:
+            return _Beginning(start, (database, there))
+        # A slice's definition has no version, so a lagging replica could select other objects.
+        if replica and database is places.main and not slice_name:
+            return _Beginning(start, (replica, caller))
+        await keep_free_memory(conn)
+        (page,) = await db.call_rows(
+            conn,
+            "read_state_page",
+            state=state,
+            version_id=start.version_id,
+            after="",
+            **each_page,
+        )
+        return _Beginning(start, (database, there), page.resources, page.last_path)
+
     async def begin(database: db.Database, there: db.Caller) -> _Beginning:
-        async with database.transaction(there, read_only=True) as conn:
-            (start,) = await db.call_rows(
-                conn, "read_state", state=state, version=version, slice=slice_name
-            )
-            if start.encrypted:
-                return _Beginning(start, (database, there))
-            # A slice's definition has no version, so a lagging replica could select other objects.
-            if replica and database is places.main and not slice_name:
-                return _Beginning(start, (replica, caller))
-            await keep_free_memory(conn)
-            (page,) = await db.call_rows(
-                conn,
-                "read_state_page",
-                state=state,
-                version_id=start.version_id,
-                after="",
-                **each_page,
-            )
-            return _Beginning(start, (database, there), page.resources, page.last_path)
+        return await database.run(partial(read_beginning, database, there), there, read_only=True)
 
     first, place, resources, after = await places.run(state, caller, begin)
     if first.encrypted:
@@ -210,8 +214,11 @@ async def _read(
     """
 
     async def read(database: db.Database, caller: db.Caller) -> tuple[_Place, Any]:
-        async with database.transaction(caller, read_only=True) as conn:
-            (row,) = await db.call_rows(conn, function, state=state, **arguments)
+        (row,) = await database.run(
+            lambda conn: db.call_rows(conn, function, state=state, **arguments),
+            caller,
+            read_only=True,
+        )
         return (database, caller), row
 
     with suppress(KilolockError):

@@ -97,8 +97,9 @@ class Authenticator:
         checked_at, principal = self._known.get(key, (-_KNOWN_SECONDS, ""))
         if now - checked_at >= _KNOWN_SECONDS:
             database: db.Database = request.app.ctx.database
-            async with database.transaction(Caller(token=token)) as conn:
-                principal = await db.call(conn, "touch_token", finishing=finishing)
+            principal = await database.run(
+                lambda conn: db.call(conn, "touch_token", finishing=finishing), Caller(token=token)
+            )
             if len(self._known) >= _MOST_KNOWN:
                 self._known.clear()
             self._known[key] = now, principal

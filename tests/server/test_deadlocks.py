@@ -44,3 +44,10 @@ def test_an_upload_is_stored(service, backend):
     statements = [f"lock kl_internal.{table} in share mode" for table in tables]
     assert deadlocked(service, lambda: backend.post(document), *statements).is_success
     assert backend.get().json() == document
+
+
+def test_a_download_survives_a_migration(service, backend):
+    document = state(1, resource())
+    backend.post(document).raise_for_status()
+    statements = [f"lock kl_internal.{table}" for table in ("states", "state_versions", "objects")]
+    assert deadlocked(service, backend.get, *statements).json() == document
