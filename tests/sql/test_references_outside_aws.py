@@ -115,6 +115,14 @@ def test_an_object_with_several_spellings_is_one_duplicate(database, root):
     assert users(root) == [(address, "manages", address, None) for address in addresses]
 
 
+def test_duplicates_may_spell_their_project_differently(database, root):
+    put(database, "owner", state(1, PROJECT, make("google_pubsub_topic", id=f"{BY_ID}/topics/a")))
+    put(database, "twin", state(1, make("google_pubsub_topic", id=f"{BY_NUMBER}/topics/a")))
+    put(database, "other", state(1, make("google_pubsub_topic", id="projects/acme-test/topics/a")))
+    pairs = root.execute("select state_name, other_state_name from kl.duplicate_resources")
+    assert sorted(pairs) == [("owner", "twin"), ("twin", "owner")]
+
+
 def test_an_azure_child_uses_its_parents(database, root):
     parents = make("azurerm_resource_group", id=GROUP), make("azurerm_virtual_network", id=NETWORK)
     children = [

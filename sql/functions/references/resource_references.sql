@@ -5,7 +5,9 @@ select
     link.state_id, link.state_name, link.address, link.attribute, link.used_state_id,
     link.used_state_name, link.used_address, link.used_type, link.identifier
 from (
-    select found.* from kl_internal.object_links(null) as found where found.relation = 'uses'
+    select found.*
+    from kl_internal.object_links(null, p_with_defaults => true) as found
+    where found.relation = 'uses'
     union all
     select 'uses', named.* from kl_internal.name_links() as named
 ) as link
@@ -48,7 +50,7 @@ select
     link.state_id, link.state_name, link.address, link.used_type as type, link.identifier,
     link.used_state_id as other_state_id, link.used_state_name as other_state_name,
     link.used_address as other_address
-from kl_internal.object_links(null) as link
+from kl_internal.object_links(kl_internal.shared_identifiers(), p_with_defaults => true) as link
 -- The EXISTS only makes the view depend on kl.states. That keeps it out of kl_internal.state_views,
 -- the list of views that get the rows of other databases added. The links already include those
 -- rows.
@@ -60,11 +62,40 @@ comment on view kl.duplicate_resources is
 Each pair has two rows, one for each direction. Synonyms such as aws_alb and aws_lb are one type.
 A query reads all states, whatever its filter. kl.object_users checks one state faster.';
 
+-- The identifiers that objects in more than one state have as their own, or are the policy of. Only
+-- these can be duplicates, and finding them is much faster than linking all objects. Google paths
+-- are compared without their project, which has two spellings.
+create or replace function kl_internal.shared_identifiers()
+returns text[]
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = off  -- the planner would look up the state of each identifier
+set jit = off
+as $$
+begin
+    return array(
+        with claimed as (
+            select found.identifier, min(found.state_id::text collate "C") over same
+                <> max(found.state_id::text collate "C") over same as is_shared
+            from kl.resource_identifiers as found
+            where found.role <> 'mention'
+            window same as (partition by coalesce(
+                kl_internal.in_google_project(found.identifier, ''), found.identifier
+            ))
+        )
+        select distinct claimed.identifier from claimed where claimed.is_shared
+    );
+end;
+$$;
+
 -- The pairs of objects that share one of p_identifiers, or any identifier if that is null. relation
 -- is 'uses' for a reference, and 'manages' for a duplicate. The rows include the state names,
 -- because the planner cannot estimate a join with this result, and would read all states for each
--- link.
-create or replace function kl_internal.object_links(p_identifiers text[])
+-- link. p_with_defaults: an aws_default_* resource counts as the owner of its ID.
+create or replace function kl_internal.object_links(
+    p_identifiers   text[],
+    p_with_defaults boolean default false
+)
 returns table (
     relation text, state_id uuid, state_name text, address text, attribute text,
     used_state_id uuid, used_state_name text, used_address text, used_type text, identifier text
@@ -83,12 +114,11 @@ begin
             found.attribute, case when adopted.is_default then 'own' else found.role end as role,
             found.kind, found.identifier collate "C", adopted.is_default
         from kl_internal.identifier_occurrences(p_identifiers) as found
-        -- Treat an aws_default_* resource as the owner of its ID only if p_identifiers is null. Its
-        -- users then appear in kl.resource_references, but not in kl.object_users, whose result can
-        -- stop an apply: destroying such a resource only removes it from the state. It never counts
-        -- as a duplicate.
+        -- The users of an aws_default_* resource appear in kl.resource_references, but not in
+        -- kl.object_users, whose result can stop an apply: destroying such a resource only removes
+        -- it from the state. It never counts as a duplicate.
         cross join lateral (
-            select p_identifiers is null and found.type ^@ 'aws_default_' and found.mode = 'managed'
+            select p_with_defaults and found.type ^@ 'aws_default_' and found.mode = 'managed'
                 and found.attribute in ('id', 'arn') and found.role = 'mention'
         ) as adopted (is_default)
     ),
