@@ -1232,6 +1232,9 @@ create index state_versions_first_idx on kl_internal.state_versions (created_at)
         1;
 create index state_versions_id_idx on kl_internal.state_versions (id);
 create index state_versions_imported_idx on kl_internal.state_versions (digest) where imported;
+create index state_versions_midway_idx on kl_internal.state_versions (created_at) where version_no
+        = 1 and source <> 'apply' and not encrypted and (serial > 1::numeric or
+        (coalesce(operation, '') ^@ any ('{"migration ",state-push}'::text[])));
 create index state_versions_refreshed_idx on kl_internal.state_versions (state_id, version_no)
         where source = 'refresh' and not is_slice_refresh;
 create index state_versions_run_id_idx on kl_internal.state_versions (state_id, run_id, request);

@@ -112,8 +112,14 @@ create or replace view kl_internal.indexed_changes as
 select indexed.*
 from kl_internal.change_index as indexed
 where case
-    when exists (
-        select from kl_internal.permitted_states as state where state.id = indexed.state_id
+    when (
+        -- The name alone decides for a grant that covers all environments. For the EXISTS, the
+        -- planner may read all states.
+        indexed.state_name ^@ any (
+            (select place.prefixes from kl_internal.readable_places() as place)::text[]
+        ) or exists (
+            select from kl_internal.permitted_states as state where state.id = indexed.state_id
+        )
     ) and (
         (
             (

@@ -2,34 +2,35 @@ create or replace view kl.findings
 with (security_barrier)
 as
 select
-    state.name as state_name, finding.address, finding.deposed as deposed_key,
-    kl_internal.type_of(state.id, finding.before_id) as type, object.kind as drift_kind,
+    object.state_name, finding.address, finding.deposed as deposed_key,
+    kl_internal.type_of(object.state_id, finding.before_id) as type, object.kind as drift_kind,
     nullif(finding.argument, '') as argument,
     finding.shown #>> '{changes,0,element}' as element,
     kl_internal.describe_changes(finding.shown -> 'changes') as summary,
     finding.shown -> 'changes' as changes, finding.left_no is not null as is_older,
     coalesce(finding.shown -> 'is_hidden' = 'true', false) as is_hidden_from_plan,
     coalesce(finding.plan_problem, finding.shown ->> 'plan_problem') as plan_problem,
-    finding.found_at as detected_at, finding.run_id as refresh_run_id, state.id as state_id,
+    finding.found_at as detected_at, finding.run_id as refresh_run_id, object.state_id,
     object.path, finding.id as finding_id
-from kl_internal.visible_states as state
 -- Group the findings by object and kind, so that one call of kl_internal.shown_findings formats a
--- whole group. A call for each finding would read the same object repeatedly.
-join (
-    select distinct finding.open_state, finding.path, finding.kind
-    from kl_internal.drift as finding
+-- whole group. A call for each finding would read the same object repeatedly. The state's name is
+-- part of the group, so that the planner can push down a name filter.
+from (
+    select distinct state.id as state_id, state.name as state_name, finding.path, finding.kind
+    from kl_internal.visible_states as state
+    join kl_internal.drift as finding on finding.open_state = state.id
     where finding.open_state is not null
-) as object on object.open_state = state.id
+) as object
 cross join lateral (
     select same.*, together.shown -> same.id::text as shown
     from (
-        select kl_internal.shown_findings(state.id, object.path, null, array[object.kind])
+        select kl_internal.shown_findings(object.state_id, object.path, null, array[object.kind])
         offset 0  -- computed once
     ) as together (shown)
     cross join lateral (
         select sibling.*
         from kl_internal.drift as sibling
-        where sibling.open_state = state.id and sibling.path = object.path
+        where sibling.open_state = object.state_id and sibling.path = object.path
             and sibling.kind = object.kind
         offset 0
     ) as same

@@ -29,22 +29,33 @@ create or replace function kl.inventory_gaps(p_at timestamptz)
 returns table (state_id uuid, state_name text, cause text)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_custom_plan  -- to use the index on the IDs in v_midway
 as $$
 declare
     v_most_named constant integer := 10;
     v_causes     text[] := '{}';
     v_states     text[] := '{}';
     v_names      text[];
+    -- The states whose known history begins after p_at. Null if some may be in other databases.
+    v_midway     uuid[];
 begin
     -- Tell kl.query_notices that the gaps at one moment are reported here, so that it need not warn
     -- of the gaps in the whole history.
     perform set_config('kl.periods_checked', 'on', true);
+    if not exists (select from kl_internal.placed_environments as placed) then
+        v_midway := array(
+            select unknown.state_id
+            from kl_internal.unknown_histories as unknown
+            where unknown.known_from > p_at
+        );
+    end if;
     for state_id, state_name, cause in
         select gap.* from kl_internal.unreadable_states(p_at) as gap
         union all
         select oldest.state_id, oldest.state_name, 'unknown history'
         from kl.state_versions as oldest
         where oldest.version_no = 1 and oldest.created_at > p_at
+            and (v_midway is null or oldest.state_id = any (v_midway))
             -- The CASE prevents a join that would start from the first versions of all states.
             and case when oldest.follows_unknown_history then true end is not null
         order by 2

@@ -85,8 +85,9 @@ $$;
 create or replace view kl_internal.unknown_histories as
 select oldest.state_id, oldest.created_at as known_from
 from kl_internal.state_versions as oldest
--- The CASE keeps the search for repeated imports from running if no state begins midway.
-where oldest.version_no = 1 and case when kl_internal.begins_midway(oldest) then
+-- The first condition selects an index. The CASE keeps the search for repeated imports from running
+-- if no state begins midway.
+where kl_internal.begins_midway(oldest) and case when kl_internal.begins_midway(oldest) then
     not exists (select from kl_internal.purged_states as purged where purged.id = oldest.state_id)
     and oldest.state_id not in (
         select case
