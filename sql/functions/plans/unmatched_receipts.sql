@@ -294,12 +294,13 @@ as $$
         offset 0  -- forces an index lookup for each path, whatever the row estimates
     ) as block
     cross join lateral (
-        select stored.path, stored.digest, stored.body, stored.closed_no
+        select stored.path, stored.digest, stored.body
         from kl_internal.objects as stored
         where stored.state_id = p_state_id and stored.block = block.digest
+            -- "is true" rules out the partial indexes, which would read the state for each block.
+            and (stored.closed_no is null) is true
         offset 0
     ) as object
-    where object.closed_no is null
     union all
     select object.path, object.digest, object.body
     from kl_internal.address_path(p_instance) as instance (path)

@@ -148,15 +148,16 @@ as $$
     ),
     stored as (
         select o.id, o.address, o.deposed, o.path, b.mode, o.body
-        from kl_internal.objects as o
-        join kl_internal.blocks as b on b.state_id = o.state_id and b.digest = o.block
-        where o.state_id = p_state_id and not p_slice.writes @> o.path
-            and o.id = any (p_gone || array(
+        from (
+            select unnest(p_gone)
+            union
             select o.id
             from staged as s
-            join kl_internal.objects as o
-                on o.state_id = p_state_id and o.closed_no is null and o.path = s.path
-        ))
+            cross join lateral kl_internal.open_object(p_state_id, s.path) as o
+        ) as wanted (id)
+        cross join lateral kl_internal.object_of(p_state_id, wanted.id) as o
+        cross join lateral kl_internal.block_of(p_state_id, o.block) as b
+        where not p_slice.writes @> o.path
     ),
     compared as (
         select

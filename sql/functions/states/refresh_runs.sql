@@ -23,7 +23,7 @@ cross join lateral (
 ) as k (was_killed)
 where case
     when s.deleted_at is null then true
-    when s.id not in (select purged.id from kl_internal.purged_states as purged) then true
+    when not s.pruned_versions @> s.version_no then true  -- or else the state is purged
 end is not null;  -- the "case" keeps the condition from lowering the planner's row estimate
 
 comment on view kl.refresh_runs is
