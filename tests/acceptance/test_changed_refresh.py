@@ -135,6 +135,23 @@ def test_the_wrong_account_stops_new_objects_but_one_deletion_does_not(terraform
 
 
 @pytest.mark.costly
+def test_the_dependents_of_a_loop_are_witnesses_of_the_account(terraform):
+    own = install_disk(terraform)
+    stored = REQUIRED + 'resource "terraform_data" "loop" { count = 2 }\n'
+    stored += item("a", "depends_on = [terraform_data.loop]")
+    terraform.write(stored)
+    terraform("init")
+    _apply_and_confirm(terraform)
+
+    use_account(terraform, "other")
+    terraform.write(stored + item("new"))
+    assert "the credentials are probably for another account" in run(terraform, APPLY, 1).err
+    use_account(terraform, "own")
+    run(terraform, APPLY)
+    assert {path.stem for path in own.iterdir()} == {"a", "new"}
+
+
+@pytest.mark.costly
 def test_drift_that_a_plan_has_shown_is_in_the_next_apply(aws, cloud, prefix):
     text = parameter(prefix, "base", '"configured"')
     text += parameter(prefix, "secret", '"placeholder"', IGNORES_VALUE)

@@ -17,6 +17,7 @@ from pyengine._workflows.configuration.addresses import Node, node_of, show
 from pyengine._workflows.configuration.cut import Scope, cut
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.configuration.provider_graph import ProviderAddress
+from pyengine._workflows.configuration.units import is_keyed, unit_of
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.rounds.one_round import (
@@ -152,9 +153,11 @@ def _choose_samples(
 def _choose_objects(root: RootModule, blocks: Iterable[Node]) -> list[str]:
     """Return the addresses of a few stored objects of these blocks.
 
-    Prefer blocks of different types, and with few dependencies, which Terraform reads too.
+    Prefer blocks of different types, and with few dependencies, which Terraform reads too. A
+    dependency with keys may be large, so its dependents are the last resort.
     """
     candidates = sorted(blocks)[:_MOST_CANDIDATES]
+    candidates = [node for node in candidates if not _keyed_dependencies(root, node)] or candidates
     candidates.sort(key=lambda node: len(root.configuration.closure([node])))
     # Move the first block of each type to the front. The sort is stable.
     first_of_type = {node.type: node for node in reversed(candidates)}
@@ -176,6 +179,14 @@ def _choose_objects(root: RootModule, blocks: Iterable[Node]) -> list[str]:
     return instances[:_SAMPLE_SIZE]
 
 
+def _keyed_dependencies(root: RootModule, block: Node) -> set[Node]:
+    """Return the other units with `count` or `for_each` that a block depends on."""
+    configuration = root.configuration
+    needed = configuration.closure([block])
+    units = {unit_of(configuration, node) for node in needed if is_keyed(configuration, node)}
+    return units - {unit_of(configuration, block)}
+
+
 def _refresh(root: RootModule, sample: Sequence[str], plan: Plan, flags: Sequence[str]) -> Plan:
     """Read some objects with the providers of the configuration. Raises PlanFailedError."""
     args = terraform_flags.without(flags, "-replace", "-destroy", *terraform_flags.JSON_OUTPUT)
@@ -183,9 +194,15 @@ def _refresh(root: RootModule, sample: Sequence[str], plan: Plan, flags: Sequenc
     for change in plan.managed:
         if change.moved_from:  # Terraform refuses targets that leave out a pending move
             targets += [change.moved_from, change.address]
-    args += ["-refresh-only", "-lock=false", *(f"-target={address}" for address in targets)]
     scope = Scope(frozenset(map(node_of, sample)))
-    if all(node in root.configuration for node in scope.nodes):
+    configured = {node for node in scope.nodes if node in root.configuration}
+    # A reference to a new key fails unless that instance is planned, which -refresh-only prevents.
+    if keyed := {unit for node in configured for unit in _keyed_dependencies(root, node)}:
+        targets += map(show, sorted(keyed))
+    else:
+        args.append("-refresh-only")
+    args += ["-lock=false", *(f"-target={address}" for address in targets)]
+    if configured == scope.nodes:
         with suppress(FallbackError):
             reduced = cut(root.configuration, root.statements, scope)
             return plan_cut(root, reduced, set(), args, None).plan
