@@ -121,3 +121,45 @@ def test_drift_that_the_condition_reads_removes_the_instance(estate):
     estate.cloud.objects["/repos/r1"]["archived"] = True
     estate.terraform.write('{"r1": "push"}', "levels.json")
     assert "0 added, 0 changed, 1 destroyed" in estate.kl(APPLY).out
+
+
+@pytest.mark.costly
+@pytest.mark.opentofu
+def test_an_outdated_value_in_the_condition_removes_nothing(estate):
+    ignoring = REPOS.replace("  path ", '  ignore_changes_to = ["archived"]\n  path ')
+    text = ignoring + GRANTS % '{{true=>!can(repo.api_data["archived"])}}'
+    estate.create(text)
+    write_version(estate.terraform, text, 2)
+    estate.cloud.objects["/repos/r1"]["archived"] = True
+    estate.kl("refresh")
+    del estate.cloud.objects["/repos/r1"]["archived"]
+    estate.terraform.write('{"r2": "push"}', "levels.json")
+    assert "0 added, 1 changed, 0 destroyed" in estate.kl(APPLY).out
+
+
+ALERTS = """
+locals { ids = { for key in keys(local.repos) : key => %s[key].id } }
+resource "restapi_object" "alert" {
+  for_each = local.repos
+  path     = "/alerts"
+  data     = jsonencode({ id = each.key, repo = local.ids[each.key] })
+}
+"""
+LOCAL_REPOS = """
+locals { repos = jsondecode(file("repos.json")) }
+R "repo" { for_each = local.repos }
+"""
+
+
+@pytest.mark.costly
+@pytest.mark.opentofu
+@pytest.mark.parametrize(
+    "text",
+    [REPOS + ALERTS % "restapi_object.repo", LOCAL_REPOS + ALERTS % "terraform_data.repo"],
+    ids=["one provider", "two providers"],
+)
+def test_the_check_of_the_account_accepts_a_new_key(estate, text):
+    estate.create(text)
+    estate.edit(added="new")
+    assert "2 added, 0 changed, 0 destroyed" in estate.kl(APPLY).out
+    assert len(estate.reads - {"/repos/added", "/alerts/added"}) == 3

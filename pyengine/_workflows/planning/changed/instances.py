@@ -210,7 +210,9 @@ class InstanceChoice:
                 blocks[unit].add(change.node)
         creating = {unit for unit in actions if actions[unit] == {("create",)}}
 
-        needs = self._find_needs([change.address for change in changes if not change.is_removal])
+        staying = [change.address for change in changes if not change.is_removal]
+        removed = [change.address for change in changes if change.is_removal]
+        needs = self._find_needs([*staying, *self._keys.find_filtered_out(removed)])
         for unit, nodes in blocks.items():
             needed = set(map(self._unit_of, self._root.configuration.closure(nodes)))
             with_data = set(map(self._unit_of, find_keyed_data(self._root, nodes)))

@@ -121,6 +121,20 @@ class KeyClosure:
                 found.update(show(loops.reader_of(node)) for node in users)
         return found
 
+    def find_filtered_out(self, removed: Collection[str]) -> list[str]:
+        """Return the removed objects of loops over a block that still has their keys.
+
+        The loop's condition has dropped them, and a refresh of that key may bring them back.
+        """
+        gone, found = set(map(unit_instance, removed)), []
+        for address in removed:
+            reader = self.loops.reader_of(node_of(address))
+            source = self.loops.repetition(reader) and self.loops.describe(reader).loops_over
+            key = unit_instance(address).removeprefix(show(reader))
+            if source and show(source) + key not in gone:
+                found.append(address)
+        return found
+
     def _reads(self, reader: Node, unit: Node) -> dict[str, set[str]] | None:
         return self._table.reads(reader, unit) if unit in self._by_key(reader) else None
 
