@@ -148,9 +148,7 @@ async def read_state(
     read = partial(_read, places, caller, state)
     each_page = {"limit": _PAGE_OBJECTS, "slice": slice_name}
 
-    async def read_beginning(
-        database: db.Database, there: db.Caller, conn: db.Connection
-    ) -> _Beginning:
+    async def begin(database: db.Database, there: db.Caller, conn: db.Connection) -> _Beginning:
         (start,) = await db.call_rows(
             conn, "read_state", state=state, version=version, slice=slice_name
         )
@@ -170,10 +168,13 @@ async def read_state(
         )
         return _Beginning(start, (database, there), page.resources, page.last_path)
 
-    async def begin(database: db.Database, there: db.Caller) -> _Beginning:
-        return await database.run(partial(read_beginning, database, there), there, read_only=True)
-
-    first, place, resources, after = await places.run(state, caller, begin)
+    first, place, resources, after = await places.run(
+        state,
+        caller,
+        lambda database, there: database.run(
+            partial(begin, database, there), there, read_only=True
+        ),
+    )
     if first.encrypted:
         for number in count():
             place, (chunk,) = await read(

@@ -31,28 +31,18 @@ _SPARE_ROWS = 100
 _GROWS_WITH_AGE = {
     # It shows 45 days, which is more than the young estate has.
     "/ui",
-    # These read each deleted state once or twice.
-    "/ui/runs",
-    "SQL: apply runs of a week",
+    # A hash join reads all states, also deleted ones, if that is cheaper than a lookup per row.
     "SQL: changes of a week",
     "SQL: events of a week",
     "SQL: latest changes",
     "SQL: refreshes of a week",
-    # These read past objects or versions.
+    "SQL: versions of a week",
+    # These read the history of the objects.
     "/ui/inventory",
     "SQL: inventory at a date",
     "SQL: inventory of a state at a date",
-    "SQL: versions of a week",
-    # These read a few thousand more rows, with the same function calls. The cause is not known.
-    "SQL: inventory of a state",
-    "kl apply -changed -auto-approve",
 }
 _GROWS_WITH_STATES = {
-    # These read a row or two of each other state, for permissions or warnings.
-    "SQL: changes of a state",
-    "SQL: findings of a state",
-    "SQL: inventory of a state at a date",
-    "SQL: past inventory of a state",
     # The view finds all references before it applies a filter.
     "SQL: references of a state",
 }
@@ -97,7 +87,7 @@ def meters(database_of, results, tmp_path):
 def test_age_of_an_estate(meters):
     for days, meter in meters("days"):
         count(meter, days, ALL_STATES | ACTIVITY | ONE_STATE, CONSTANT, _GROWS_WITH_AGE)
-        count_plan_and_apply(meter, days, _GROWS_WITH_AGE)
+        count_plan_and_apply(meter, days)
 
 
 def test_states_of_an_aged_estate(meters):
@@ -124,12 +114,11 @@ def count(meter, size, operations, sql_growth, exceptions=()):
             work(meter.server)
 
 
-def count_plan_and_apply(meter, size, exceptions=()):
+def count_plan_and_apply(meter, size):
     terraform = meter.folder(meter.server.backend(APP))
     blocks = aged_estate.configuration(meter.server)
     terraform.write(blocks)
     terraform.write('resource "terraform_data" "added" {}', "added.tf")
     for line in ("plan -f added.tf", "apply -changed -auto-approve"):
-        limit = math.inf if f"kl {line}" in exceptions else CONSTANT
-        with meter.counting(f"kl {line}", size, growth=CONSTANT, sql_growth=limit):
+        with meter.counting(f"kl {line}", size, growth=CONSTANT, sql_growth=CONSTANT):
             assert "1 to add, 0 to change, 0 to destroy" in run(terraform, line).out
