@@ -137,6 +137,32 @@ def test_an_outdated_value_in_the_condition_removes_nothing(estate):
     assert "0 added, 1 changed, 0 destroyed" in estate.kl(APPLY).out
 
 
+COUNTED_IN_MODULE = """
+module "grants" {
+  for_each = local.repos
+  source   = "./grants"
+  archived = {{false=>can(restapi_object.repo[each.key].api_data["archived"])}}
+}
+-- grants/main.tf --
+variable "archived" {}
+R "grant" { count = var.archived ? 0 : 1 }
+"""
+
+
+@pytest.mark.costly
+@pytest.mark.opentofu
+def test_an_outdated_value_in_a_modules_count_removes_nothing(estate):
+    ignoring = REPOS.replace("  path ", '  ignore_changes_to = ["archived"]\n  path ')
+    estate.create(ignoring + COUNTED_IN_MODULE)
+    write_version(estate.terraform, ignoring + COUNTED_IN_MODULE, 2)
+    estate.kl(APPLY)
+    estate.cloud.objects["/repos/r1"]["archived"] = True
+    estate.kl("refresh")
+    del estate.cloud.objects["/repos/r1"]["archived"]
+    estate.terraform.write('resource "terraform_data" "added" {}', "added.tf")
+    assert "1 added, 0 changed, 0 destroyed" in estate.kl(APPLY).out
+
+
 ALERTS = """
 locals { ids = { for key in keys(local.repos) : key => %s[key].id } }
 resource "restapi_object" "alert" {

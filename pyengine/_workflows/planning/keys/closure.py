@@ -5,7 +5,7 @@ This module only lists the edges. sql/functions/scopes/dependency_closure.sql fo
 
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
-from functools import partial
+from functools import cache, partial
 from itertools import product
 from typing import Any, Final
 
@@ -122,18 +122,38 @@ class KeyClosure:
         return found
 
     def find_filtered_out(self, removed: Collection[str]) -> list[str]:
-        """Return the removed objects of loops over a block that still has their keys.
+        """Return the removed objects that a stored value has dropped, although their key remains.
 
-        The loop's condition has dropped them, and a refresh of that key may bring them back.
+        That value is in the condition of a loop over a block, or in a `count` or `for_each` inside
+        a keyed module. A refresh of what the key reads may bring the object back.
         """
         gone, found = set(map(unit_instance, removed)), []
+        module_instances = cache(self._find_module_instances)
         for address in removed:
-            reader = self.loops.reader_of(node_of(address))
-            source = self.loops.repetition(reader) and self.loops.describe(reader).loops_over
-            key = unit_instance(address).removeprefix(show(reader))
-            if source and show(source) + key not in gone:
+            node, instance = node_of(address), unit_instance(address)
+            reader = self.loops.reader_of(node)
+            if not self.loops.repetition(reader):
+                continue
+            if source := self.loops.describe(reader).loops_over:
+                remains = show(source) + instance.removeprefix(show(reader)) not in gone
+            else:
+                remains = instance in module_instances(node)
+            if remains:
                 found.append(address)
         return found
+
+    def _find_module_instances(self, block: Node) -> set[str]:
+        """Return the instances of the module around a block, if objects decide the block's keys."""
+        reader = self.loops.reader_of(block)
+        deciding = self._root.configuration.closure(self.loops.deciding_keys(block))
+        if not any(node.is_object for node in deciding):
+            return set()
+        self._table.evaluate([reader])
+        return {
+            instance
+            for unit in self._by_key(reader)
+            for instance in self._reads(reader, unit) or ()
+        }
 
     def _reads(self, reader: Node, unit: Node) -> dict[str, set[str]] | None:
         return self._table.reads(reader, unit) if unit in self._by_key(reader) else None
