@@ -138,15 +138,13 @@ def test_the_wrong_account_stops_new_objects_but_one_deletion_does_not(terraform
 def test_the_dependents_of_a_loop_are_witnesses_of_the_account(terraform):
     own = install_disk(terraform)
     stored = REQUIRED + 'resource "terraform_data" "loop" { count = 2 }\n'
-    stored += item("a", "depends_on = [terraform_data.loop]")
+    stored += item("a", "depends_on = [terraform_data.loop]") + item("gone")
     terraform.write(stored)
     terraform("init")
     _apply_and_confirm(terraform)
 
-    use_account(terraform, "other")
+    (own / "gone.json").unlink()
     terraform.write(stored + item("new"))
-    assert "the credentials are probably for another account" in run(terraform, APPLY, 1).err
-    use_account(terraform, "own")
     run(terraform, APPLY)
     assert {path.stem for path in own.iterdir()} == {"a", "new"}
 

@@ -118,3 +118,30 @@ def test_a_destruction_checks_the_account(folder, backend, tmp_path):
     use_account(terraform, "own")
     repository.kl(line)
     assert list(own.iterdir()) == []
+
+
+LOOPS = """
+locals {
+  keys = toset(split(" ", "%s"))
+  ids  = { for key in local.keys : key => terraform_data.loop[key].id }
+}
+resource "terraform_data" "loop" { for_each = local.keys }
+resource "disk_item" "item" {
+  for_each = local.keys
+  name     = each.key
+  size     = length(local.ids[each.key])
+}
+"""
+
+
+@pytest.mark.costly
+def test_a_new_key_of_two_loops_checks_the_account(terraform, tmp_path):
+    install_disk(terraform)
+    terraform.write(REQUIRED + LOOPS % " ".join(f"k{number}" for number in range(20)))
+    terraform("init")
+    run(terraform, "apply -changed -auto-approve")
+    run(terraform, "plan -changed -refresh")
+    terraform.write(REQUIRED + LOOPS % " ".join(f"k{number}" for number in range(21)))
+    minimal = _without_reads(terraform, tmp_path)
+    use_account(minimal, "other")
+    assert "probably for another account" in run(minimal, "apply -changed -auto-approve", 1).err

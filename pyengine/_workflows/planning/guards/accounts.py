@@ -153,12 +153,19 @@ def _choose_samples(
 def _choose_objects(root: RootModule, blocks: Iterable[Node]) -> list[str]:
     """Return the addresses of a few stored objects of these blocks.
 
-    Prefer blocks of different types, and with few dependencies, which Terraform reads too. A
-    dependency with keys may be large, so its dependents are the last resort.
+    Terraform reads their dependencies too. One with keys may be large, so its dependents come last.
     """
     candidates = sorted(blocks)[:_MOST_CANDIDATES]
-    candidates = [node for node in candidates if not _keyed_dependencies(root, node)] or candidates
-    candidates.sort(key=lambda node: len(root.configuration.closure([node])))
+    dependents = [node for node in candidates if _keyed_dependencies(root, node)]
+    sample = _first_objects(root, [node for node in candidates if node not in dependents])
+    if len(sample) < _SAMPLE_SIZE:
+        sample += _first_objects(root, dependents)
+    return sample[:_SAMPLE_SIZE]
+
+
+def _first_objects(root: RootModule, blocks: Iterable[Node]) -> list[str]:
+    """Return a few objects. Prefer blocks of different types, and with few dependencies."""
+    candidates = sorted(blocks, key=lambda node: len(root.configuration.closure([node])))
     # Move the first block of each type to the front. The sort is stable.
     first_of_type = {node.type: node for node in reversed(candidates)}
     candidates.sort(key=lambda node: node != first_of_type[node.type])
@@ -189,21 +196,29 @@ def _keyed_dependencies(root: RootModule, block: Node) -> set[Node]:
 
 def _refresh(root: RootModule, sample: Sequence[str], plan: Plan, flags: Sequence[str]) -> Plan:
     """Read some objects with the providers of the configuration. Raises PlanFailedError."""
-    args = terraform_flags.without(flags, "-replace", "-destroy", *terraform_flags.JSON_OUTPUT)
+    args = terraform_flags.without(
+        flags, "-replace", "-destroy", "-minimal-refresh", *terraform_flags.JSON_OUTPUT
+    )
     targets = list(sample)
     for change in plan.managed:
         if change.moved_from:  # Terraform refuses targets that leave out a pending move
             targets += [change.moved_from, change.address]
-    scope = Scope(frozenset(map(node_of, sample)))
-    configured = {node for node in scope.nodes if node in root.configuration}
-    # A reference to a new key fails unless that instance is planned, which -refresh-only prevents.
-    if keyed := {unit for node in configured for unit in _keyed_dependencies(root, node)}:
-        targets += map(show, sorted(keyed))
-    else:
-        args.append("-refresh-only")
     args += ["-lock=false", *(f"-target={address}" for address in targets)]
-    if configured == scope.nodes:
+    blocks = frozenset(map(node_of, sample))
+    try:
+        return _plan_blocks(root, blocks, [*args, "-refresh-only"])
+    except PlanFailedError as exc:
+        # That mode gives a block only its stored keys, so a reference to a new key fails.
+        configured = (node for node in blocks if node in root.configuration)
+        keyed = {unit for node in configured for unit in _keyed_dependencies(root, node)}
+        if not keyed or b"Interrupt received" in exc.output:
+            raise
+    return _plan_blocks(root, blocks, [*args, *(f"-target={show(unit)}" for unit in sorted(keyed))])
+
+
+def _plan_blocks(root: RootModule, blocks: frozenset[Node], args: Sequence[str]) -> Plan:
+    if all(node in root.configuration for node in blocks):
         with suppress(FallbackError):
-            reduced = cut(root.configuration, root.statements, scope)
+            reduced = cut(root.configuration, root.statements, Scope(blocks))
             return plan_cut(root, reduced, set(), args, None).plan
     return plan_directory(root, args).plan
