@@ -609,13 +609,13 @@ create table kl_internal.objects (
     former_slice  text,
     constraint objects_pkey primary key (state_id, id)
 );
-create index objects_block_idx on kl_internal.objects (state_id, block, closed_no);
+create index objects_block_idx on kl_internal.objects (state_id, block, (closed_no is null));
 create index objects_closed_idx on kl_internal.objects (state_id, path) where closed_no is not
         null;
 create index objects_closed_no_idx on kl_internal.objects (state_id, closed_no) where closed_no is
         not null;
 create index objects_dependencies_idx on kl_internal.objects (state_id, dependencies) where
-        closed_no is null;
+        closed_no is null and dependencies is not null;
 create unique index objects_open_idx on kl_internal.objects (state_id, path) where closed_no is
         null;
 create index objects_opened_no_idx on kl_internal.objects (state_id, opened_no);
@@ -1226,6 +1226,7 @@ create index state_versions_applied_idx on kl_internal.state_versions (state_id,
         source = 'apply' or imported;
 create index state_versions_changing_idx on kl_internal.state_versions (state_id, version_no) where
         source <> 'refresh' or is_changing_refresh;
+create index state_versions_created_idx on kl_internal.state_versions (created_at);
 create index state_versions_encrypted_idx on kl_internal.state_versions (state_id, version_no)
         where encrypted;
 create index state_versions_first_idx on kl_internal.state_versions (created_at) where version_no =
