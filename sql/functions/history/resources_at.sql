@@ -25,19 +25,9 @@ begin
         c.address, c.deposed, c.module, c.mode, c.type, c.name,
         kl_internal.projected(c.index_key::json), c.provider, c.document @> '{"status": "tainted"}',
         c.attributes, c.opened_no, c.path
-    from (
-        select present.id, present.opened_no
-        from kl_internal.open_objects(v_state.id, '{(,)}') as present
-        union all
-        (
-            select past.id, past.opened_no
-            from kl_internal.objects as past
-            where past.state_id = v_state.id and past.closed_no > v_no
-            order by past.closed_no  -- selects the index that skips the older objects
-        )
-    ) as object
-    cross join lateral kl_internal.content_of(v_state.id, object.id) as c
-    where object.opened_no <= v_no and c.mode <> 'output';
+    from kl_internal.contents as c
+    where c.state_id = v_state.id and c.mode <> 'output'
+        and c.opened_no <= v_no and (c.closed_no is null or c.closed_no > v_no);
 end;
 $$;
 
