@@ -37,6 +37,8 @@ _GROWS_WITH_AGE = {
     "SQL: latest changes",
     "SQL: refreshes of a week",
     "SQL: versions of a week",
+    # It reads no older objects. But the older estate's plan scans the few blocks for each object.
+    "SQL: resources at a date",
     # These read the history of the objects.
     "/ui/inventory",
     "SQL: inventory at a date",

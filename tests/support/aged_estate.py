@@ -36,6 +36,14 @@ STATES_PER_TEAM: Final = 2
 _OBJECTS: Final = 30
 _APPLIES_PER_PREVIEW: Final = 4
 _ISSUER: Final = "https://issuer.example.com"
+# The order of the IDs is part of the planner's statistics. Random ones would decide between two
+# plans of nearly the same cost, whose counts of rows differ.
+_REPEATABLE_IDS: Final = """
+    create sequence public.state_numbers;
+    grant usage on sequence public.state_numbers to kl_owner;
+    alter table kl_internal.states
+        alter id set default md5(nextval('public.state_numbers')::text)::uuid
+"""
 
 
 @dataclass(frozen=True)
@@ -52,6 +60,7 @@ class Estate:
 def build(server: Server, estate: Estate) -> None:
     """Fill an empty database. The present is the same at any age, with one open finding."""
     team, calendar = Team(server), _Calendar()
+    server.superuser.execute(_REPEATABLE_IDS)
     server.rows(
         "select kl.create_rule('ci', %(issuer)s, 'kilolock', %(claims)s, '{state:read}')",
         issuer=_ISSUER,
