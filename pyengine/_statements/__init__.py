@@ -1,7 +1,8 @@
 """Prepare the SQL that a user wrote, as a query or a policy, and explain its errors and gaps.
 
-To warn of gaps, `reads` finds the columns and attributes that a query reads, and `names` the types
-and states that it asks about. Both use `paths` for JSON operators, and `tree` to walk a parse tree.
+To warn of gaps, `reads` finds the columns and attributes that a query reads, and `names` the
+types, states and attributes that it names. Both use `paths` for JSON operators, and `tree` to walk
+a parse tree.
 """
 
 import re

@@ -10,7 +10,8 @@ Before Terraform starts:
 
 - variable_files.py copies the variable files that can be read only once.
 - saved_plan.py describes a plan in a manifest, and saves both in one file.
-- guard_notices.py words the verdict of planning/guards/judging.py.
+- guard_notices.py words the verdict of planning/guards/judging.py for an apply. For a plan,
+  plan_and_save.py does that itself.
 - apply_run.py records the apply in kl.apply_runs, and then watches for an abort.
 - found_drift.py tells the server about the drift that the apply will store.
 

@@ -6,7 +6,7 @@ The guards then judge the plan. An *orphan* is a resource that is in the state, 
 
 Each line imports only those below it, and `make lint` checks that:
 
-    entry.py          the steps of one plan, from the request to the guards
+    entry.py          the steps of one plan; its caller then runs the guards
     destroyed.py      tells the server what a plan destroys
     moves.py          lets an empty plan settle a move between states
     planner.py        runs the rounds, and falls back to the real directory
