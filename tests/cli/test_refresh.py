@@ -8,6 +8,7 @@ from urllib.parse import quote
 
 import pytest
 
+from cli.commands.refresh import refresh
 from tests.support.client import Kl, Place, start
 from tests.support.clusters import Database
 from tests.support.documents import instance, resource
@@ -158,6 +159,12 @@ def test_fail_fast_and_the_search_path(
     flags = ("--fail-fast", "--parallelism=1", f"--provider-search-path={stub.mirror}")
     assert here("refresh", stub.name, *flags).exit_code == 1
     assert len(stub.calls("ReadResource")) == 1
+
+
+@pytest.mark.parametrize(("cpus", "concurrency"), [(7, 7), (None, 1)])
+def test_one_provider_runs_for_each_cpu(monkeypatch, cpus, concurrency):
+    monkeypatch.setattr("os.cpu_count", lambda: cpus)
+    assert refresh.make_context("refresh", ["prod"]).params["concurrency"] == concurrency
 
 
 def test_wrong_usage(both: Kl, stub: Refreshing) -> None:

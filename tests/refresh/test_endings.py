@@ -76,6 +76,28 @@ def test_timeout(at: Refreshing) -> None:
     assert at.versions() == [(1, "import")]
 
 
+def test_a_timeout_stops_the_provider(at, monkeypatch):
+    """The deadline is moved to the first read, so a slow start cannot use it up."""
+    an_hour, timeout, deadlines = 3600, asyncio.timeout, {}
+
+    def remember(delay):
+        deadlines[delay] = timeout(delay)
+        return deadlines[delay]
+
+    async def expire():
+        running = asyncio.create_task(at.refreshing(timeout=an_hour))
+        await asyncio.to_thread(wait_for, lambda: at.calls("ReadResource"))
+        deadlines[an_hour].reschedule(asyncio.get_running_loop().time())
+        return await running
+
+    monkeypatch.setattr(asyncio, "timeout", remember)
+    at.provider(hang_on=["ReadResource"])
+    at.put(widget("a"))
+    assert asyncio.run(expire()).status == "cancelled"
+    assert "-timeout" in at.last_run()["error_summary"]
+    assert len(at.calls("Stop")) == 1
+
+
 @pytest.mark.parametrize(
     ("call", "pending"), [("ReadResource", "for widget_thing.a."), ("Configure", "for provider[")]
 )
