@@ -181,6 +181,15 @@ def test_the_diff_shows_a_switch(repository, key):
     assert "secret_key = (sensitive)" in diff
 
 
+def test_the_diff_shows_a_switch_before_a_comma(repository, key):
+    config = f'bucket = "sw", use_path_style = true, secret_key = "true", key = "{key}"'
+    body = f'  backend = "s3"\n  config = {{ {config} }}\n'
+    write({"app/b.tf": backend(key) + f'data "terraform_remote_state" "up" {{\n{body}}}\n'})
+    diff = repository.run("switch", ".").out.decode()
+    assert "use_path_style = true" in diff
+    assert "secret_key = (sensitive)" in diff
+
+
 @pytest.mark.parametrize("name", ["encryption_key", "credentials", "client_certificate"])
 def test_the_diff_shows_no_credential_in_a_comment(repository, key, name):
     write({"app/b.tf": backend(key, f'# {name} = "SECRET"\n')})

@@ -35,8 +35,8 @@ _COMMENT: Final = re.compile(rb"(?:#|//)[^\r\n]*|/\*.*?\*/", re.DOTALL)
 _ASSIGNMENT: Final = re.compile(r'''(\b([\w-]+)"?\s*[=:]\s*)"(?:[^"\\]|\\.)*"''')
 # The arguments of an old backend whose values a diff shows. Any other may be a credential.
 _SHOWN: Final = {"region", "encrypt", "dynamodb_table", "use_lockfile"}.union(*ARGUMENTS.values())
-# A diff also shows a switch, such as `use_path_style = true`.
-_SWITCH: Final = re.compile(rb'[\w"-]+\s*[=:]\s*(?:true|false)')
+# A diff also shows a switch, such as `use_path_style = true`. In an object, a comma may follow.
+_SWITCH: Final = re.compile(rb'[\w"-]+\s*[=:]\s*(?:true|false)\s*,?')
 # "DO NOT EDIT" in the comments at the top of a file.
 _GENERATED: Final = re.compile(rb"(?i)\s*(?:(?:#|//|/?\*).*\n\s*)*?(?:#|//|/?\*).*do not edit")
 _HTTP: Final = re.compile(rb'[=:]\s*"http"\s*\Z')
