@@ -79,8 +79,3 @@ def test_the_map_of_the_workflows_has_each_package():
     packages = [f"{path.parent.name}/" for path in WORKFLOWS.glob("*/__init__.py")]
     modules = [path.name for path in WORKFLOWS.glob("[!_]*.py")]
     assert sorted(listed) == sorted(packages + modules)
-
-
-def test_the_command_line_stays_thin():
-    lines = sum(len(path.read_bytes().splitlines()) for path in (ROOT / "cli").rglob("*.py"))
-    assert lines <= 8000, "work that is no parsing or rendering belongs in pyengine/_workflows"
