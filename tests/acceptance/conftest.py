@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support import real_services
 from tests.support.clusters import Cluster, running_cluster
 from tests.support.service import Backend
 from tests.support.terraform import Folders, Terraform, programs
@@ -35,3 +36,27 @@ def other_cluster() -> Iterator[Cluster]:
     """A second cluster."""
     with running_cluster() as cluster:
         yield cluster
+
+
+@pytest.fixture
+def vault():
+    with real_services.running_vault() as service:
+        yield service
+
+
+@pytest.fixture
+def consul():
+    with real_services.running_consul() as service:
+        yield service
+
+
+@pytest.fixture
+def postgresql():
+    with real_services.running_postgresql() as service:
+        yield service
+
+
+@pytest.fixture(scope="module")
+def kubernetes():
+    with real_services.running_kubernetes() as service:
+        yield service

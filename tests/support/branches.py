@@ -96,8 +96,9 @@ class Engineer:
 class Team:
     """The clones of a repository. `main` has the default branch, which plain Terraform applied."""
 
-    def __init__(self, folder, backend, text, providers=()):
-        self._folder, self.backend, self._providers = folder, backend, providers
+    def __init__(self, folder, backend, text, providers=(), services=()):
+        self._folder, self.backend = folder, backend
+        self._providers, self._services = providers, services
         self.main = self._engineer("pipeline")
         self.main.terraform.write(_IGNORED, ".gitignore")
         self.main.terraform.write(_BACKEND.format(backend.address), "backend.tf")
@@ -138,6 +139,8 @@ class Team:
         terraform = self._folder()
         if self._providers:
             install_providers(terraform, *self._providers)
+        for service in self._services:
+            service.configure(terraform)
         if actor:
             terraform.variables["KL_ACTOR"] = actor
         return Engineer(terraform)

@@ -97,14 +97,15 @@ def mirror_of(terraform):
 
 
 def install_providers(terraform, *names):
-    """Let `init` of either binary find real providers."""
-    mirror = find_mirror(*(f"hashicorp/{name}" for name in names))
+    """Let `init` of either binary find real providers. The default namespace is hashicorp."""
+    addresses = [name if "/" in name else f"hashicorp/{name}" for name in names]
+    mirror = find_mirror(*addresses)
     if mirror is None:
         pytest.skip(f"KL_TEST_PROVIDER_MIRROR does not have all of {names}")
     both = mirror_of(terraform)
-    for host, name in product(("registry.terraform.io", "registry.opentofu.org"), names):
+    for host, address in product(("registry.terraform.io", "registry.opentofu.org"), addresses):
         source = mirror / "registry.terraform.io"
-        for binary in (source / "hashicorp" / name).glob("*/*/terraform-provider-*"):
+        for binary in (source / address).glob("*/*/terraform-provider-*"):
             link = both / host / binary.relative_to(source)
             link.parent.mkdir(parents=True, exist_ok=True)
             link.unlink(missing_ok=True)
