@@ -21,7 +21,7 @@ from tests.support.terraform import environment
 ROOT = Path(__file__).parents[2]
 RECORDS = ROOT / "tests" / "compatibility" / "releases"
 FORMAT_1, FORMAT_2 = "6c6b1b9", "1be1d32"
-LATEST = "0519b36"  # the quick tests upgrade only this release
+LATEST = "c0fd510"  # the quick tests upgrade only this release
 RELEASES = sorted(path.name.partition(".")[0] for path in RECORDS.glob("*.json.xz"))
 # Every CI run tests these on each PostgreSQL, with users' views, and from a backup.
 FULLY_TESTED = (FORMAT_1, LATEST)
@@ -38,6 +38,7 @@ FORMATS = (
     "40ca17b",
     "b86680a",
     "dffd939",
+    "0519b36",
 )
 
 _SECRET = {"name": "password", "type": "string", "optional": True, "sensitive": True}
