@@ -102,6 +102,8 @@ class Team:
         self.main = self._engineer("pipeline")
         self.main.terraform.write(_IGNORED, ".gitignore")
         self.main.terraform.write(_BACKEND.format(backend.address), "backend.tf")
+        for service in services:
+            service.configure(self.main.terraform)
         write_version(self.main.terraform, text, 1)
         self.main.terraform("init")
         self.main.terraform.apply()
@@ -140,7 +142,7 @@ class Team:
         if self._providers:
             install_providers(terraform, *self._providers)
         for service in self._services:
-            service.configure(terraform)
+            service.configure(terraform, with_blocks=False)  # a clone gets them from git
         if actor:
             terraform.variables["KL_ACTOR"] = actor
         return Engineer(terraform)
