@@ -81,6 +81,8 @@ class Feature(Enum):
     HIDDEN_USERS = "0.15", "kl.hidden_object_users"
     ROOT_SLICE = "0.15", "the argument root_slice of kl.begin_scoped_apply", "root_slice"
     SLICE_LATER_RUNS = "0.15", "the argument slice of kl.later_runs"
+    STALE_CHILDREN = "0.16", "the column parent of kl.stale_causes"
+    TURNS = "0.16", "kl.parent_arguments and kl.request_turns"
 
     def __init__(self, release: str, meaning: str, listed_as: str = "") -> None:
         self.release = release

@@ -33,6 +33,7 @@ LOCK_THE_STATE: Final = frozenset(
         "remove_drift_rule",
         "remove_marks",
         "remove_resources",
+        "request_turns",
         "rollback_state",
         "set_tag",
         "settle_moves",

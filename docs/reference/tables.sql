@@ -854,6 +854,8 @@ create table kl_internal.reservations (
     waits       boolean not null default false,
     created_at  timestamptz not null default clock_timestamp(),
     expires_at  timestamptz,
+    -- The turns that the holder has, or waits for. They conflict only with other turns.
+    turns       kl_internal.paths not null default '{}'::kl_internal.paths,
     constraint reservations_pkey primary key (state_id, holder),
     constraint reservations_state_id_fkey foreign key (state_id) references kl_internal.states(id)
         on delete cascade
@@ -1032,6 +1034,8 @@ create table kl_internal.slices (
     known_readers      text[],
     -- The version at which the plan has seen their dependents. Null: base_no.
     dependents_no      bigint,
+    -- The turns that an apply of the slice's plan needs. Null: the client has not said.
+    turns              kl_internal.paths,
     constraint slices_pkey primary key (state_id, name),
     constraint slices_state_id_fkey foreign key (state_id) references kl_internal.states(id) on
         delete cascade

@@ -120,6 +120,7 @@ class Settings:
     assume_unchanged: tuple[str, ...] = ()  # data source types
     skip_unedited: bool = False
     unbound_attributes: tuple[str, ...] = ()  # attribute paths
+    take_turns: tuple[str, ...] = ()  # resource types
 
     @property
     def transport(self) -> Literal["sql", "http"]:
@@ -309,6 +310,7 @@ _PARSERS: Final[Mapping[str, Callable[[Any], Any]]] = {
     "token_is_trusted": bool,
     "skip_cert_verification": bool,
     "always_plan": tuple,
+    "take_turns": tuple,
     "assume_unchanged": tuple,
     "skip_unedited": bool,
     "unbound_attributes": tuple,

@@ -19,6 +19,7 @@ _SETTINGS: Final = (
     "state_url",
     "protocol",
     "always_plan",
+    "take_turns",
     "assume_unchanged",
     "skip_unedited",
     "unbound_attributes",
@@ -27,6 +28,7 @@ _OF_PATTERN: Final = ("directory", "var_files", "variables")
 _OF_ROOT: Final = (*_OF_PATTERN, "name", "address", "after", "data_dir")
 _EXAMPLES: Final = {
     "always_plan": 'types, such as ["helm_release"]',
+    "take_turns": 'types, such as ["acme_group_*"]',
     "assume_unchanged": 'data source types, such as ["aws_region"]',
     "unbound_attributes": 'attribute paths, such as ["tags.DeployedBy"]',
     "var_files": 'files, such as ["prod.tfvars"]',
@@ -74,14 +76,15 @@ def find_project_file(cwd: Path) -> Path | None:
 
 
 def read_project_file(cwd: Path) -> dict[str, Any]:
-    """Return the settings of the nearest .kl.toml, with the `always_plan` of those above it.
+    """Return the settings of the nearest .kl.toml, with some lists of the files above it.
 
-    Only that setting adds up, because it alone can never hide a change.
+    Only `always_plan` and `take_turns` add up, because more entries there only add caution.
     """
     files = [_read(path) for path in _find_project_files(cwd)]
     settings = {key: value for key, value in files[0].items() if key != "root"} if files else {}
-    if types := [name for file in files for name in file.get("always_plan", ())]:
-        settings["always_plan"] = types
+    for key in ("always_plan", "take_turns"):
+        if types := [name for file in files for name in file.get(key, ())]:
+            settings[key] = types
     return settings
 
 

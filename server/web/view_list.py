@@ -13,7 +13,7 @@ _OPERATIONAL: Final = (
     *("apply_runs", "drift_rules", "error_codes", "events", "functions", "holders", "installation"),
     *("provider_configs", "provider_schemas", "refresh_runs", "resource_reservations"),
     *("sensitive_marks", "state_locks", "state_sizes", "state_sources", "unlinked_reads"),
-    *("listing_gaps", "resource_runs", "tolerated_fields", "unmanaged_rules"),
+    *("listing_gaps", "resource_runs", "shared_parents", "tolerated_fields", "unmanaged_rules"),
 )
 _OUTDATED: Final = ("drift_findings",)
 

@@ -9,7 +9,7 @@ from pyengine import db
 # A prelude for `running_server`.
 WITHOUT_BACKGROUND_WORK: Final = f"import {__name__} as setup; setup.stop_background_work()"
 # kl repeats these calls for as long as a run takes.
-_POLLS: Final = ("apply_run_status", "renew_refresh")
+_POLLS: Final = ("apply_run_status", "renew_refresh", "turn_holders")
 
 
 def stop_background_work() -> None:

@@ -20,7 +20,7 @@ def test_protocol_and_always_plan(tmp_path):
     assert settings.load(env={"KL_PROTOCOL": "other"}, cwd=tmp_path).protocol == "other"
 
 
-def test_only_always_plan_is_inherited_and_only_within_the_repository(tmp_path):
+def test_always_plan_is_inherited_but_only_within_the_repository(tmp_path):
     top, inner = tmp_path / "top", tmp_path / "top/apps/web"
     inner.mkdir(parents=True)
     (top / ".git").mkdir()
@@ -32,10 +32,19 @@ def test_only_always_plan_is_inherited_and_only_within_the_repository(tmp_path):
     assert (loaded.always_plan, loaded.skip_unedited) == (("inner", "outer"), False)
 
 
+def test_take_turns_is_inherited_too(tmp_path):
+    (tmp_path / ".git").mkdir()
+    (tmp_path / "web").mkdir()
+    (tmp_path / ".kl.toml").write_text('take_turns = ["outer"]')
+    (tmp_path / "web/.kl.toml").write_text('take_turns = ["inner"]')
+    assert settings.load(env={}, cwd=tmp_path / "web").take_turns == ("inner", "outer")
+
+
+@pytest.mark.parametrize("key", ["always_plan", "take_turns"])
 @pytest.mark.parametrize("value", ['"a_b"', "[1]", '[""]'])
-def test_always_plan_is_a_list_of_types(tmp_path, value):
-    (tmp_path / ".kl.toml").write_text(f"always_plan = {value}\n")
-    with pytest.raises(KilolockError, match="always_plan must be a list"):
+def test_a_setting_of_types_is_a_list(tmp_path, key, value):
+    (tmp_path / ".kl.toml").write_text(f"{key} = {value}\n")
+    with pytest.raises(KilolockError, match=f"{key} must be a list"):
         settings.load(env={}, cwd=tmp_path)
 
 

@@ -159,6 +159,7 @@ def test_every_read_only_function_is_a_report_or_needed_by_writers(service):
         drift_origins new_dependents open_drift stored_providers unqualified_name secret_outputs
         unreviewed_changes state_prefix stale_causes later_runs moved_away
         object_users pending_moves plan_conflicts same_objects unsearched_states
+        parent_arguments turn_holders
         once_configured dependency_closure changed_owners dropped_objects slice_members
         clean_commits is_locked last_runs mere_reverts outputs_losing_changes unread_objects
         changes_since_review current_version_id overlapping_changes unfinished_runs

@@ -12,7 +12,8 @@ Before Terraform starts:
 - saved_plan.py describes a plan in a manifest, and saves both in one file.
 - guard_notices.py words the verdict of planning/guards/judging.py for an apply. For a plan,
   plan_and_save.py does that itself.
-- apply_run.py records the apply in kl.apply_runs, and then watches for an abort.
+- turns.py tells the server which parents the apply rewrites, so that it waits for their turns.
+- apply_run.py records the apply in kl.apply_runs, and then watches for an abort or a wait.
 - found_drift.py tells the server about the drift that the apply will store.
 
 While it runs, and afterwards:

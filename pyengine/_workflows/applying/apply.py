@@ -24,7 +24,8 @@ from pyengine._workflows.applying.diagnosis import Diagnosis
 from pyengine._workflows.applying.missing_version import is_state_current
 from pyengine._workflows.applying.saved_plan import Manifest
 from pyengine._workflows.applying.staleness import refuse_new_dependents, report_causes
-from pyengine._workflows.applying.terraform_output import run_reading
+from pyengine._workflows.applying.terraform_output import run_reading, withheld_error
+from pyengine._workflows.applying.turns import Turns, request_turns
 from pyengine._workflows.applying.withheld_outputs import WithheldOutputs
 from pyengine._workflows.invocation import FAILED, STOPPED, Failure
 from pyengine._workflows.planning.guards.verdict import Verdict
@@ -67,7 +68,8 @@ def apply_plan(
     that no caller can skip them.
 
     If another run has written the state since the plan, Terraform applies nothing. That raises
-    StalePlanError if the caller `may_plan_again`, and is a failure otherwise.
+    StalePlanError if the caller `may_plan_again`, and the plan is plain, or only children of its
+    objects have changed. Otherwise it is a failure.
     """
     if verdict.refusal:
         raise ValueError(f"{verdict.refusal.guard} has refused this plan")
@@ -80,6 +82,7 @@ def apply_plan(
     try:
         if manifest.destroys:
             refuse_new_dependents(root, manifest.slice)
+        turns = request_turns(root, manifest, content) if locks else None
         apply_id = apply_run.begin(
             root,
             manifest,
@@ -95,19 +98,18 @@ def apply_plan(
     state_reads.record(root, manifest.reads, is_applied=False)  # the apply may end halfway
     drift = found_drift.announce(root, apply_id, plan, flags)
     root.reporter.notice(f"applying as run {apply_id}")
-    code, diagnosis = _run_and_diagnose(
-        root, run, apply_id, manifest, flags, plan=plan, may_plan_again=may_plan_again
+    code, diagnosis, withheld = _run_and_diagnose(
+        root, run, apply_id, manifest, flags, plan=plan, turns=turns
     )
 
     if diagnosis.is_stale:
-        if manifest.lane == NATIVE:
-            report_causes(root, manifest.slice)
-        elif manifest.reason and manifest.reason != FULL_BY_CHOICE:
-            root.reporter.notice(f"any write makes this plan stale, because {manifest.reason}")
+        can_repeat = _explain_stale(root, manifest)
         reason = _STALE_FILE if is_saved_plan else _STALE
+        if not (may_plan_again and can_repeat):
+            root.reporter.output(withheld)
         apply_run.finish(root, apply_id, "aborted", reason)
         _clean_up(root, run, has_failed=False, keep_slice=is_saved_plan)
-        if may_plan_again:
+        if may_plan_again and can_repeat:
             raise StalePlanError
         return Failure(STOPPED, reason)
     if _abandon_if_unsaved(root, run):
@@ -121,6 +123,18 @@ def apply_plan(
     return failure
 
 
+def _explain_stale(root: RootModule, manifest: Manifest) -> bool:
+    """Say why a plan is stale. Return whether an unattended apply may plan again.
+
+    A scoped plan that is stale for any cause but children may come from an outdated checkout.
+    """
+    if manifest.lane == NATIVE:
+        return report_causes(root, manifest.slice)
+    if manifest.reason and manifest.reason != FULL_BY_CHOICE:
+        root.reporter.notice(f"any write makes this plan stale, because {manifest.reason}")
+    return manifest.is_plain
+
+
 def _run_and_diagnose(
     root: RootModule,
     run: Run,
@@ -129,35 +143,37 @@ def _run_and_diagnose(
     flags: Sequence[str],
     *,
     plan: Path,
-    may_plan_again: bool,
-) -> tuple[int, Diagnosis]:
-    """Return Terraform's exit code, and what its output says about a failure."""
+    turns: Turns | None,
+) -> tuple[int, Diagnosis, bytes]:
+    """Return Terraform's exit code, what its output says about a failure, and `withheld_error`."""
     is_json = terraform_flags.is_on(flags, "-json")
+    continues_json = is_json and plan == run.plan
     error_stream = "stdout" if is_json else "stderr"
     # Only the progress lines name an object that could not be destroyed.
     needs_progress = manifest.deletes_objects and not is_json
     needs_stdout = needs_progress or (manifest.has_own_targets and not is_json)
     streams = ["stdout", error_stream] if needs_stdout else [error_stream]
 
-    apply = partial(_run_terraform, root, plan, manifest, flags)
-    with apply_run.watching(root, apply_id) as watch:
+    apply = partial(
+        _run_terraform, root, plan, manifest, turns.add_timeout(flags) if turns else flags
+    )
+    with apply_run.watching(root, apply_id, turns) as watch:
         code, printed = run_reading(
             root.reporter,
             apply,
             watch,
             run,
             streams,
-            continues_json=is_json and may_plan_again,
+            continues_json=continues_json,
             has_own_targets=manifest.has_own_targets,
         )
     if code == 0:
-        return code, Diagnosis([])
+        return code, Diagnosis([]), b""
     if advice := name_blocking_lock(root.state, printed[error_stream]):
         root.reporter.notice(advice)
     progress = printed.get("stdout", b"")
-    return code, Diagnosis.read(
-        printed[error_stream], root.configuration, progress, manifest.blocks
-    )
+    diagnosis = Diagnosis.read(printed[error_stream], root.configuration, progress, manifest.blocks)
+    return code, diagnosis, withheld_error(progress) if continues_json else b""
 
 
 def _conclude(

@@ -3,7 +3,8 @@
 `begin` adds the row before Terraform starts, and `finish` records the result. Terraform knows
 nothing of the row, so `begin` gives the server the name that Terraform will put into its lock.
 
-Another user can mark the row as aborted. `watching` polls for that while Terraform runs.
+Another user can mark the row as aborted. `watching` polls for that while Terraform runs, and also
+for the applies that keep this one waiting for a turn.
 """
 
 import signal
@@ -22,6 +23,7 @@ from pyengine._features import Feature, if_supported, lacks
 from pyengine._workflows import client
 from pyengine._workflows.actors import actor_of, is_unnamed_job, lock_holder
 from pyengine._workflows.applying.saved_plan import Manifest
+from pyengine._workflows.applying.turns import Turns, describe_wait
 from pyengine._workflows.client.connections import Connections
 from pyengine._workflows.configuration.addresses import is_root_output
 from pyengine._workflows.planning.concurrency.changes import describe_objects
@@ -132,41 +134,51 @@ def finish(root: RootModule, apply_id: str, status: str, error: str | None = Non
 
 @contextmanager
 def watching(
-    root: RootModule, apply_id: str
+    root: RootModule, apply_id: str, turns: Turns | None
 ) -> Iterator[Callable[[subprocess.Popen[bytes]], None]]:
-    """Poll the server in a thread, to learn whether the run is aborted.
+    """Poll the server in a thread, to learn whether the run is aborted, or waits for a turn.
 
-    Yield the `watch` function that `TerraformBinary.run` calls repeatedly. It interrupts Terraform
-    after an abort.
+    Yield the `watch` function that `TerraformBinary.run` calls repeatedly. It reports each wait,
+    and interrupts Terraform after an abort.
     """
     done = threading.Event()
-    # The thread adds the reason for an abort, and `interrupt` takes it out.
-    reasons: list[str] = []
+    # The thread adds to these lists, and `watch` takes the entries out.
+    abort_reasons: list[str] = []
+    waits: list[str] = []
+    reported: set[str] = set()
 
     def poll() -> None:
         settings = replace(root.settings, retry_max=0)
-        arguments = {"apply_id": apply_id}
         # The command's own connections belong to the main thread.
         with closing(Connections(root.reporter)) as connections:
+
+            def call(function: str, **arguments: str) -> Any:  # noqa: ANN401 - any JSON
+                request = connections.client(settings).call(function, arguments)
+                return client.decode(connections.run(request))
+
             while not done.wait(_POLL_SECONDS):
                 with suppress(KilolockError):  # Terraform outlives an outage, too
-                    text = connections.run(
-                        connections.client(settings).call("apply_run_status", arguments)
-                    )
-                    run = client.decode(text)
+                    run = call("apply_run_status", apply_id=apply_id)
                     if run["status"] == "aborted":
-                        reasons.append(run["error_summary"] or "no reason given")
+                        abort_reasons.append(run["error_summary"] or "no reason given")
                         return
+                    if turns:
+                        holders = call("turn_holders", state=root.state.name, slice=turns.slice)
+                        waits.extend(describe_wait(root.state.name, each) for each in holders)
 
-    def interrupt(process: subprocess.Popen[bytes]) -> None:
-        if reasons:  # only once: a second interrupt would stop Terraform without saving
+    def watch(process: subprocess.Popen[bytes]) -> None:
+        while waits:
+            if (notice := waits.pop(0)) not in reported:
+                reported.add(notice)
+                root.reporter.notice(notice)
+        if abort_reasons:  # only once: a second interrupt would stop Terraform without saving
             process.send_signal(signal.SIGINT)
             root.reporter.notice(
-                f"the run was aborted ({reasons.pop()}); stopping Terraform gracefully"
+                f"the run was aborted ({abort_reasons.pop()}); stopping Terraform gracefully"
             )
 
     threading.Thread(target=poll, daemon=True).start()
     try:
-        yield interrupt
+        yield watch
     finally:
         done.set()

@@ -38,6 +38,7 @@ from pyengine.errors import KilolockError
 NOTHING_APPLIED: Final = "nothing was applied"
 # Of several applies that wait for one lock, one succeeds in each round.
 _MOST_PLANS: Final = 10
+_MAX_SCOPED_PLANS: Final = 2
 
 
 @dataclass(frozen=True)
@@ -85,9 +86,10 @@ def apply_request(
     planner = Planner(root, is_plain=request.is_plain)
     attempt = partial(_attempt, planner, request, case_of)
     # `terraform apply` keeps its lock from the plan to the apply, so it never has a stale plan.
-    # kl runs the two separately, and makes up for that by planning again.
-    if request.is_plain and request.is_approved:
-        for _ in range(_MOST_PLANS - 1):
+    # kl runs the two separately, and makes up for that by planning again. A scoped apply does so
+    # only after a change of children (apply.py), and only once.
+    if request.is_approved:
+        for _ in range((_MOST_PLANS if request.is_plain else _MAX_SCOPED_PLANS) - 1):
             with suppress(StalePlanError):
                 return attempt(may_plan_again=True)
             root.reporter.notice("another run wrote the state after the plan; planning again")

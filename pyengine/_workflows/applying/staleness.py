@@ -28,17 +28,26 @@ def refuse_new_dependents(root: RootModule, slice_name: str) -> None:
         )
 
 
-def report_causes(root: RootModule, slice_name: str) -> None:
-    """Name the runs and objects that have made the plan over a slice stale."""
+def report_causes(root: RootModule, slice_name: str) -> bool:
+    """Name the runs and objects that have made the plan over a slice stale.
+
+    Return whether those are only children of the objects that the plan updates.
+    """
     groups = defaultdict(set)
+    # None stands for any other cause.
+    parents: set[str | None] = set()
     with (
         bookkeeping(root.reporter, "tell why the plan is stale"),
         if_supported(Feature.STALE_CAUSES),
     ):
         for row in root.state.call("stale_causes", slice=slice_name):
             groups[_name_author(row), _VERBS[row["cause"]]].add(row["address"])
+            parents.add(row.get("parent"))  # Feature.STALE_CHILDREN
     for (author, verb), addresses in list(groups.items())[:_MAX_NOTICES]:
         root.reporter.notice(f"since the plan, {author} {verb} {shorten(sorted(addresses))}")
+    if updated := sorted(filter(None, parents)):
+        root.reporter.notice(f"the planned update of {shorten(updated)} could undo that")
+    return bool(parents) and None not in parents
 
 
 def _name_author(row: dict[str, Any]) -> str:

@@ -20,8 +20,10 @@ from pyengine._workflows.terraform.errors import STALE_PLAN_EVENT
 from pyengine._workflows.terraform.targeting import before_warnings, without_targeting_warnings
 
 # With -json, the plans and the apply are one stream. It must have only one "version" event, and
-# no error about a stale plan that kl then replaces by a new one.
+# no error about a stale plan that kl then replaces by a new one. Whether kl does so is known only
+# after Terraform has exited, so that error is withheld until then.
 _REDUNDANT: Final = re.compile(rb'(?m)^\{(?:.*"type":"version"|%s).*\n' % STALE_PLAN_EVENT)
+_STALE: Final = re.compile(rb"(?m)^\{%s.*\n" % STALE_PLAN_EVENT)
 
 
 def run_reading(
@@ -39,7 +41,7 @@ def run_reading(
     `names` has "stdout", "stderr" or both.
 
     `apply` takes the options of `TerraformBinary.run`, of which `watch` is one. `continues_json`
-    says that the output follows that of a plan with -json, and that another plan may follow.
+    says that the output follows that of a plan with -json; see `withheld_error`.
     `has_own_targets` says that kl has given the plan its targets, so the user needs no warning.
     """
     # Not pipes: if kl is killed, Terraform must still be able to save the state.
@@ -69,6 +71,11 @@ def run_reading(
             if code:
                 printed[name] = stream.read_all()
     return code, printed
+
+
+def withheld_error(printed: bytes) -> bytes:
+    """Return the event of a stale plan, which `run_reading` omits with `continues_json`."""
+    return b"".join(_STALE.findall(printed))
 
 
 @dataclass(frozen=True)

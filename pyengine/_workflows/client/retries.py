@@ -24,6 +24,7 @@ READS: Final = frozenset(
     list_slices list_states list_tags locate_resources match_root_receipts migration_status
     new_dependents open_drift output_consumers provider_configs provider_schema read_outputs
     drift_origins incomplete_notice object_users pending_moves resources_at unsearched_states
+    parent_arguments turn_holders
     dependency_closure later_runs stale_causes has_hidden_readers hidden_object_users
     recorded_reads refresh_page require_access require_not_deleted required_providers resource_at
     resource_timeline sibling_roots slice_access stale_states state_heads state_history state_id
@@ -46,7 +47,7 @@ READS: Final = frozenset(
 REPEATABLE_WRITES: Final = frozenset(
     """
     acquire_native_lock acquire_reservations begin_apply_run finish_apply_run preview_edit
-    touch_token
+    request_turns touch_token
     begin_refresh begin_scoped_apply cache_provider_schema commit_refresh continue_scoped_apply
     create_slice delete_slice drop_receipts finish_refresh finish_scoped_apply narrow_slice
     record_destroyed record_inventory record_receipts record_root record_state_reads renew_refresh

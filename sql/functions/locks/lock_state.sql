@@ -20,6 +20,7 @@ declare
     v_info     json := kl_internal.lock_info(p_lock_info, v_id);
     v_state    kl_internal.states%rowtype;
     v_paths    kl_internal.slice_paths;
+    v_turns    kl_internal.paths := '{}';
     v_patience interval := '30 s';
     v_conflict kl_internal.conflict;
 begin
@@ -53,10 +54,13 @@ begin
         -- Keep a rejected plan in the queue only briefly. Most rejected plans never retry, and a
         -- queued request blocks later ones.
         v_patience := '3 s';
+    elsif v_info ->> 'Operation' = 'OperationTypeApply' and p_slice <> '' then
+        v_turns := kl_internal.needed_turns(v_state.id, p_slice);
     end if;
     select conflict.* into v_conflict
     from kl_internal.reserve(
-        v_state.id, v_id, v_paths.writes, v_paths.reads, v_info, p_slice, p_patience => v_patience
+        v_state.id, v_id, v_paths.writes, v_paths.reads, v_info, p_slice,
+        p_patience => v_patience, p_turns => v_turns
     ) as conflict
     limit 1;
     if found then

@@ -29,6 +29,8 @@
 --
 -- A slice is a part of a state that Terraform uses as a separate state.
 --
+-- The lock of a scoped apply can also have turns (turns.sql), which conflict only with other turns.
+--
 -- Concurrent requests always see each other, because each first locks the state's row.
 
 -- Reserve paths for a holder, all or none. Returns the conflicts, so no rows means success.
@@ -45,7 +47,8 @@ create or replace function kl_internal.reserve(
     p_info     json,
     p_slice    text default null,
     p_lease    interval default null,
-    p_patience interval default '30 s'
+    p_patience interval default '30 s',
+    p_turns    kl_internal.paths default '{}'
 )
 returns setof kl_internal.conflict
 language plpgsql volatile
@@ -71,7 +74,7 @@ begin
     return query
     select conflict.*
     from kl_internal.find_conflicts(
-        p_state_id, p_holder, p_writes, p_reads, p_slice, p_info ->> 'Who'
+        p_state_id, p_holder, p_writes, p_reads, p_slice, p_info ->> 'Who', p_turns
     ) as conflict;
     v_waits := found;
 
@@ -79,15 +82,16 @@ begin
     -- request, and keeps its created_at. A granted request adds to the paths that the holder
     -- already has.
     insert into kl_internal.reservations as own (
-        state_id, holder, slice, info, principal, writes, reads, waits, expires_at
+        state_id, holder, slice, info, principal, writes, reads, turns, waits, expires_at
     )
     values (
         p_state_id, p_holder, p_slice, p_info, (kl_internal.caller()).principal, p_writes, p_reads,
-        v_waits, clock_timestamp() + case when v_waits then p_patience else p_lease end
+        p_turns, v_waits, clock_timestamp() + case when v_waits then p_patience else p_lease end
     )
     on conflict (state_id, holder) do update
     set writes = case when own.waits then excluded.writes else own.writes + excluded.writes end,
         reads = case when own.waits then excluded.reads else own.reads + excluded.reads end,
+        turns = case when own.waits then excluded.turns else own.turns + excluded.turns end,
         waits = excluded.waits, slice = excluded.slice, principal = excluded.principal,
         expires_at = greatest(excluded.expires_at, case when not own.waits then own.expires_at end)
     where own.waits or not excluded.waits;  -- a rejected request leaves the active lock alone
@@ -95,6 +99,7 @@ end;
 $$;
 
 -- The ranges of other holders that block a request: active ones first, then those in the queue.
+-- Turns come last. They have the mode "turn", and their family as the address.
 -- p_slice: null unless the request comes from Terraform. p_who: the user who makes the request.
 create or replace function kl_internal.find_conflicts(
     p_state_id uuid,
@@ -102,7 +107,8 @@ create or replace function kl_internal.find_conflicts(
     p_writes   kl_internal.paths,
     p_reads    kl_internal.paths,
     p_slice    text default null,
-    p_who      text default null
+    p_who      text default null,
+    p_turns    kl_internal.paths default '{}'
 )
 returns setof kl_internal.conflict
 language sql stable
@@ -113,6 +119,8 @@ as $$
     )
     select
         case
+            when blocking.mode = 'turn'
+                then split_part(lower(blocking.range), kl_internal.path_dot(), 1)
             -- Report "*" for a range that does not start at an address. That is the whole state, or
             -- a range of the slice "rest" that starts where another slice's range ends.
             when lower(blocking.range) is null
@@ -132,6 +140,10 @@ as $$
         select 'read', held.range
         from unnest(other.reads) as held (range)
         where other.reads && p_writes and held.range && p_writes
+        union all
+        select 'turn', held.range
+        from unnest(other.turns) as held (range)
+        where held.range && p_turns
     ) as blocking (mode, range)
     where other.state_id = p_state_id and other.holder <> p_holder
         and (other.expires_at is null or other.expires_at > clock_timestamp())
@@ -157,7 +169,8 @@ as $$
                 'infinity'
             )
         end
-    order by other.waits, other.created_at, blocking.mode desc, blocking.range;
+    order by
+        blocking.mode = 'turn', other.waits, other.created_at, blocking.mode desc, blocking.range;
 $$;
 
 -- The ID of the run that holds a reservation: a run of the protocol, or the kl apply whose

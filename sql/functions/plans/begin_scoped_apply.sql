@@ -60,12 +60,12 @@ begin
         true, case when p_lane = 'full-trunk-fallback' then p_slice else p_root_slice end
     )
     on conflict (state_id, id) do nothing;  -- the client may retry after a lost response
-    -- Make a saved plan stale if later runs have invalidated it (stale_causes.sql). This is needed
-    -- here only if Terraform takes no lock (p_who is null), because kl.lock_state also does it.
-    if p_is_saved_plan and p_who is null then
+    v_changed := kl_internal.record_run_objects(v_state.id, p_apply_id, p_objects);
+    -- Make the plan stale if later runs have invalidated it (stale_causes.sql). This is needed here
+    -- only if Terraform takes no lock (p_who is null), because kl.lock_state also does it.
+    if p_who is null then
         perform kl_internal.outdate_plan(v_state.id, p_slice);
     end if;
-    v_changed := kl_internal.record_run_objects(v_state.id, p_apply_id, p_objects);
     perform kl_internal.forget_readings(
         v_state.id, case when p_objects is null then p_blocks else v_changed end
     );

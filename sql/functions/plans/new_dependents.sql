@@ -133,13 +133,10 @@ begin
         ) as object
         where strpos(object.address, '[') > 0
     ),
-    -- Find their strings and numbers. searchable is the spelling in searchable_attributes.
+    -- Find their strings and numbers.
     destroyed_values as materialized (
         select distinct
-            destroyed.block, scalar.value,
-            regexp_replace(
-                regexp_replace(scalar.value::text, '^"|"$', '', 'g'), '\\[nrt]', ' ', 'g'
-            ) as searchable
+            destroyed.block, scalar.value, kl_internal.searchable_value(scalar.value) as searchable
         from destroyed
         cross join lateral kl_internal.scalar_values(destroyed.body) as scalar (value)
     ),
@@ -315,53 +312,6 @@ begin
     end loop;
     return p_has_key is true and not v_was_reader;
 end;
-$$;
-
--- Count the occurrences of an identifier as a whole word in a string. Hyphens and underscores
--- belong to a word, so "dev" is not found in "dev-ops". They do separate words if the identifier
--- looks generated (it ends in six hexadecimal digits): "i-0abc12" is found in "i-0abc12-logs".
--- Inlined.
-create or replace function kl_internal.count_identifier(p_text text, p_identifier text)
-returns integer
-language sql stable
-as $$
-    select case
-        -- Avoid compiling a regular expression if there can be no match.
-        when pg_catalog.strpos(p_text, p_identifier) = 0 then 0
-        -- A long value, such as a certificate, can be too complex for a regular expression.
-        when pg_catalog.length(p_identifier) > 256
-            then pg_catalog.cardinality(pg_catalog.string_to_array(p_text, p_identifier)) - 1
-        else pg_catalog.regexp_count(p_text, pg_catalog.format(
-            '(?<!%1$s)%2$s(?!%1$s)',
-            case when p_identifier ~ '[0-9a-f]{6}$' then '[[:alnum:]]' else '[[:alnum:]_-]' end,
-            pg_catalog.regexp_replace(p_identifier, '[]().*+?^$|{}\\[]', '\\\&', 'g')
-        ))
-    end;
-$$;
-
-create or replace function kl_internal.id_arn_and_name(p_body json)
-returns text[]
-language sql immutable
-set search_path = pg_catalog, pg_temp
-as $$
-    select array(
-        select identifier.value
-        from kl_internal.projected(p_body) as object (body)
-        cross join unnest(array['id', 'arn', 'name']) as attribute (name)
-        cross join lateral jsonb_extract_path_text(object.body, 'attributes', attribute.name)
-            as identifier (value)
-        where identifier.value <> ''
-    );
-$$;
-
--- Return an object's attributes as JSON text for count_identifier. The escapes \n, \r and \t become
--- spaces, so that "a\nb" contains the word "b" instead of "nb".
-create or replace function kl_internal.searchable_attributes(p_body json)
-returns text
-language sql immutable strict
-set search_path = pg_catalog, pg_temp
-as $$
-    select regexp_replace(kl_internal.projected(p_body) ->> 'attributes', '\\[nrt]', ' ', 'g');
 $$;
 
 -- Whether a run has read only single instances of the block at p_config_path, and none of them is

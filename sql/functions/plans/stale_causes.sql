@@ -1,9 +1,10 @@
--- Terraform refuses a plan if the serial of its slice has risen. That has three causes:
+-- Terraform refuses a plan if the serial of its slice has risen. That has four causes:
 --
 -- 1. An object that the apply locks has changed (slices/slice_head.sql).
 -- 2. An object that the plan destroys has a new dependent (new_dependents.sql).
 -- 3. The plan was saved, and a later run has applied different source code for a block that the
 --    plan writes.
+-- 4. Another apply has changed a child of an object that the plan updates (changed_children.sql).
 --
 -- For example, Ann saves a plan that adds a bucket to a resource block whose for_each creates
 -- public buckets. Bob then applies an edit that makes the buckets of that block private. He changes
@@ -17,7 +18,8 @@ returns table (
     version_no   bigint,
     source       text,
     apply_id     uuid,
-    pull_request integer
+    pull_request integer,
+    parent       text
 )
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -28,22 +30,26 @@ declare
     v_paths constant kl_internal.slice_paths := kl_internal.find_slice(v_state.id, p_slice);
 begin
     return query
-    with causes (cause, address, version_no, run_id) as (
-        select 'object', kl_internal.path_address(change.path), change.version_no, null::uuid
+    with causes (cause, address, version_no, run_id, parent) as (
+        select 'object', kl_internal.path_address(change.path), change.version_no, null::uuid, null
         from kl_internal.slice_changes(v_state.id, v_paths, v_slice.serial_no, v_state.version_no)
             as change
         union all
-        select 'dependent', dependent.address, dependent.version_no, null
+        select 'dependent', dependent.address, dependent.version_no, null, null
         from kl_internal.dependents_since_plan(v_state.id, p_slice) as dependent
         union all
-        select 'text', block.address, null, block.run_id
+        select 'text', block.address, null, block.run_id, null
         from kl_internal.texts_since_plan(v_state.id, p_slice) as block
+        union all
+        -- A child has no cause of its own, because earlier clients fail on an unknown one.
+        select 'object', child.address, child.version_no, null, child.parent
+        from kl_internal.children_since_plan(v_state.id, p_slice) as child
     )
     select
         causes.cause, causes.address collate "default",
         coalesce(kl_internal.author_of_run(run), version.actor),
         version.version_no, version.source, run.id,
-        kl_internal.pull_request_number(run.source, run.info)
+        kl_internal.pull_request_number(run.source, run.info), causes.parent collate "default"
     from causes
     left join kl_internal.state_versions as version
         on version.state_id = v_state.id and version.version_no = causes.version_no
@@ -58,14 +64,15 @@ comment on function kl.stale_causes(text, text) is
 'List the changes that have made the plan over a slice stale, each with its version or its run.
 
 cause is one of:
-- "object": an object that the apply locks has changed.
+- "object": an object that the apply locks has changed. If parent is not null, the object is instead
+  a child of that object, which the plan updates.
 - "dependent": an object that the plan replaces or destroys has a new dependent (kl.new_dependents).
 - "text": a later run has applied different source code for a block that the plan writes, or for a
   module call that contains the block. This is reported only during the apply of a saved plan.
 Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';
 
--- Raise the serial of a plan's slice, so that Terraform refuses the plan, if there is a new
--- dependent or different source code (causes 2 and 3 at the top of this file).
+-- Raise the serial of a plan's slice, so that Terraform refuses the plan, for the causes 2 to 4
+-- at the top of this file.
 create or replace function kl_internal.outdate_plan(p_state_id uuid, p_slice text)
 returns void
 language plpgsql volatile
@@ -78,6 +85,7 @@ begin
         and (
             exists (select from kl_internal.dependents_since_plan(p_state_id, p_slice))
             or exists (select from kl_internal.texts_since_plan(p_state_id, p_slice))
+            or exists (select from kl_internal.children_since_plan(p_state_id, p_slice))
         );
 end;
 $$;

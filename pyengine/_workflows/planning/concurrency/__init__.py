@@ -3,7 +3,7 @@
 `locking` decides what an apply locks. `key_reads`, `module_reads` and `removed_reads` narrow its
 read locks to single instances.
 
-Nine mechanisms ask whether another run has changed something. A result in capitals is a guard
+Ten mechanisms ask whether another run has changed something. A result in capitals is a guard
 (guards/verdict.py).
 
 | Mechanism        | Question                     | Evidence                  | Result            |
@@ -27,6 +27,8 @@ Nine mechanisms ask whether another run has changed something. A result in capit
 |                  | the change of a missing run? | after that run            | its stored value  |
 | 9 Removed blocks | May a block that only the    | The state and the         | REMOVED_BLOCK     |
 |                  | state has be a colleague's?  | configuration, without git|                   |
+| 10 Changed       | Did an apply write a child   | Stored dependencies and   | The plan is stale |
+|    children      | of an object that is updated?| identifiers               |                   |
 
 Their Python, and their files below sql/functions:
 
@@ -39,4 +41,7 @@ Their Python, and their files below sql/functions:
 7. applying/withheld_outputs.py; slices/withhold_outputs.sql
 8. reverts/values.py; plans/mere_reverts.sql
 9. changed/report.py; slices/unconfigured_resources.sql
+10. applying/staleness.py; plans/changed_children.sql
+
+Two applies that rewrite one parent also take turns (applying/turns.py; locks/turns.sql).
 """

@@ -1,0 +1,117 @@
+-- The rule: a plan that updates an object is stale once another apply has written or removed a
+-- child of that object. A child depends on the object's block, and holds its ID, ARN or name.
+--
+-- A child can change its parent in the service, but does not change the parent's row. For example,
+-- Ann saves a plan that edits a role, and Bob then removes one of the role's grants. Her provider
+-- would send the whole role, with the grants that her plan has read.
+--
+-- The child's apply locks the parent for reading. So it has ended when the plan gets its lock, and
+-- one check at that time is enough.
+
+-- Return the children that make the plan over a temporary slice stale, each with the version that
+-- wrote or removed it, and with an updated object whose identifier it holds.
+create or replace function kl_internal.children_since_plan(p_state_id uuid, p_slice text)
+returns table (address text, version_no bigint, parent text)
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set jit = off
+as $$
+declare
+    v_slice   constant kl_internal.slices := kl_internal.require_slice(p_state_id, p_slice);
+    v_base_no constant bigint := coalesce(v_slice.base_no, v_slice.serial_no);
+    v_last_no constant bigint := (kl_internal.current_version(p_state_id)).version_no;
+begin
+    if v_slice.permanent or coalesce(v_last_no, 0) <= v_base_no then
+        return;
+    end if;
+
+    return query
+    with parents as materialized (
+        select updated.block, identifier.text, min(updated.address) as address
+        from kl_internal.updated_objects(v_slice) as updated
+        cross join unnest(kl_internal.id_arn_and_name(updated.body)) as stored (value)
+        cross join kl_internal.searchable_value(to_jsonb(stored.value)) as identifier (text)
+        group by updated.block, identifier.text
+    ),
+    -- Find the dependents of their blocks, as they were before and after each change. A child that
+    -- now names another parent has changed both.
+    dependents as materialized (
+        select
+            row_number() over () as no, side.address, change.version_no, list.blocks,
+            kl_internal.searchable_attributes(side.body) as attributes
+        from kl_internal.changes_between(p_state_id, v_base_no, v_last_no) as change
+        join kl_internal.state_versions as version
+            on version.state_id = p_state_id and version.version_no = change.version_no
+        cross join lateral (
+            select object.address, object.body, object.dependencies
+            from kl_internal.objects as object
+            where object.state_id = p_state_id and object.path = change.path
+                and change.version_no in (object.opened_no, object.closed_no)
+            offset 0  -- forces an index lookup, whatever the row estimates
+        ) as side
+        cross join lateral kl_internal.stored_dependencies(p_state_id, side.dependencies)
+            as list (blocks)
+        -- The other sources, such as a refresh or kl state rm, change nothing in the service.
+        where version.source in ('http_backend', 'apply', 'import')
+            and exists (select from parents)
+            and list.blocks && array(select distinct parents.block from parents)
+            and kl_internal.object_values(change.old_body)
+                is distinct from kl_internal.object_values(change.new_body)
+    ),
+    -- Searching every dependent for every identifier would be quadratic. But a dependent can hold
+    -- an identifier only if it has all its words, so only those with the rarest word are searched.
+    words as materialized (
+        select word.text, array_agg(distinct dependents.no) as holders
+        from dependents
+        cross join regexp_split_to_table(dependents.attributes, '[^[:alnum:]]+') as word (text)
+        group by word.text
+    ),
+    candidates as materialized (
+        select distinct on (parents.block, parents.text) parents.*, words.holders
+        from parents
+        cross join regexp_split_to_table(parents.text, '[^[:alnum:]]+') as word (text)
+        left join words on words.text = word.text
+        order by parents.block, parents.text, cardinality(words.holders) nulls first
+    )
+    select distinct dependents.address, dependents.version_no, candidates.address
+    from candidates
+    cross join unnest(candidates.holders) as holder (no)
+    join dependents on dependents.no = holder.no
+    where candidates.block = any (dependents.blocks)
+        and kl_internal.count_identifier(dependents.attributes, candidates.text) > 0;
+end;
+$$;
+
+-- Return the stored objects that the plan over a temporary slice changes, and does not destroy.
+-- block: the path of the object's block. If no run has listed the plan's objects, each object that
+-- the slice may write counts.
+create or replace function kl_internal.updated_objects(p_slice kl_internal.slices)
+returns table (address text, block text, body json)
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_paths  constant kl_internal.paths
+        := (kl_internal.find_slice(p_slice.state_id, p_slice.name)).writes
+            - kl_internal.instance_paths(p_slice.state_id, p_slice.destroyed_objects);
+    v_run_id constant uuid := (
+        select run.id
+        from kl_internal.apply_runs as run
+        where run.state_id = p_slice.state_id and run.slice = p_slice.name and run.awaits_finish
+            and run.has_objects
+        order by run.started_at desc
+        limit 1
+    );
+begin
+    return query
+    select object.address, kl_internal.config_path(object.address), object.body
+    from kl_internal.open_objects(p_slice.state_id, v_paths) as object
+    where v_run_id is null or exists (
+        select
+        from kl_internal.run_objects as planned
+        where planned.state_id = p_slice.state_id and planned.run_id = v_run_id
+            and planned.path_digest = kl_internal.text_digest(object.path)
+        offset 0  -- forces an index lookup, whatever the row estimates
+    );
+end;
+$$;

@@ -1,0 +1,103 @@
+"""A plan that updates an object is stale once another apply has written one of its children."""
+
+import uuid
+
+import pytest
+
+from tests.support.documents import instance, lock_info, resource, state
+
+SHOP, WIKI = 't.role["shop"]', 't.role["wiki"]'
+ROLES = {
+    "shop": {"id": "4711", "arn": "arn:acme:role/shop-1", "name": 'ACME\\"shop"', "size": "large"},
+    "wiki": {"id": "47110", "name": "wiki"},
+}
+
+
+def write(backend, serial, grants, dependencies=("t.role",), **options):
+    roles = [instance(attributes, index_key=key) for key, attributes in ROLES.items()]
+    children = [
+        instance({"role": role}, index_key=key, dependencies=list(dependencies))
+        for key, role in grants.items()
+    ]
+    blocks = [resource("role", *roles, type="t")]
+    blocks += [resource("grant", *children, type="t")] if children else []
+    backend.post(state(serial, *blocks), **options).raise_for_status()
+
+
+@pytest.fixture
+def backend(each_service):
+    made = each_service.backend()
+    write(made, 1, {"old": "4711", "other": "wiki"})
+    made.server.call("create_slice", state=made.name, slice="p", writes=["t.role"], permanent=False)
+    return made
+
+
+def causes(backend, updated=(SHOP,)):
+    """Lock as the apply of the plan. Return the children with their parents, if it is stale."""
+    place = {"state": backend.name, "slice": "p"}
+    if updated is not None:
+        run = {"apply_id": str(uuid.uuid4()), "lane": "native-slice", "actor": "ann", "who": "ann"}
+        objects = [{"address": address} for address in updated]
+        backend.server.call("begin_scoped_apply", **place, **run, objects=objects)
+    plan = backend.slice("p")
+    plan.lock(lock_info("ann")).raise_for_status()
+    rows = backend.server.call("stale_causes", **place)
+    assert (plan.get().json()["serial"] > 1) == bool(rows)
+    return {row["address"]: row["parent"] for row in rows}
+
+
+@pytest.mark.parametrize(
+    ("role", "is_child"),
+    [
+        ("4711", True),
+        ("arn:acme:role/shop-1/*", True),
+        (ROLES["shop"]["name"], True),
+        ('{"roles":[4711]}', True),
+        ("47110", False),
+        ("large", False),
+        ("shop-1 role arn acme", False),
+    ],
+)
+def test_a_new_dependent_is_a_child_if_it_holds_an_identifier(backend, role, is_child):
+    write(backend, 2, {"old": "4711", "other": "wiki", "new": role})
+    assert causes(backend) == ({'t.grant["new"]': SHOP} if is_child else {})
+
+
+@pytest.mark.parametrize("after", [{}, {"old": "wiki"}, {"old": "4711 changed"}])
+def test_a_child_may_be_removed_changed_or_given_to_another_parent(backend, after):
+    write(backend, 2, after | {"other": "wiki"})
+    assert causes(backend) == {'t.grant["old"]': SHOP}
+
+
+def test_a_child_that_came_and_went_counts(backend):
+    write(backend, 2, {"old": "4711", "other": "wiki", "new": "4711"})
+    write(backend, 3, {"old": "4711", "other": "wiki"})
+    assert causes(backend) == {'t.grant["new"]': SHOP}
+
+
+def test_a_child_of_another_key_changes_nothing(backend):
+    write(backend, 2, {"old": "4711"})
+    assert causes(backend) == {}
+
+
+def test_without_a_run_each_writable_object_counts(backend):
+    write(backend, 2, {"old": "4711"})
+    assert causes(backend, updated=None) == {'t.grant["other"]': WIKI}
+
+
+def test_an_object_that_does_not_depend_on_the_block_is_no_child(backend):
+    write(backend, 2, {"old": "4711", "other": "wiki", "new": "4711"}, dependencies=["t.user"])
+    assert causes(backend) == {}
+
+
+def test_a_refresh_or_a_removal_from_the_state_is_no_apply(backend):
+    write(backend, 2, {"old": "4711 drifted", "other": "wiki"}, source="refresh")
+    backend.server.call("remove_resources", state=backend.name, addresses=["t.grant"], apply=True)
+    assert causes(backend) == {}
+
+
+def test_a_destroyed_object_has_the_rule_for_new_dependents_instead(backend):
+    place = {"state": backend.name, "slice": "p"}
+    backend.server.call("record_destroyed", **place, blocks=["t.role"], objects=[SHOP])
+    write(backend, 2, {"other": "wiki"})
+    assert causes(backend) == {}

@@ -1,0 +1,158 @@
+"""Which applies take turns: those of listed types that name the same parent."""
+
+import uuid
+
+import pytest
+
+from tests.support.documents import lock_info, resource, state
+from tests.support.scoped_plans import block_of
+
+MEMBERS, POLICIES = "vault_identity_group_member_entity_ids", "vault_identity_group_policies"
+PERMISSION = "aws_lambda_permission"
+
+
+@pytest.fixture
+def backend(each_service):
+    made = each_service.backend()
+    made.post(state(1, resource("a"), resource("b"))).raise_for_status()
+    return made
+
+
+def member(name, resource_type=MEMBERS, argument="group_id"):
+    return {"type": resource_type, "argument": argument, "name": name}
+
+
+def plan(backend, name, *parents, added=(), writes=None):
+    """Create the slice of a plan, request its turns, and return whether it may wait for them."""
+    place = {"state": backend.name, "slice": name}
+    backend.server.call("create_slice", **place, writes=writes or [f"t.{name}"], permanent=False)
+    return backend.server.call("request_turns", **place, parents=parents, added_types=added)
+
+
+def lock(backend, name, operation="OperationTypeApply"):
+    """Return the description of the conflict, or None."""
+    response = backend.slice(name).lock(lock_info(name, operation, Who=name))
+    return None if response.is_success else response.json()["ID"]
+
+
+def permission(name):
+    return member(name, PERMISSION, "function_name")
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "waits"),
+    [
+        (member("g1"), member("g1"), True),
+        (member("g1"), member("g1", POLICIES), True),
+        (member("g1"), member("g2"), False),
+        (member("g1"), member(None), True),
+        (member(""), member("g2"), True),
+        (member("/groups/G1/"), member("g1"), True),
+        (permission("arn:aws:lambda:eu-west-1:1:function:api"), permission("api"), True),
+        (permission("g1"), member("g1"), False),
+        (permission(None), member(None), False),
+        (member("g1", "acme_member"), member("g1", "acme_member"), False),
+    ],
+)
+def test_only_the_same_parent_of_one_family_waits(backend, first, second, waits):
+    plan(backend, "ann", first)
+    plan(backend, "bob", second)
+    assert lock(backend, "ann") is None
+    assert bool(lock(backend, "bob")) == waits
+
+
+@pytest.mark.parametrize(
+    ("added", "other", "waits"),
+    [
+        ("acme_member", {"added": ["acme_policy"]}, True),
+        ("acme_member", {"added": ["other_member"]}, False),
+        (POLICIES, {}, True),
+    ],
+)
+def test_an_added_type_takes_a_whole_family(backend, added, other, waits):
+    plan(backend, "ann", added=[added])
+    plan(backend, "bob", member("g1"), **other)
+    assert lock(backend, "ann") is None
+    assert bool(lock(backend, "bob")) == waits
+
+
+def test_a_turn_has_the_queue_and_the_release_of_its_lock(backend):
+    for name in ("ann", "bob", "carol"):
+        assert plan(backend, name, member("secret-name"))
+    assert lock(backend, "ann") is None
+    assert lock(backend, "bob").endswith("holds vault_identity_group (turn)")
+    assert backend.server.call("turn_holders", state=backend.name, slice="bob") == [
+        {
+            "family": "vault_identity_group",
+            "actor": "ann",
+            "apply_id": None,
+            "lock_id": "ann",
+            "waits": False,
+        }
+    ]
+
+    backend.slice("ann").unlock(lock_info("ann")).raise_for_status()
+    assert "is ahead in the queue" in lock(backend, "carol")
+    assert lock(backend, "bob") is None
+    assert backend.server.call("turn_holders", state=backend.name, slice="bob") == []
+
+
+def test_an_ordinary_conflict_comes_first_and_allows_no_wait(backend):
+    plan(backend, "ann", member("g1"))
+    plan(backend, "bob", member("g2"))
+    assert (lock(backend, "ann"), lock(backend, "bob")) == (None, None)
+    assert not plan(backend, "carol", member("g1"), writes=["t.bob"])
+    assert lock(backend, "carol").endswith("holds t.bob (write)")
+
+
+def test_a_plan_a_permanent_slice_and_the_rest_take_no_turn(backend):
+    backend.slice("team", f"{MEMBERS}.team", "t.ann", "t.bob")
+    backend.slice("other", f"{MEMBERS}.other")
+    plan(backend, "ann", member(None))
+    plan(backend, "bob", member(None))
+    assert lock(backend, "ann") is None
+    assert lock(backend, "bob", "OperationTypePlan") is None
+    assert lock(backend, "other") is None
+    assert lock(backend, "rest") is None
+
+    arguments = {"state": backend.name, "slice": "team", "parents": []}
+    response = backend.server.client.post("/v1/call/request_turns", json=arguments)
+    assert "only the temporary slice of a plan" in response.text
+
+
+@pytest.mark.parametrize(
+    ("written", "changed", "waits"),
+    [
+        (f'module.m["a.b"].{MEMBERS}.all["c.d"]', None, True),
+        (f"module.m.{MEMBERS}.all", [f"module.m.{MEMBERS}.all"], True),
+        (f"{MEMBERS}.all", ["t.other"], False),
+        (f"{MEMBERS}.all", [], False),
+        (f"data.{MEMBERS}.all", None, False),
+    ],
+)
+def test_a_client_that_names_no_parent_takes_the_whole_family(backend, written, changed, waits):
+    plan(backend, "ann", member("g1"))
+    assert lock(backend, "ann") is None
+    place = {"state": backend.name, "slice": "old"}
+    blocks = [block_of(written), "t.other"]
+    backend.server.call("create_slice", **place, writes=blocks, permanent=False)
+    backend.server.call("narrow_slice", **place, writes=[written, "t.other"], reads=[])
+    if changed is not None:
+        run = {"apply_id": str(uuid.uuid4()), "lane": "native-slice", "actor": "old", "who": "old"}
+        backend.server.call("begin_scoped_apply", **place, **run, blocks=changed)
+    assert bool(lock(backend, "old")) == waits
+
+
+def test_a_state_without_a_version_has_turns(each_service):
+    backend = each_service.backend()
+    assert plan(backend, "ann", member("g1"))
+    assert plan(backend, "bob", member("g1"))
+    assert lock(backend, "ann") is None
+    assert lock(backend, "bob")
+    assert backend.server.call("turn_holders", state=backend.name, slice="bob")
+
+
+def test_analysts_read_the_list_which_has_each_row_once(analyst_conn):
+    rows = analyst_conn.execute("select type, family, argument from kl.shared_parents").fetchall()
+    assert (MEMBERS, "vault_identity_group", "group_id") in rows
+    assert len({row[:2] for row in rows}) == len(rows)
