@@ -1,0 +1,115 @@
+"""Seeded comparisons of concurrent edits of parents and children with the live services.
+
+A lost removal is in no state, so only Vault and PostgreSQL can tell. After each round they must
+have exactly the edits whose applies have succeeded. An apply that was stopped must succeed from an
+updated checkout.
+"""
+
+import copy
+import os
+import random
+from contextlib import ExitStack
+
+import pytest
+
+from tests.support.branches import SKIP
+from tests.support.parents import Company, prompting
+from tests.support.scoped_plans import kl
+
+pytestmark = [pytest.mark.slow, pytest.mark.costly]
+
+FIRST_SEED = int(os.environ.get("KL_TEST_SEED", "1000"))
+SEEDS = range(FIRST_SEED, FIRST_SEED + int(os.environ.get("KL_TEST_PARENT_SEEDS", "2")))
+SAVE = "plan -changed -out=plan.log"
+CHILDREN = {"groups": "members", "roles": "grants"}
+
+
+def attempt(engineer, line):
+    done = kl(engineer.terraform).attempt(*line.split())
+    return done.exit_code, done.out + done.err
+
+
+def apply_saved(_company, engineers):
+    """All save their plans. The first engineer applies last."""
+    for engineer in engineers:
+        engineer.kl(SAVE)
+    return [attempt(engineer, "apply plan.log") for engineer in reversed(engineers)][::-1]
+
+
+def apply_beside_a_prompt(_company, engineers):
+    """The others apply while the first engineer reads the plan."""
+    with prompting(engineers[0], "apply -changed") as approve:
+        others = [attempt(engineer, SKIP) for engineer in engineers[1:]]
+        return [approve(), *others]
+
+
+def apply_at_once(company, engineers):
+    """The others start while the first engineer's write to a group is on its way."""
+    for engineer in engineers:
+        engineer.kl(SAVE)
+    with ExitStack() as stack:
+        others = []
+        with company.hanging(engineers[0], "apply plan.log"):
+            for engineer in engineers[1:]:
+                client = kl(engineer.terraform)
+                others.append(
+                    stack.enter_context(client.running("apply", "-lock-timeout=2m", "plan.log"))
+                )
+                company.wait_until_queued(*others)
+        results = [running.finish() for running in others]
+    return [(0, ""), *((done.exit_code, done.out) for done in results)]
+
+
+def choose_edits(chance, entries, schedule):
+    """Return two or three edits of different entries. The first two concern one parent."""
+    parents = "groups" if schedule is apply_at_once else chance.choice(list(CHILDREN))
+    parent = chance.choice(list(entries[parents]))
+    children = [(CHILDREN[parents], key) for key in entries[CHILDREN[parents]] if parent in key]
+    chosen = chance.sample(children, 2)
+    if schedule is not apply_at_once:
+        chosen[0] = (parents, parent)
+    if chance.random() < 0.7:
+        others = [(name, key) for name in entries for key in entries[name]]
+        chosen.append(chance.choice([each for each in others if each not in chosen]))
+    return [(name, key, next_value(entries[name][key])) for name, key in chosen]
+
+
+def next_value(value):
+    if isinstance(value, bool):
+        return not value
+    return value + (1 if isinstance(value, int) else "x")
+
+
+@pytest.mark.opentofu
+@pytest.mark.parametrize("seed", SEEDS)
+def test_the_services_have_exactly_the_applied_edits(folder, backend, vault, postgresql, seed):
+    chance = random.Random(seed)
+    company = Company(folder, backend, vault=vault, postgresql=postgresql)
+    expected = copy.deepcopy(company.first_entries)
+
+    for schedule in chance.sample([apply_saved, apply_beside_a_prompt, apply_at_once], 3):
+        edits = choose_edits(chance, expected, schedule)
+        engineers = [company.engineer(*each) for each in named(edits)]
+        results = schedule(company, engineers)
+        story = (seed, schedule.__name__, edits, results)
+
+        stopped = []
+        for engineer, (name, key, value), (code, _) in zip(engineers, edits, results, strict=True):
+            if code == 0:
+                expected[name][key] = value
+                company.team.merge(engineer)
+            else:
+                stopped.append((engineer, name, key, value))
+        assert company.live() == expected, story
+        assert len(stopped) < len(edits), story
+
+        for engineer, name, key, value in stopped:
+            engineer.shell("git pull -q --rebase origin main")
+            engineer.kl("apply -changed -auto-approve")
+            company.team.merge(engineer)
+            expected[name][key] = value
+        assert company.live() == expected, story
+
+
+def named(edits):
+    return [(actor, *edit) for actor, edit in zip(("ann", "bob", "carol"), edits, strict=False)]
