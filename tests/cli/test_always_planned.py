@@ -2,6 +2,7 @@
 
 import pytest
 
+from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.configuration.checkout import Checkout
 from pyengine._workflows.configuration.fingerprints import Fingerprints, Surroundings
 from pyengine._workflows.configuration.statements import Statements
@@ -23,3 +24,54 @@ def test_a_type_with_a_similar_name_is_cached(tmp_path, always, cached):
     checkout, nothing = Checkout(tmp_path), Surroundings(None, None, {}, ())
     fingerprints = Fingerprints(checkout, Statements(checkout), Variables(tmp_path, []), nothing)
     assert [node.type for node, found in fingerprints.blocks() if found.volatile] == [always]
+
+
+def _release(top, arguments, kind="helm_release"):
+    (top / "main.tf").write_text(
+        'variable "name" { default = "web" }\n'
+        'locals { chart = "charts/web" }\n'
+        'data "external" "x" {}\n'
+        f'resource "{kind}" "a" {{\n{arguments}\n}}\n'
+    )
+    checkout, nothing = Checkout(top), Surroundings(None, None, {}, ())
+    fingerprints = Fingerprints(checkout, Statements(checkout), checkout.variables, nothing)
+    return fingerprints.of(Node("", f"{kind}.a"))
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        'chart = "./charts/web"',
+        'chart = "${path.module}/charts/${var.name}"',
+        'for_each = toset(["web"])\nchart = "charts/${each.key}"',
+        'chart = "nginx"\nvalues = [file("charts/web/values.yaml")]',
+        'chart = "nginx"\npostrender = { binary_path = "charts/${var.name}/values.yaml" }',
+        'chart = local.chart\nrepository = "oci://${data.external.x.id}"',
+    ],
+)
+def test_the_hash_of_an_always_planned_block_covers_its_files(tmp_path, arguments):
+    values = tmp_path / "charts/web/values.yaml"
+    values.parent.mkdir(parents=True)
+    values.write_text("replicas: 1")
+    before = _release(tmp_path, arguments)
+    assert before.gap is None
+    (tmp_path / "charts/notes.txt").touch()
+    assert _release(tmp_path, arguments).digest == before.digest
+    values.write_text("replicas: 2")
+    assert _release(tmp_path, arguments).digest != before.digest
+
+
+@pytest.mark.parametrize(
+    ("kind", "arguments"),
+    [
+        ("helm_release", 'chart = "./charts/${data.external.x.id}"'),
+        ("helm_release", "values = [file(data.external.x.id)]"),
+        ("helm_release", 'chart = "OUTSIDE"'),
+        ("docker_image", "build {\ncontext = data.external.x.id\n}"),
+        ("shell_script", ""),
+    ],
+)
+def test_a_hash_that_may_lack_a_file_says_so(tmp_path, kind, arguments):
+    root = tmp_path / "root"
+    root.mkdir()
+    assert _release(root, arguments.replace("OUTSIDE", str(tmp_path)), kind).gap

@@ -43,16 +43,16 @@ _READ_FILES: Final = (
     "okta_org_configuration",
     "okta_theme",
 )
-# These ask a server, run a program, or read the environment.
+# Their program may read any file.
+RUN_PROGRAMS: Final = ("ko_build", "shell_script")
+# These ask a server, or read the environment.
 _READ_OTHER_INPUTS: Final = (
     "docker_image",
     "docker_registry_image",
     "docker_service",
     "helm_release",
-    "ko_build",
     "kubernetes_manifest",
     "kustomization_resource",
-    "shell_script",
     "vault_pki_secret_backend_root_cert",
 )
-ALWAYS_PLANNED: Final = (*_READ_THE_CLOCK, *_READ_FILES, *_READ_OTHER_INPUTS)
+ALWAYS_PLANNED: Final = (*_READ_THE_CLOCK, *_READ_FILES, *RUN_PROGRAMS, *_READ_OTHER_INPUTS)

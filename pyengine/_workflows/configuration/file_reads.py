@@ -9,12 +9,15 @@
 All three ask here, so a file that -changed hashes is also an input for the other two.
 """
 
+import os
+import re
 from collections.abc import Callable, Container, Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node
+from pyengine._workflows.configuration.always_planned import RUN_PROGRAMS
 from pyengine._workflows.configuration.computed_paths import ComputedPaths, FileRead
 from pyengine._workflows.configuration.data_files import (
     is_vague,
@@ -22,15 +25,22 @@ from pyengine._workflows.configuration.data_files import (
     named_paths,
     reads_further_files,
 )
-from pyengine._workflows.configuration.expressions import ANY, literal_paths
+from pyengine._workflows.configuration.expressions import ANY, PATH_NAME, literal_paths
 from pyengine._workflows.configuration.file_sets import Listing
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.items import Item
 from pyengine._workflows.configuration.named_files import NamedFiles
+from pyengine._workflows.configuration.syntax import NativeFile
+from pyengine._workflows.configuration.value_flow import native_texts
 from pyengine._workflows.configuration.variables import Variables
 
 # The argument that names the file which the provider of such a resource type reads.
 _FILE_ARGUMENTS: Final = {"okta_app_oauth": "logo"}
+# The arguments of always planned types that can be paths, although `PATH_NAME` does not match them.
+_OTHER_PATH_NAMES: Final = frozenset(
+    ("background_image", "config_bundle", "favicon", "keyring", "logo", "repository")
+)
+_URL: Final = re.compile(r'\s*"(?:https?|oci|s3|gs)://')
 
 
 @dataclass(frozen=True)
@@ -122,6 +132,25 @@ class FileReads:
             paths = self._computed_paths.of_argument(node, _FILE_ARGUMENTS[node.type])
             yield from self._locate(node, paths, has_pattern=False)
 
+    def of_provider(self, node: Node) -> Iterator[File | Unknown]:
+        """Yield the files that the path arguments of an always planned resource name."""
+        texts = native_texts(self._configuration, node)
+        if not texts or node.type in RUN_PROGRAMS:
+            yield Unknown("may read files that kl cannot list")
+            return
+        if node.type == "kubernetes_manifest":  # its paths are those of URLs and containers
+            return
+        for expression in _path_arguments(texts):
+            paths = self._computed_paths.of_expression(node, expression)
+            if paths is None:
+                yield Unknown("has a computed path that kl cannot evaluate")
+            for path in paths or ():
+                files = list(self.of_strings(node, [f"{path}/"]))
+                located = literal_path(self._configuration, node.module, path)
+                if not files and os.path.exists(located):  # noqa: PTH110 - never raises
+                    yield Unknown("names a path outside the repository")
+                yield from files
+
     def _of_item(self, node: Node, item: Item, text: bytes) -> Iterator[Read]:
         if item.files:
             calls = list(self.of_calls(node, item))
@@ -155,6 +184,18 @@ class FileReads:
                 for item in file.items():
                     if is_wanted(node := Node(module, item.key)):
                         yield node, item, directory.sources[file.name][item.start : item.end]
+
+
+def _path_arguments(blocks: Iterable[bytes]) -> Iterator[str]:
+    """Yield the expressions of the arguments whose names suggest a path, also of nested ones."""
+    todo = [each for text in blocks for each in NativeFile(text + b"\n").elements()[0].members()]
+    while todo:
+        element = todo.pop()
+        members = element.members()
+        todo += members
+        is_path = PATH_NAME.search(element.name) or element.name in _OTHER_PATH_NAMES
+        if is_path and not (members or element.is_block or _URL.match(element.expression)):
+            yield element.expression
 
 
 def _patterns_in(node: Node, text: bytes) -> Iterator[Pattern]:

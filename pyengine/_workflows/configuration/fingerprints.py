@@ -13,11 +13,10 @@ nothing to do. A block's fingerprint stands for those inputs:
 that its errors appear. A block whose inputs cannot be listed is volatile: every plan includes it.
 """
 
-import os
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from fnmatch import translate
-from functools import cache
+from functools import cache, partial
 from hashlib import blake2b
 from pathlib import Path
 from typing import Final
@@ -27,17 +26,10 @@ from msgspec import Struct
 
 from pyengine._workflows.configuration.addresses import Node, enclosing, parent, show
 from pyengine._workflows.configuration.always_planned import ALWAYS_PLANNED
-from pyengine._workflows.configuration.directory import stamp
-from pyengine._workflows.configuration.expressions import (
-    FILE_CALL,
-    IMPURE_CALL,
-    LOCATION,
-)
-from pyengine._workflows.configuration.file_reads import File, FileReads, Unknown
-from pyengine._workflows.configuration.file_sets import Listing
+from pyengine._workflows.configuration.file_hashes import FileHashes
+from pyengine._workflows.configuration.file_reads import FileReads
 from pyengine._workflows.configuration.graph import ORDER, Configuration, Edge
 from pyengine._workflows.configuration.items import STATEMENTS, Item
-from pyengine._workflows.configuration.named_files import content_digest
 from pyengine._workflows.configuration.provider_graph import default_name
 from pyengine._workflows.configuration.statements import Statements
 from pyengine._workflows.configuration.variables import Variables
@@ -58,8 +50,15 @@ class Fingerprint(Struct, frozen=True, gc=False):
     digest: bytes
     # The attributes of resources and data sources that the block reads.
     reads: tuple[Edge, ...]
-    # The reason why the block is always planned, or None.
-    volatile: str | None
+    # Why its plan can differ although no file and no variable has changed, or None.
+    varies: str | None
+    # Why the digest may lack a file that the block reads, or None.
+    gap: str | None
+
+    @property
+    def volatile(self) -> str | None:
+        """Return why the block is always planned, or None."""
+        return self.varies or self.gap
 
 
 class Fingerprints:
@@ -80,14 +79,10 @@ class Fingerprints:
         self._chain = cache(self._hash_chain)
         self._object_shape = cache(self._describe_object_shape)
         self._pins = cache(self._hash_pins)
-        self._reads, self._digest_of = FileReads(configuration, variables), cache(content_digest)
+        self._reads = FileReads(configuration, variables)
+        self._hashes = FileHashes(configuration.directory)
         # The intermediate items that a fingerprint has covered so far.
         self._used: set[Node] = set()
-        # For each hashed file, its `stamp` at that time and the items that read it.
-        self._files: dict[Path, tuple[object, set[Node]]] = {}
-        self._read_by_function: set[Path] = set()
-        # The hashed results of each item's calls of `fileset`.
-        self._listings: dict[Node, list[Listing]] = {}
         settings = [
             node for node in configuration.root("terraform") if node.key != "terraform.backend"
         ]
@@ -131,7 +126,7 @@ class Fingerprints:
     def files_behind(self, block: Node) -> dict[Path, bool]:
         """Return the files among a block's inputs, each with whether a function reads it."""
         files = (each for each in self.editable_inputs(block) if isinstance(each, Path))
-        return {path: path in self._read_by_function for path in files}
+        return {path: path in self._hashes.read_by_function for path in files}
 
     def own_text(self, block: Node) -> bytes:
         """Hash a block's own text and its provider's settings, without its other inputs."""
@@ -150,38 +145,22 @@ class Fingerprints:
     def editable_inputs(self, block: Node) -> set[Node | Path]:
         """Return the local values, variables and files whose edit can change a block."""
         nodes = self._with_intermediates(block)
-        files = {path for path, (_, users) in self._files.items() if not users.isdisjoint(nodes)}
+        files = self._hashes.read_by(nodes)
         return {*files, *(node for node in nodes if node.kind in ("local", "var"))}
-
-    def reads_files(self, block: Node) -> bool:
-        """Return whether a block may read a file. The digest of a volatile one can omit it."""
-        for node in self._with_intermediates(block):
-            for item in self._configuration.items(node):
-                if item.files or any(self._reads.of_strings(node, item.paths)):
-                    return True
-        return False
 
     @property
     def files(self) -> set[Path]:
         """Return the files that the fingerprints so far have read, or looked for."""
-        return set(self._files)
+        return self._hashes.paths
 
     @property
     def patterns(self) -> set[Path]:
         """Return the absolute patterns of `fileset` that the fingerprints so far have searched."""
-        listings = (listing for of_item in self._listings.values() for listing in of_item)
-        return {listing.file_set.absolute_pattern for listing in listings}
+        return self._hashes.patterns
 
     def users_of_written_files(self) -> set[Node]:
         """Return the items that read a file which was written or added since they were hashed."""
-        users: set[Node] = set()
-        for path, (stamp_when_hashed, nodes) in self._files.items():
-            if stamp(path) != stamp_when_hashed:
-                users.update(nodes)
-        for node, listings in self._listings.items():
-            if any(listing.is_outdated() for listing in listings):
-                users.add(node)
-        return users
+        return self._hashes.users_of_written_files()
 
     def _configuring_provider(self, block: Node) -> set[Node]:
         """Return the items that configure a block's provider."""
@@ -227,18 +206,13 @@ class Fingerprints:
         return found
 
     def _hash_own(self, node: Node, items: Sequence[Item] = ()) -> tuple[Fingerprint, list[Node]]:
-        """Return the fingerprint of an item alone, and the intermediate items that it refers to.
-
-        `inputs` collects the values to hash. Each `_add_*` method appends to that list, and returns
-        a reason if it finds that the item is volatile.
-        """
+        """Return the fingerprint of an item alone, and the intermediate items that it refers to."""
         configuration = self._configuration
         module, kind = node.module, node.kind
         items = items or configuration.items(node)
         edges = configuration.edges(node, items=items)
         # The key of a `moved`, `import` or `removed` block is its position, which does not matter.
         inputs: list[object] = [module, kind if kind in STATEMENTS else node.key, edges]
-        volatile = self._volatile_kind(node, kind)
 
         reads = []
         intermediates = []
@@ -251,33 +225,45 @@ class Fingerprints:
             else:
                 intermediates.append(dependency)
 
-        volatile = self._add_items(node, items, inputs, volatile)
+        gap = self._add_items(node, items, inputs)
         if module:
             inputs.append(configuration.installed[module])
         elif kind == "var":
             inputs.append(self._variables.texts.get(node.name))
-            volatile = volatile or self._add_reads(node, self._reads.of_value(node), inputs)
+            gap = self._hashes.add(node, self._reads.of_value(node), inputs) or gap
 
         # Whether these items are valid depends on the existence of the blocks that they name.
         if kind in STATEMENTS:
             inputs.append([end in configuration for end in self._statements.ends[node].values()])
         elif kind == "argument":
             inputs.append(Node(node.called_module, f"var.{node.parameter}") in configuration)
-        return Fingerprint(_hash(inputs), tuple(reads), volatile), intermediates
+        varies = self._volatile_kind(node, kind) or self._find_impure_call(node, items)
+        return Fingerprint(_hash(inputs), tuple(reads), varies, gap), intermediates
 
-    def _add_items(
-        self, node: Node, items: Sequence[Item], inputs: list[object], volatile: str | None
-    ) -> str | None:
-        """Add an item with its overrides and files. The strings of a volatile one name no files."""
+    def _add_items(self, node: Node, items: Sequence[Item], inputs: list[object]) -> str | None:
+        """Append an item with its overrides and files to `inputs`. Return why they may lack one."""
+        add_files, gaps = partial(self._hashes.add, node, inputs=inputs), []
+        is_volatile_kind = bool(self._volatile_kind(node, node.kind))
+        # The dependents of a data source compare its values, so its directories need no hash.
+        names_files = node.kind == "resource" or not is_volatile_kind
         for item in items:
             inputs += (item.digest, self._pins(node.module, item.providers))
             if item.facts or item.files:
-                volatile = self._add_calls(node, item, inputs) or volatile
-            if item.paths and not volatile:
-                volatile = self._add_reads(node, self._reads.of_strings(node, item.paths), inputs)
-        if node in self._surroundings.settled and not volatile:
-            return self._add_reads(node, self._reads.of_argument(node), inputs)
-        return volatile
+                gaps.append(self._add_calls(node, item, inputs))
+            if item.paths and names_files:
+                gaps.append(add_files(self._reads.of_strings(node, item.paths)))
+        if node in self._surroundings.settled:
+            gaps.append(add_files(self._reads.of_argument(node)))
+        elif node.kind == "resource" and is_volatile_kind:
+            gaps.append(add_files(self._reads.of_provider(node)))
+        return next(filter(None, gaps), None)
+
+    def _find_impure_call(self, node: Node, items: Sequence[Item]) -> str | None:
+        """Describe the call of a function whose result can differ although no file has changed."""
+        for item in items if self._surroundings.has_clock else ():
+            for function in item.impure_calls:
+                return f"{show(node)} calls {function}()"
+        return None
 
     def _volatile_kind(self, node: Node, kind: str) -> str | None:
         """Return the reason if an item's kind or type alone makes it volatile."""
@@ -315,11 +301,6 @@ class Fingerprints:
         pins = self._surroundings.providers
         return _hash([(name, pins.get(name)) for name in sources])
 
-    def _watch_file(self, path: Path, user: Node) -> None:
-        """Remember that an item reads a file, for `files` and `users_of_written_files`."""
-        _, users = self._files.setdefault(path, (stamp(path), set()))
-        users.add(user)
-
     def _may_read_files(self, module: str, function: str) -> bool:
         if function.startswith("provider::"):
             source = self._configuration.providers.source(module, function.split("::")[1])
@@ -328,57 +309,13 @@ class Fingerprints:
 
     def _add_calls(self, node: Node, item: Item, inputs: list[object]) -> str | None:
         """Add the inputs of an item's function calls: files, and the checkout's location."""
-        for function in item.impure_calls:
-            if self._surroundings.has_clock or self._may_read_files(node.module, function):
-                return f"{show(node)} calls {function}()"
         if item.fact("location") is not None:
             inputs.append(self._surroundings.location)
-        return self._add_reads(node, self._reads.of_calls(node, item), inputs)
-
-    def _add_reads(
-        self, node: Node, reads: Iterable[File | Listing | Unknown], inputs: list[object]
-    ) -> str | None:
-        """Add the content of files, also of those that only a provider may read."""
-        listings = []
-        for read in reads:
-            if isinstance(read, Unknown):
-                return f"{show(node)} {read.reason}"
-            if isinstance(read, Listing):
-                listings.append(read)
-                paths = read.paths
-                for path in paths:
-                    self._watch_file(path, node)
-                inputs.append((read.names, [self._digest_of(path) for path in paths]))
-            elif read.function is None:
-                self._watch_file(read.path, node)
-                name = os.path.relpath(read.path, self._configuration.directory)
-                inputs.append((os.fsencode(name), self._digest_of(read.path)))
-            elif volatile := self._add_content(node, read, inputs):
-                return volatile
-        if listings:
-            self._listings[node] = listings
-        return None
-
-    def _add_content(self, node: Node, file: File, inputs: list[object]) -> str | None:
-        """Add a file that a function reads."""
-        path = file.path
-        try:
-            self._watch_file(path, node)
-            if not path.exists():
-                inputs.append(None)
-                return None
-            if not path.is_file():
-                return f"{show(node)} reads something that is not a regular file"
-            content = b"" if file.function == "fileexists" else path.read_bytes()
-        except OSError:  # in `try(file(var.key), var.key)`, the error would quote a secret
-            return f"{show(node)} reads a path that kl cannot open"
-        calls = (FILE_CALL, IMPURE_CALL, LOCATION) if file.function == "templatefile" else ()
-        if any(call.search(content) for call in calls):
-            return f"the template of {show(node)} reads files or the clock"
-        inputs.append(blake2b(content).digest())
-        if file.function != "fileexists":
-            self._read_by_function.add(path)
-        return None
+        gap = self._hashes.add(node, self._reads.of_calls(node, item), inputs)
+        for function in item.impure_calls:
+            if self._may_read_files(node.module, function):
+                return f"{show(node)} calls {function}()"
+        return gap
 
 
 class Surroundings(Struct, frozen=True):
@@ -411,13 +348,13 @@ def _matcher(patterns: tuple[str, ...]) -> Callable[[str], object]:
 
 def _combine(prefix: bytes, parts: list[Fingerprint]) -> Fingerprint:
     """Merge fingerprints. The digest does not depend on their order."""
-    digests, reads, volatile = [], set[Edge](), None
+    digests, reads, varies, gap = [], set[Edge](), None, None
     for part in parts:
         digests.append(part.digest)
         reads.update(part.reads)
-        volatile = volatile or part.volatile
+        varies, gap = varies or part.varies, gap or part.gap
     digests.sort()
-    return Fingerprint(_hash(prefix, digests), tuple(sorted(reads)), volatile)
+    return Fingerprint(_hash(prefix, digests), tuple(sorted(reads)), varies, gap)
 
 
 def _hash(*values: object) -> bytes:

@@ -92,7 +92,7 @@ class Receipts:
             if fingerprint.volatile:
                 self.volatile[node] = fingerprint.volatile
                 is_lookup = node.kind in ("data", "ephemeral")
-                if is_lookup or not self.fingerprints.reads_files(node):
+                if is_lookup or not fingerprint.gap:
                     self._texts[node] = with_values(fingerprint.digest, [b"volatile"])
                 continue
             self.digests[node] = fingerprint.digest
@@ -110,7 +110,7 @@ class Receipts:
         return self._unmatched(self._with_data(state), refresh=self._refreshes)
 
     def find_unedited(self, volatile: Iterable[Node]) -> set[Node]:
-        """Return the volatile blocks that a plan has found harmless with the same text.
+        """Return the volatile blocks that a plan has found harmless with the same inputs.
 
         Such a receipt allows no skip, except while another run holds a dependency (locked.py).
         """
