@@ -4,7 +4,6 @@ import uuid
 
 import pytest
 
-from pyengine._workflows.planning.concurrency.locking import MOST_INSTANCES
 from tests.bench.results import CONSTANT
 from tests.support.documents import instance, lock_info, resource, state
 from tests.support.measuring import settle
@@ -30,7 +29,7 @@ def lock_after_other_children(meter, operation, size, updated, edited, **limits)
     place = {"state": backend.name, "slice": "plan"}
     addresses = [f"t.role[{no}]" for no in updated]
     server.call("create_slice", **place, writes=["t.role"], permanent=False)
-    if len(addresses) <= MOST_INSTANCES:
+    if len(addresses) == 1:
         server.call("narrow_slice", **place, writes=addresses, reads=[])
     backend.post(roles_with_grants(2, size, edited)).raise_for_status()
     run = {"apply_id": str(uuid.uuid4()), "lane": "native-slice", "actor": "ann", "who": "ann"}

@@ -33,30 +33,11 @@ begin
         cross join kl_internal.searchable_value(to_jsonb(stored.value)) as identifier (text)
         group by updated.block, identifier.text
     ),
-    -- Find the dependents of their blocks, as they were before and after each change. A child that
-    -- now names another parent has changed both.
     dependents as materialized (
-        select
-            row_number() over () as no, side.address, change.version_no, list.blocks,
-            kl_internal.searchable_attributes(side.body) as attributes
-        from kl_internal.changes_between(p_state_id, v_base_no, v_last_no) as change
-        join kl_internal.state_versions as version
-            on version.state_id = p_state_id and version.version_no = change.version_no
-        cross join lateral (
-            select object.address, object.body, object.dependencies
-            from kl_internal.objects as object
-            where object.state_id = p_state_id and object.path = change.path
-                and change.version_no in (object.opened_no, object.closed_no)
-            offset 0  -- forces an index lookup, whatever the row estimates
-        ) as side
-        cross join lateral kl_internal.stored_dependencies(p_state_id, side.dependencies)
-            as list (blocks)
-        -- The other sources, such as a refresh or kl state rm, change nothing in the service.
-        where version.source in ('http_backend', 'apply', 'import')
-            and exists (select from parents)
-            and list.blocks && array(select distinct parents.block from parents)
-            and kl_internal.object_values(change.old_body)
-                is distinct from kl_internal.object_values(change.new_body)
+        select written.*
+        from kl_internal.applied_dependents(
+            p_state_id, v_base_no, v_last_no, array(select distinct parents.block from parents)
+        ) with ordinality as written (address, version_no, blocks, attributes, no)
     ),
     -- Searching every dependent for every identifier would be quadratic. But a dependent can hold
     -- an identifier only if it has all its words, so only those with the rarest word are searched.
@@ -113,5 +94,48 @@ begin
             and planned.path_digest = kl_internal.text_digest(object.path)
         offset 0  -- forces an index lookup, whatever the row estimates
     );
+end;
+$$;
+
+-- Return the dependents of some blocks that an apply has changed after one version, up to another.
+-- Each has a row for before and after the change, because a child that now names another parent has
+-- changed both. p_blocks, blocks: paths without instance keys. attributes: the searchable text.
+--
+-- As a part of the calling query, this could be estimated as one row, and joined in a nested loop.
+create or replace function kl_internal.applied_dependents(
+    p_state_id uuid,
+    p_after_no bigint,
+    p_until_no bigint,
+    p_blocks   text[]
+)
+returns table (address text, version_no bigint, blocks text[], attributes text)
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set jit = off
+as $$
+begin
+    return query
+    select
+        kl_internal.path_address(change.path), change.version_no, list.blocks,
+        kl_internal.searchable_attributes(side.body)
+    from kl_internal.changes_between(p_state_id, p_after_no, p_until_no) as change
+    cross join lateral (
+        select version.source
+        from kl_internal.state_versions as version
+        where version.state_id = p_state_id and version.version_no = change.version_no
+        offset 0  -- forces an index lookup, whatever the row estimates
+    ) as version
+    cross join lateral (
+        values
+            (change.old_body, change.old_dependencies),
+            (change.new_body, change.new_dependencies)
+    ) as side (body, dependencies)
+    cross join lateral kl_internal.stored_dependencies(p_state_id, side.dependencies)
+        as list (blocks)
+    -- The other sources, such as a refresh or kl state rm, change nothing in the service.
+    where version.source in ('http_backend', 'apply', 'import')
+        and p_blocks <> '{}' and list.blocks && p_blocks
+        and kl_internal.object_values(change.old_body)
+            is distinct from kl_internal.object_values(change.new_body);
 end;
 $$;

@@ -59,19 +59,28 @@ create or replace function kl_internal.changes_between(
     p_after_no bigint,
     p_until_no bigint
 )
-returns table (version_no bigint, path text, old_body json, new_body json)
+returns table (
+    version_no       bigint,
+    path             text,
+    old_body         json,
+    new_body         json,
+    old_dependencies uuid,
+    new_dependencies uuid
+)
 language sql stable
 as $$
-    select coalesce(o.closed_no, n.opened_no), coalesce(o.path, n.path), o.body, n.body
+    select
+        coalesce(o.closed_no, n.opened_no), coalesce(o.path, n.path), o.body, n.body,
+        o.dependencies, n.dependencies
     from (
-        select o.closed_no, o.path, o.body
+        select o.closed_no, o.path, o.body, o.dependencies
         from kl_internal.objects as o
         join kl_internal.blocks as b
             on b.state_id = o.state_id and b.digest = o.block and b.mode = 'managed'
         where o.state_id = p_state_id and o.closed_no > p_after_no and o.closed_no <= p_until_no
     ) as o
     full join (
-        select n.opened_no, n.path, n.body
+        select n.opened_no, n.path, n.body, n.dependencies
         from kl_internal.objects as n
         join kl_internal.blocks as b
             on b.state_id = n.state_id and b.digest = n.block and b.mode = 'managed'
