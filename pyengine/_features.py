@@ -81,6 +81,7 @@ class Feature(Enum):
     HIDDEN_USERS = "0.15", "kl.hidden_object_users"
     ROOT_SLICE = "0.15", "the argument root_slice of kl.begin_scoped_apply", "root_slice"
     SLICE_LATER_RUNS = "0.15", "the argument slice of kl.later_runs"
+    REFERRERS = "0.16", "the argument referrers of kl.begin_scoped_apply"
     STALE_CHILDREN = "0.16", "the column parent of kl.stale_causes"
     TURNS = "0.16", "kl.parent_arguments and kl.request_turns"
 

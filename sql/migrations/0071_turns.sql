@@ -5,3 +5,7 @@ alter table kl_internal.reservations add column turns kl_internal.paths not null
 
 -- The turns that an apply of the slice's plan needs. Null: the client has not said.
 alter table kl_internal.slices add column turns kl_internal.paths;
+
+-- The blocks that refer to one that the plan updates: {BLOCK: [UPDATED BLOCK]}. See
+-- functions/plans/changed_children.sql.
+alter table kl_internal.slices add column referrers jsonb;

@@ -114,3 +114,18 @@ def test_another_cause_beside_a_child_ends_the_apply(roles):
     assert "planning again" not in done.err
     assert done.out.count('"@message":"Error: Saved plan is stale"') == 1
     assert roles.live()["roles"]["shop"] == 30
+
+
+@pytest.mark.costly
+def test_a_child_counts_after_its_parent_was_renamed(roles):
+    main = roles.team.main
+    main.edit("main.tf", '"postgresql_role" "all"', '"postgresql_role" "apps"')
+    main.edit("main.tf", "postgresql_role.all", "postgresql_role.apps")
+    main.commit("main.tf", "", "moved {\nfrom = postgresql_role.all\nto = postgresql_role.apps\n}")
+    main.kl(APPLY)
+    assert roles.team.has('"postgresql_role.all"'), "the grants keep their old dependency"
+
+    ann = roles.engineer("ann", "roles", "shop", 20)
+    ann.kl(SAVE)
+    roles.engineer("bob", "grants", GRANT, False).kl(APPLY)
+    assert "could undo that" in ann.kl("apply plan.log", 1)

@@ -74,6 +74,17 @@ def choose_edits(chance, entries, schedule):
     return [(name, key, next_value(entries[name][key])) for name, key in chosen]
 
 
+def may_outdate(applied, planned):
+    """Return whether the apply of one edit may make the plan of another one stale."""
+    (applied_file, applied_key, _), (planned_file, planned_key, planned_value) = applied, planned
+    is_same_parent = applied_key.split("-")[0] == planned_key.split("-")[0]
+    if CHILDREN.get(planned_file) == applied_file:
+        return is_same_parent
+    # The removal of a child depends on the whole block of its parents.
+    is_removal = planned_value is False
+    return CHILDREN.get(applied_file) == planned_file and (is_same_parent or is_removal)
+
+
 def next_value(value):
     if isinstance(value, bool):
         return not value
@@ -94,11 +105,14 @@ def test_the_services_have_exactly_the_applied_edits(folder, backend, vault, pos
         story = (seed, schedule.__name__, edits, results)
 
         stopped = []
-        for engineer, (name, key, value), (code, _) in zip(engineers, edits, results, strict=True):
+        for engineer, edit, (code, printed) in zip(engineers, edits, results, strict=True):
+            name, key, value = edit
             if code == 0:
                 expected[name][key] = value
                 company.team.merge(engineer)
             else:
+                assert "Saved plan is stale" in printed, story
+                assert any(may_outdate(other, edit) for other in edits if other != edit), story
                 stopped.append((engineer, name, key, value))
         assert company.live() == expected, story
         assert len(stopped) < len(edits), story

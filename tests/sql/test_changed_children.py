@@ -6,10 +6,11 @@ import pytest
 
 from tests.support.documents import instance, lock_info, resource, state
 
-SHOP, WIKI = 't.role["shop"]', 't.role["wiki"]'
+SHOP, WIKI, NAMESAKE = 't.role["shop"]', 't.role["wiki"]', 't.role["role"]'
 ROLES = {
     "shop": {"id": "4711", "arn": "arn:acme:role/shop-1", "name": 'ACME\\"shop"', "size": "large"},
     "wiki": {"id": "47110", "name": "wiki"},
+    "role": {"id": "9", "name": "role"},
 }
 
 
@@ -32,13 +33,13 @@ def backend(each_service):
     return made
 
 
-def causes(backend, updated=(SHOP,)):
+def causes(backend, updated=(SHOP,), **details):
     """Lock as the apply of the plan. Return the children with their parents, if it is stale."""
     place = {"state": backend.name, "slice": "p"}
     if updated is not None:
         run = {"apply_id": str(uuid.uuid4()), "lane": "native-slice", "actor": "ann", "who": "ann"}
         objects = [{"address": address} for address in updated]
-        backend.server.call("begin_scoped_apply", **place, **run, objects=objects)
+        backend.server.call("begin_scoped_apply", **place, **run, objects=objects, **details)
     plan = backend.slice("p")
     plan.lock(lock_info("ann")).raise_for_status()
     rows = backend.server.call("stale_causes", **place)
@@ -88,6 +89,25 @@ def test_without_a_run_each_writable_object_counts(backend):
 def test_an_object_that_does_not_depend_on_the_block_is_no_child(backend):
     write(backend, 2, {"old": "4711", "other": "wiki", "new": "4711"}, dependencies=["t.user"])
     assert causes(backend) == {}
+
+
+@pytest.mark.parametrize(("referred", "is_child"), [("t.role", True), ("t.user", False)])
+def test_a_reference_in_the_configuration_counts_as_a_dependency(backend, referred, is_child):
+    write(backend, 2, {"old": "4711", "other": "wiki", "new": "4711"}, dependencies=[])
+    found = causes(backend, referrers={"t.grant": [referred]})
+    assert found == ({'t.grant["new"]': SHOP} if is_child else {})
+
+
+def test_the_name_of_an_attribute_is_no_identifier(backend):
+    write(backend, 2, {"other": "wiki"})
+    assert causes(backend, updated=[NAMESAKE]) == {}
+
+
+@pytest.mark.parametrize("slice_name", ["", "rest"])
+def test_an_apply_without_a_lock_needs_no_temporary_slice(backend, slice_name):
+    run = {"apply_id": str(uuid.uuid4()), "lane": "full-trunk-fallback", "actor": "ann"}
+    backend.server.call("begin_scoped_apply", state=backend.name, slice=slice_name, **run)
+    assert backend.server.call("apply_run_status", apply_id=run["apply_id"])["status"] == "running"
 
 
 def test_a_refresh_or_a_removal_from_the_state_is_no_apply(backend):

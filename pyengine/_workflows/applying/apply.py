@@ -103,13 +103,15 @@ def apply_plan(
     )
 
     if diagnosis.is_stale:
-        can_repeat = _explain_stale(root, manifest)
+        # Any other cause may mean that a scoped plan comes from an outdated checkout.
+        only_children = _report_stale(root, manifest)
+        plans_again = may_plan_again and (manifest.is_plain or only_children)
         reason = _STALE_FILE if is_saved_plan else _STALE
-        if not (may_plan_again and can_repeat):
+        if not plans_again:
             root.reporter.output(withheld)
         apply_run.finish(root, apply_id, "aborted", reason)
         _clean_up(root, run, has_failed=False, keep_slice=is_saved_plan)
-        if may_plan_again and can_repeat:
+        if plans_again:
             raise StalePlanError
         return Failure(STOPPED, reason)
     if _abandon_if_unsaved(root, run):
@@ -123,16 +125,13 @@ def apply_plan(
     return failure
 
 
-def _explain_stale(root: RootModule, manifest: Manifest) -> bool:
-    """Say why a plan is stale. Return whether an unattended apply may plan again.
-
-    A scoped plan that is stale for any cause but children may come from an outdated checkout.
-    """
+def _report_stale(root: RootModule, manifest: Manifest) -> bool:
+    """Say why a plan is stale. Return whether changed children are the only cause."""
     if manifest.lane == NATIVE:
         return report_causes(root, manifest.slice)
     if manifest.reason and manifest.reason != FULL_BY_CHOICE:
         root.reporter.notice(f"any write makes this plan stale, because {manifest.reason}")
-    return manifest.is_plain
+    return False
 
 
 def _run_and_diagnose(

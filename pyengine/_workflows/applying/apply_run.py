@@ -76,8 +76,15 @@ def begin(
         source=msgspec.to_builtins(manifest.source),
         is_unnamed_job=is_unnamed_job(root.settings),
     )
+    record_with_texts = partial(
+        record_with_source, block_texts=manifest.block_texts, is_saved_plan=is_saved_plan
+    )
+    if manifest.referrers:
+        with if_supported(Feature.REFERRERS):
+            record_with_texts(referrers=manifest.referrers)
+            return apply_id
     with if_supported(Feature.BLOCK_TEXTS):
-        record_with_source(block_texts=manifest.block_texts, is_saved_plan=is_saved_plan)
+        record_with_texts()
         return apply_id
     if is_saved_plan and manifest.lane == NATIVE:
         root.reporter.notice("the server is too old to check for later edits of the planned blocks")

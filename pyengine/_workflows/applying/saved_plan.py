@@ -9,6 +9,7 @@ import os
 import re
 import shutil
 import zipfile
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -18,7 +19,13 @@ import msgspec
 from msgspec import Raw, Struct
 
 from pyengine._workflows import git
-from pyengine._workflows.configuration.addresses import Node, addresses, is_root_output, node_of
+from pyengine._workflows.configuration.addresses import (
+    Node,
+    addresses,
+    is_root_output,
+    node_of,
+    show,
+)
 from pyengine._workflows.configuration.block_texts import hash_texts
 from pyengine._workflows.configuration.fingerprints import Fingerprints, Surroundings, with_values
 from pyengine._workflows.configuration.variables import Variables
@@ -100,6 +107,8 @@ class Manifest(Struct, frozen=True):
     has_own_targets: bool = False
     # The result of `hash_texts` for the changed blocks. None: they are unknown.
     block_texts: dict[str, str] | None = None
+    # For each block that refers to updated blocks, those blocks. Its objects may be their children.
+    referrers: dict[str, list[str]] = {}
 
 
 def describe(
@@ -135,6 +144,7 @@ def describe(
             objects_of(each for each in planned.reverts if each.is_superseded)
         ),
         hidden=list(last.options.hidden) if last.options.skips_reverts else [],
+        referrers=_find_referrers(root, last.plan) if last.cut else {},
     )
 
 
@@ -142,6 +152,17 @@ def _changed_blocks(plan: Plan) -> set[Node]:
     return {
         change.node for change in plan.changes if change.is_managed or is_root_output(change.node)
     }
+
+
+def _find_referrers(root: RootModule, plan: Plan) -> dict[str, list[str]]:
+    """Return the resources that refer to updated ones, which are named as in the state."""
+    updates = [change for change in plan.managed if change.actions == ("update",)]
+    referrers = defaultdict(set)
+    for block, stored in {(change.node, node_of(change.stored_address)) for change in updates}:
+        for dependent in root.dependents.reach([block]):
+            if dependent.kind == "resource":
+                referrers[show(dependent)].add(stored)
+    return {address: addresses(blocks) for address, blocks in referrers.items()}
 
 
 def _hash_block_texts(root: RootModule, plan: Plan) -> dict[str, str] | None:

@@ -14,7 +14,8 @@ create or replace function kl.begin_scoped_apply(
     p_is_unnamed_job    boolean default false,
     p_block_texts       json default null,
     p_is_saved_plan     boolean default false,
-    p_root_slice        text default null
+    p_root_slice        text default null,
+    p_referrers         jsonb default null
 )
 returns void
 language plpgsql volatile security definer
@@ -61,6 +62,9 @@ begin
     )
     on conflict (state_id, id) do nothing;  -- the client may retry after a lost response
     v_changed := kl_internal.record_run_objects(v_state.id, p_apply_id, p_objects);
+    update kl_internal.slices as slice
+    set referrers = p_referrers
+    where slice.state_id = v_state.id and slice.name = v_slice.name and p_referrers is not null;
     -- Make the plan stale if later runs have invalidated it (stale_causes.sql). This is needed here
     -- only if Terraform takes no lock (p_who is null), because kl.lock_state also does it.
     if p_who is null then
@@ -74,7 +78,7 @@ $$;
 
 comment on function kl.begin_scoped_apply(
     text, uuid, text, text, text, text, text[], integer, text, json, json, json, boolean, json,
-    boolean, text
+    boolean, text, jsonb
 ) is
 'Record that kl apply is about to start Terraform for a scope.
 
@@ -94,6 +98,8 @@ KL_ACTOR. kl.last_runs uses this value, p_objects and p_source.
 p_block_texts: {address: hash of the source code} for the changed blocks and the module calls that
 contain them. With p_is_saved_plan, the plan is stale if a later run has applied different source
 code for one of them; see kl.stale_causes.
+p_referrers: {block: [updated blocks]} for the blocks whose configuration refers to one that the
+plan updates. They can be children even if the state lacks that dependency.
 Locks: state row. Raises: KL001, KL101, KL102, KL206, KL309.';
 
 create or replace function kl.continue_scoped_apply(

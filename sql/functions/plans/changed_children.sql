@@ -5,6 +5,9 @@
 -- Ann saves a plan that edits a role, and Bob then removes one of the role's grants. Her provider
 -- would send the whole role, with the grants that her plan has read.
 --
+-- A scoped apply does not rewrite an unchanged object, so its stored dependencies may lack a new
+-- reference, or a renamed parent. The references in the plan's configuration therefore count too.
+--
 -- The child's apply locks the parent for reading. So it has ended when the plan gets its lock, and
 -- one check at that time is enough.
 
@@ -17,11 +20,14 @@ set search_path = pg_catalog, pg_temp
 set jit = off
 as $$
 declare
-    v_slice   constant kl_internal.slices := kl_internal.require_slice(p_state_id, p_slice);
-    v_base_no constant bigint := coalesce(v_slice.base_no, v_slice.serial_no);
+    v_slice   kl_internal.slices%rowtype;
     v_last_no constant bigint := (kl_internal.current_version(p_state_id)).version_no;
 begin
-    if v_slice.permanent or coalesce(v_last_no, 0) <= v_base_no then
+    select slice.* into v_slice
+    from kl_internal.slices as slice
+    where slice.state_id = p_state_id and slice.name = p_slice and not slice.permanent
+        and coalesce(slice.base_no, slice.serial_no) < v_last_no;
+    if not found then
         return;
     end if;
 
@@ -36,7 +42,7 @@ begin
     dependents as materialized (
         select written.*
         from kl_internal.applied_dependents(
-            p_state_id, v_base_no, v_last_no, array(select distinct parents.block from parents)
+            v_slice, v_last_no, array(select distinct parents.block from parents)
         ) with ordinality as written (address, version_no, blocks, attributes, no)
     ),
     -- Searching every dependent for every identifier would be quadratic. But a dependent can hold
@@ -97,14 +103,14 @@ begin
 end;
 $$;
 
--- Return the dependents of some blocks that an apply has changed after one version, up to another.
+-- Return the dependents of some blocks that an apply has changed since a slice was created.
 -- Each has a row for before and after the change, because a child that now names another parent has
--- changed both. p_blocks, blocks: paths without instance keys. attributes: the searchable text.
+-- changed both. p_blocks, blocks: paths without instance keys. attributes: the values as text,
+-- without the attributes' names, which could equal the name of a parent.
 --
 -- As a part of the calling query, this could be estimated as one row, and joined in a nested loop.
 create or replace function kl_internal.applied_dependents(
-    p_state_id uuid,
-    p_after_no bigint,
+    p_slice    kl_internal.slices,
     p_until_no bigint,
     p_blocks   text[]
 )
@@ -113,16 +119,22 @@ language plpgsql stable
 set search_path = pg_catalog, pg_temp
 set jit = off
 as $$
+declare
+    v_state_id constant uuid := p_slice.state_id;
+    v_after_no constant bigint := coalesce(p_slice.base_no, p_slice.serial_no);
 begin
     return query
     select
-        kl_internal.path_address(change.path), change.version_no, list.blocks,
-        kl_internal.searchable_attributes(side.body)
-    from kl_internal.changes_between(p_state_id, p_after_no, p_until_no) as change
+        object.address, change.version_no, dependency.blocks,
+        kl_internal.searchable_value(
+            jsonb_path_query_array(kl_internal.projected(side.body), '$.attributes.*')
+        )
+    from kl_internal.changes_between(v_state_id, v_after_no, p_until_no) as change
+    cross join kl_internal.path_address(change.path) as object (address)
     cross join lateral (
         select version.source
         from kl_internal.state_versions as version
-        where version.state_id = p_state_id and version.version_no = change.version_no
+        where version.state_id = v_state_id and version.version_no = change.version_no
         offset 0  -- forces an index lookup, whatever the row estimates
     ) as version
     cross join lateral (
@@ -130,11 +142,19 @@ begin
             (change.old_body, change.old_dependencies),
             (change.new_body, change.new_dependencies)
     ) as side (body, dependencies)
-    cross join lateral kl_internal.stored_dependencies(p_state_id, side.dependencies)
-        as list (blocks)
+    cross join lateral (
+        select kl_internal.stored_dependencies(v_state_id, side.dependencies) || array(
+            select kl_internal.address_path(referred.block)
+            from jsonb_array_elements_text(
+                p_slice.referrers
+                    -> kl_internal.path_address(kl_internal.config_path(object.address))
+            ) as referred (block)
+        )
+        offset 0  -- computes the list once, instead of once for each use
+    ) as dependency (blocks)
     -- The other sources, such as a refresh or kl state rm, change nothing in the service.
     where version.source in ('http_backend', 'apply', 'import')
-        and p_blocks <> '{}' and list.blocks && p_blocks
+        and p_blocks <> '{}' and dependency.blocks && p_blocks and side.body is not null
         and kl_internal.object_values(change.old_body)
             is distinct from kl_internal.object_values(change.new_body);
 end;

@@ -48,7 +48,7 @@ as $$
     select regexp_replace(kl_internal.projected(p_body) ->> 'attributes', '\\[nrt]', ' ', 'g');
 $$;
 
--- Return a string or a number as searchable_attributes spells it. Inlined.
+-- Return a JSON value as searchable_attributes spells it. Inlined.
 create or replace function kl_internal.searchable_value(p_value jsonb)
 returns text
 language sql immutable
