@@ -3,6 +3,9 @@
 -- The turns that the holder has, or waits for. They conflict only with other turns.
 alter table kl_internal.reservations add column turns kl_internal.paths not null default '{}';
 
+-- The request is queued, and only turns have blocked it.
+alter table kl_internal.reservations add column waits_for_turn boolean not null default false;
+
 -- The turns that an apply of the slice's plan needs. Null: the client has not said.
 alter table kl_internal.slices add column turns kl_internal.paths;
 

@@ -129,3 +129,13 @@ def test_a_child_counts_after_its_parent_was_renamed(roles):
     ann.kl(SAVE)
     roles.engineer("bob", "grants", GRANT, False).kl(APPLY)
     assert "could undo that" in ann.kl("apply plan.log", 1)
+
+
+@pytest.mark.costly
+def test_there_is_no_second_plan_without_a_refresh(roles):
+    roles.team.main.terraform("apply", "-refresh-only", "-auto-approve")
+    ann = roles.engineer("ann", "roles", "shop", 20)
+    done = racing(ann, roles.engineer("bob", "grants", GRANT, False), f"{SKIP} -refresh=false")
+    assert done.exit_code == 1
+    assert "could undo that" in done.err
+    assert not roles.live()["grants"][GRANT]

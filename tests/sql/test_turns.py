@@ -97,6 +97,20 @@ def test_a_turn_has_the_queue_and_the_release_of_its_lock(backend):
     assert backend.server.call("turn_holders", state=backend.name, slice="bob") == []
 
 
+def test_a_wait_for_a_turn_blocks_no_address(backend):
+    plan(backend, "ann", member("g1"))
+    plan(backend, "bob", member("g1"), writes=["t.bob", "t.more"])
+    plan(backend, "carol", writes=["t.bob"])
+    assert lock(backend, "ann") is None
+    assert lock(backend, "bob")
+    assert lock(backend, "carol") is None
+
+    # Now Bob also waits for an address, so he is next.
+    assert lock(backend, "bob").endswith("holds t.bob (write)")
+    backend.slice("carol").unlock(lock_info("carol")).raise_for_status()
+    assert "is ahead in the queue" in lock(backend, "carol")
+
+
 def test_an_ordinary_conflict_comes_first_and_allows_no_wait(backend):
     plan(backend, "ann", member("g1"))
     plan(backend, "bob", member("g2"))

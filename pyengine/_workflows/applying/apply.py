@@ -103,9 +103,11 @@ def apply_plan(
     )
 
     if diagnosis.is_stale:
-        # Any other cause may mean that a scoped plan comes from an outdated checkout.
+        # Any other cause may mean that a scoped plan comes from an outdated checkout. And only a
+        # refresh shows what the children have done to their parents.
         only_children = _report_stale(root, manifest)
-        plans_again = may_plan_again and (manifest.is_plain or only_children)
+        refreshes = terraform_flags.is_on(flags, "-refresh", default=True)
+        plans_again = may_plan_again and (manifest.is_plain or (only_children and refreshes))
         reason = _STALE_FILE if is_saved_plan else _STALE
         if not plans_again:
             root.reporter.output(withheld)

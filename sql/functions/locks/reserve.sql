@@ -11,6 +11,7 @@
 --   reservation yet.
 -- - A queued Terraform lock does not block other requests of the same user, or a request that
 --   covers all of the queued paths.
+-- - A request that waits only for a turn (see below) does not block requests for its paths.
 --
 -- Example, in the order of the requests:
 --
@@ -55,7 +56,8 @@ language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_waits boolean;
+    v_conflicts kl_internal.conflict[];
+    v_waits     boolean;
 begin
     perform kl_internal.require_release();
     perform kl_internal.expire_reservations(p_state_id);
@@ -71,28 +73,33 @@ begin
             errcode = 'KL001', detail = json_build_object('lock_id', p_holder),
             message = format('ID %s belongs to another lock of this state; use a new ID', p_holder);
     end if;
-    return query
-    select conflict.*
-    from kl_internal.find_conflicts(
-        p_state_id, p_holder, p_writes, p_reads, p_slice, p_info ->> 'Who', p_turns
-    ) as conflict;
+    v_conflicts := array(
+        select conflict
+        from kl_internal.find_conflicts(
+            p_state_id, p_holder, p_writes, p_reads, p_slice, p_info ->> 'Who', p_turns
+        ) as conflict
+    );
+    return query select conflict.* from unnest(v_conflicts) as conflict;
     v_waits := found;
 
     -- Store the reservation, or the place in the queue. A retry replaces the holder's queued
     -- request, and keeps its created_at. A granted request adds to the paths that the holder
     -- already has.
     insert into kl_internal.reservations as own (
-        state_id, holder, slice, info, principal, writes, reads, turns, waits, expires_at
+        state_id, holder, slice, info, principal, writes, reads, turns, waits, waits_for_turn,
+        expires_at
     )
     values (
         p_state_id, p_holder, p_slice, p_info, (kl_internal.caller()).principal, p_writes, p_reads,
-        p_turns, v_waits, clock_timestamp() + case when v_waits then p_patience else p_lease end
+        p_turns, v_waits, (v_conflicts[1]).mode is not distinct from 'turn',  -- turns come last
+        clock_timestamp() + case when v_waits then p_patience else p_lease end
     )
     on conflict (state_id, holder) do update
     set writes = case when own.waits then excluded.writes else own.writes + excluded.writes end,
         reads = case when own.waits then excluded.reads else own.reads + excluded.reads end,
         turns = case when own.waits then excluded.turns else own.turns + excluded.turns end,
-        waits = excluded.waits, slice = excluded.slice, principal = excluded.principal,
+        waits = excluded.waits, waits_for_turn = excluded.waits_for_turn,
+        slice = excluded.slice, principal = excluded.principal,
         expires_at = greatest(excluded.expires_at, case when not own.waits then own.expires_at end)
     where own.waits or not excluded.waits;  -- a rejected request leaves the active lock alone
 end;
@@ -151,6 +158,8 @@ as $$
         and not (other.writes = '{}' and other.slice is null and p_slice is not null)
         and case
             when not other.waits then true
+            -- A wait for a turn can last an hour, and must not stop applies of other objects.
+            when other.waits_for_turn and blocking.mode <> 'turn' then false
             -- The other request is queued, and normally blocks later ones. But Terraform may never
             -- retry, so its queued lock blocks only the requests that could starve it: those that
             -- come from another user, and do not cover all of its paths.
