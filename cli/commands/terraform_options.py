@@ -48,7 +48,10 @@ _FLAGS: Final[Mapping[str, tuple[str | None, str]]] = {
     "compact-warnings": (None, "Show only the summary of each warning."),
     "no-color": (None, "Print without colors."),
     "json": (None, "Print machine-readable output."),
-    "destroy": (None, "Destroy all resources. Cannot be combined with a scope."),
+    "destroy": (
+        None,
+        "Destroy all resources, or those of -target. Cannot be used with -f or -changed.",
+    ),
     "refresh-only": (
         None,
         "Only update the state to match the real resources. Cannot be used with -f or -changed.",
@@ -138,8 +141,8 @@ class PlanningCommand(TerraformCommand):
 def _take_targeting_flags(ctx: click.Context) -> list[str]:
     """Remove -exclude and -target from kl's options where they are Terraform's, and return them.
 
-    Without -recursive, -exclude is OpenTofu's flag. With -refresh-only, -target selects objects to
-    read, and no scope to change. Either way, the command then plans the real directory.
+    Without -recursive, -exclude is OpenTofu's flag. With -refresh-only or -destroy, -target
+    selects objects, and no scope to apply. Either way, the command then plans the real directory.
     """
     params, recursive = ctx.params, ctx.meta.get(RECURSIVE_OPTIONS, {})
     if ctx.resilient_parsing or "recursive" in recursive:
@@ -161,12 +164,16 @@ def _take_targeting_flags(ctx: click.Context) -> list[str]:
 
     if has_other_scope or not params["targets"]:
         return []
-    if not is_on([*from_environment(str(ctx.command.name)), *flags_of(ctx)], "-refresh-only"):
+    given = [*from_environment(str(ctx.command.name)), *flags_of(ctx)]
+    if is_on(given, "-refresh-only"):
+        conflict = "-refresh-only plans no changes"
+    elif is_on(given, "-destroy"):
+        conflict = "-destroy plans without a scope"
+    else:
         return []
     for name in ("with_dependents", "allow_incomplete", "verify", "summary"):
         if params.get(name):
-            flag = name.replace("_", "-")
-            raise click.UsageError(f"-refresh-only plans no changes; leave out -{flag}", ctx)
+            raise click.UsageError(f"{conflict}; leave out -{name.replace('_', '-')}", ctx)
     targets, params["targets"] = params["targets"], ()
     return [f"-target={address}" for address in targets]
 

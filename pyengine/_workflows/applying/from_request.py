@@ -161,7 +161,7 @@ def _is_approved(root: RootModule, request: Request, planned: Planned, verdict: 
     for question in verdict.questions:
         root.reporter.notice(f"warning: {question.reason}, or answer yes")
     needs_approval = planned.last.has_changes or planned.last.defers_outputs or verdict.questions
-    return root.reporter.approve(destroys_all=request.is_destroy) if needs_approval else True
+    return root.reporter.approve(destroys_all=request.destroys_all) if needs_approval else True
 
 
 def _end_unapplied(

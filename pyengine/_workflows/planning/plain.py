@@ -4,10 +4,11 @@ Terraform plans the real directory once, with the user's flags. Most methods the
 They exist so that plain and scoped plans share one planner, with its checks and records.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from typing import Final
 
-from pyengine._workflows.configuration.addresses import Node
+from pyengine._workflows.configuration.addresses import Node, parse_target
 from pyengine._workflows.configuration.cut import Cut
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.planning.guards.verdict import Objection
@@ -18,6 +19,7 @@ from pyengine._workflows.planning.round_options import ORDINARY, RoundOptions
 from pyengine._workflows.planning.rounds.one_round import Coverage, Round
 from pyengine._workflows.planning.scoping.lock_access import explain_refused_lock
 from pyengine._workflows.terraform import flags as terraform_flags
+from pyengine.errors import KilolockError
 
 _GENERATE: Final = "-generate-config-out"
 
@@ -61,12 +63,28 @@ class PlainScope:
         """Return everything, or nothing if a flag narrows the plan."""
         return Coverage([]) if terraform_flags.narrows_plan(self.flags) else Coverage()
 
-    def notices(self, last: Round) -> list[str]:  # noqa: ARG002
-        """Name the file of -generate-config-out, since kl turns Terraform's own hints off."""
+    def notices(self, last: Round) -> list[str]:
+        """Name the idle targets of -destroy, and the file of -generate-config-out."""
+        notices = [
+            f"warning: -target={target} matches no object to destroy"
+            for target in self._find_idle_targets(last)
+        ]
+        # kl turns Terraform's own hints off.
         names = terraform_flags.values(self.flags, _GENERATE)
         if names and (self._root.directory / names[-1]).exists():
-            return [f"the generated configuration is in {names[-1]}; review it before you apply"]
-        return []
+            notices.append(
+                f"the generated configuration is in {names[-1]}; review it before you apply"
+            )
+        return notices
+
+    def _find_idle_targets(self, last: Round) -> Iterator[str]:
+        if not terraform_flags.is_on(self.flags, "-destroy"):
+            return
+        for text in terraform_flags.values(self.flags, "-target"):
+            with suppress(KilolockError):  # TF_CLI_ARGS may have a spelling that kl does not know
+                target = parse_target(text)
+                if not any(target.covers(change.address) for change in last.plan.changes):
+                    yield text
 
     def failure_notices(self) -> list[str]:
         """Explain a refused lock. Other errors are Terraform's own."""

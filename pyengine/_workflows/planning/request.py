@@ -100,6 +100,11 @@ class Request:
         return terraform_flags.is_on(self.flags, "-destroy")
 
     @property
+    def destroys_all(self) -> bool:
+        """Return whether the plan destroys every object, and not only some targets."""
+        return self.is_destroy and not terraform_flags.narrows_plan(self.flags)
+
+    @property
     def is_complete(self) -> bool:
         """Return whether the plan covers every block of the root module."""
         if self.is_plain:

@@ -53,18 +53,13 @@ def collect(command: str, given: Sequence[str]) -> list[str]:
 
 def _explain_refusal(command: str, name: str, place: str) -> str:
     """Name the command that works, where removing the flag would do the opposite of the intent."""
-    if name == "-refresh-only":
+    if name in ("-destroy", "-refresh-only"):
+        verb = "destroy" if name == "-destroy" else "refresh"
         return (
-            f"-refresh-only in {place} cannot be used with -f, -changed or their saved plans; to"
-            f" refresh some resources, run: kl {command} -refresh-only -target=ADDRESS"
+            f"{name} in {place} cannot be used with -f, -changed or their saved plans; to"
+            f" {verb} some resources, run: kl {command} {name} -target=ADDRESS"
         )
-    message = f"to use -f, -target or -changed, remove {name} from {place}"
-    if name == "-destroy":
-        message += (
-            "; to destroy some resources, run:"
-            f" TF_CLI_ARGS_{command}=-target=ADDRESS kl {command} -destroy"
-        )
-    return message
+    return f"to use -f, -target or -changed, remove {name} from {place}"
 
 
 def from_environment(command: str) -> list[str]:

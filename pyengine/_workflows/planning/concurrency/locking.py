@@ -25,6 +25,7 @@ from pyengine._workflows.planning.rounds.one_round import Round
 from pyengine._workflows.planning.scoping.orphans import Orphans
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.key_spellings import has_recent_character
+from pyengine.errors import KilolockError
 
 # The server might spell such a key differently, and would then drop the instance's change.
 _ESCAPED_KEY: Final = re.compile(r"\\|\$\$\{|%%\{")
@@ -178,11 +179,16 @@ class Locking:
 
     def _is_locked(self, cut: Cut, reservation: Reservation) -> bool:
         needed = [*reservation.written_addresses(), *reservation.read_addresses()]
-        is_locked = self._root.state.call(
-            "is_locked",
-            addresses=[address for address in needed if not is_root_output(node_of(address))],
-            blocks=addresses(node for node in cut.writes | cut.reads if node.is_object),
-        )
+        try:
+            is_locked = self._root.state.call(
+                "is_locked",
+                addresses=[address for address in needed if not is_root_output(node_of(address))],
+                blocks=addresses(node for node in cut.writes | cut.reads if node.is_object),
+            )
+        except KilolockError as exc:
+            if exc.code != "state_not_found":
+                raise
+            return False  # the first lock creates the state
         return bool(is_locked)
 
     def try_without_lock(self) -> None:
