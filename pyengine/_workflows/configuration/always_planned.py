@@ -19,6 +19,13 @@ _READ_THE_CLOCK: Final = (
     "vault_pki_secret_backend_cert",
     "vault_pki_secret_backend_sign",
 )
+# The provider renews such a credential when it reads it, or finds that it has expired.
+_EXPIRE: Final = (
+    "vault_*_auth_backend_login",
+    "vault_approle_auth_backend_role_secret_id",
+    "vault_terraform_cloud_secret_creds",
+    "vault_token",
+)
 _READ_FILES: Final = (
     "archive_file",
     "cloudflare_worker_version",
@@ -55,4 +62,10 @@ _READ_OTHER_INPUTS: Final = (
     "kustomization_resource",
     "vault_pki_secret_backend_root_cert",
 )
-ALWAYS_PLANNED: Final = (*_READ_THE_CLOCK, *_READ_FILES, *RUN_PROGRAMS, *_READ_OTHER_INPUTS)
+ALWAYS_PLANNED: Final = (
+    *_READ_THE_CLOCK,
+    *_EXPIRE,
+    *_READ_FILES,
+    *RUN_PROGRAMS,
+    *_READ_OTHER_INPUTS,
+)
