@@ -6,7 +6,7 @@ import pytest
 
 from tests.support.branches import APPLY, Team
 from tests.support.real_services import helm
-from tests.support.scoped_plans import kl
+from tests.support.scoped_plans import is_native, kl
 from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.slow
@@ -69,3 +69,15 @@ def test_a_rollout_blocks_only_those_who_edit_its_files(folder, backend, kuberne
         assert "Error acquiring the state lock" in bob.kl(APPLY, 1)
     assert "colour: blue" in helm(kubernetes, "get", "values", "shop")
     assert "disk: true" in helm(kubernetes, "get", "values", "database")
+
+
+def test_a_chart_directly_below_the_root_module_is_planned_in_the_copy(folder, backend, kubernetes):
+    release = 'resource "helm_release" "app" {\nname = "app"\nchart = "${path.module}/chart"\n}\n'
+    text = release + 'R "unrelated" {}' + CHART.format("chart")
+    main = Team(folder, backend, text, services=[kubernetes]).main
+    main.commit("chart/Chart.yaml", "1.0.0", "1.1.0")
+    main.commit("main.tf", 'name = "app"', 'name = "app"\nversion = "1.1.0"')
+    printed = main.kl(APPLY)
+    assert is_native(printed)
+    assert "planned 1 of 2 blocks" in printed
+    assert "web-1.1.0" in helm(kubernetes, "list")

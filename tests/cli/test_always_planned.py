@@ -17,6 +17,9 @@ from pyengine._workflows.configuration.variables import Variables
         ("acme_certificate", "acme_registration"),
         ("databricks_workspace_file", "databricks_instance_profile"),
         ("vault_pki_secret_backend_cert", "vault_pki_secret_backend_role"),
+        ("vault_token", "vault_token_auth_backend_role"),
+        ("vault_approle_auth_backend_login", "vault_identity_mfa_login_enforcement"),
+        ("vault_approle_auth_backend_role_secret_id", "vault_approle_auth_backend_role"),
     ],
 )
 def test_a_type_with_a_similar_name_is_cached(tmp_path, always, cached):
@@ -75,3 +78,18 @@ def test_a_hash_that_may_lack_a_file_says_so(tmp_path, kind, arguments):
     root = tmp_path / "root"
     root.mkdir()
     assert _release(root, arguments.replace("OUTSIDE", str(tmp_path)), kind).gap
+
+
+@pytest.mark.parametrize(
+    ("template", "is_always_planned"),
+    [
+        ("# Made by templatefile().\nid = uuid()\n${name} $${file(x)}", False),
+        ("id = ${uuid()}", True),
+        ('%{ if fileexists("x") }x%{ endif }', True),
+        ('${"}" == name ? abspath(".") : ""}', True),
+    ],
+)
+def test_only_the_code_of_a_template_calls_functions(tmp_path, template, is_always_planned):
+    (tmp_path / "start.tpl").write_text(template)
+    found = _release(tmp_path, 'input = templatefile("start.tpl", {})', "terraform_data")
+    assert bool(found.volatile) == is_always_planned

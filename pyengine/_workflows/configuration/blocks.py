@@ -217,8 +217,6 @@ def _expression_facts(
         yield "location", ""
     if b"precondition" in text or b"postcondition" in text:
         yield "condition", ""
-    if re.search(rb"\btemplatestring\s*\(", text):
-        yield "uncuttable", "renders a template whose text is unknown"
     # A copy has `path.module` replaced, which is wrong if `path` is the variable of a `for`.
     if b"path.module" in text and re.search(
         rb"\bfor\s+(\w+\s*,\s*)?path\s*(,|in\b)[^:]*:.*path\.module", text

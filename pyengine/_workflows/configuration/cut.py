@@ -283,7 +283,7 @@ def _refuse_unsafe(configuration: Configuration, keep: set[Node], scope: Scope) 
             raise FallbackError(f"{show(node)} is an action")
         if node.kind == "import" and node.module:
             raise FallbackError(f"{show(Node(node.module))} has an import block")
-        if reason := configuration.fact(node, "uncuttable"):
+        if reason := configuration.find_uncuttable(node):
             raise FallbackError(f"{show(node)} {reason}")
         if node.kind == "provider" and not configuration.providers.is_empty(node):
             for other in sorted(configuration.closure([node]) & scope.nodes):

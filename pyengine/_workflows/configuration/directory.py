@@ -23,7 +23,7 @@ from pyengine._workflows.configuration.language import find_unknown
 from pyengine._workflows.configuration.syntax import NativeFile, PathUse
 from pyengine.module_directory import configuration_files
 
-_FORMAT: Final = 8  # of the cache
+_FORMAT: Final = 9  # of the cache
 _ITEMS: Final = msgspec.msgpack.Decoder(list[Item])
 
 

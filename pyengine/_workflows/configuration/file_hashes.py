@@ -8,7 +8,12 @@ from pathlib import Path
 
 from pyengine._workflows.configuration.addresses import Node, show
 from pyengine._workflows.configuration.directory import stamp
-from pyengine._workflows.configuration.expressions import FILE_CALL, IMPURE_CALL, LOCATION
+from pyengine._workflows.configuration.expressions import (
+    FILE_CALL,
+    IMPURE_CALL,
+    LOCATION,
+    template_code,
+)
 from pyengine._workflows.configuration.file_reads import File, Unknown
 from pyengine._workflows.configuration.file_sets import Listing
 from pyengine._workflows.configuration.named_files import content_digest
@@ -95,7 +100,7 @@ class FileHashes:
         inputs.append(blake2b(content).digest())
         if file.function != "fileexists":
             self.read_by_function.add(path)
-        calls = (FILE_CALL, IMPURE_CALL, LOCATION) if file.function == "templatefile" else ()
-        if any(call.search(content) for call in calls):
+        code = template_code(content) if file.function == "templatefile" else b""
+        if any(call.search(code) for call in (FILE_CALL, IMPURE_CALL, LOCATION)):
             return f"the template of {show(node)} reads files or the clock"
         return None

@@ -167,6 +167,13 @@ class Configuration:
                 return text
         return None
 
+    def find_uncuttable(self, node: Node) -> str | None:
+        """Return why an item may mean something else in a copy, as the end of a sentence."""
+        # Only OpenTofu lets such a template read files, whose paths kl could not rewrite.
+        if self.is_tofu and any("templatestring" in item.impure_calls for item in self.items(node)):
+            return "renders a template whose text is unknown"
+        return self.fact(node, "uncuttable")
+
     def repetition(self, node: Node) -> str:
         """Return "count" or "for_each" if a block has instances with keys."""
         for name in ("count", "for_each"):

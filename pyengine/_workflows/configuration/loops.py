@@ -219,7 +219,7 @@ class Loops:
             return "has an iterator with a reserved name, such as each"
         if block.module and (cause := self._find_unknown([parent(block.module)])):
             return f"is in a module that depends on {cause}"
-        return item.fact("uncuttable")
+        return configuration.find_uncuttable(block)
 
     def _add_for_each(self, reader: Node, found: Reader) -> None:
         if not self.repetition(reader):

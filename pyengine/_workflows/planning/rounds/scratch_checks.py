@@ -36,7 +36,13 @@ _RUN_PROGRAMS: Final = (
 # These blocks open no file, even if an attribute has a name such as "path".
 _OPEN_NOTHING: Final = ("terraform_data.", "null_resource.", "output.", "random_")
 # These blocks treat a symbolic link to a directory like the directory.
-_FOLLOW_LINKS: Final = ("data.archive_file.", "archive_file.", "data.external.")
+_FOLLOW_LINKS: Final = (
+    "data.archive_file.",
+    "archive_file.",
+    "data.external.",
+    "helm_release.",
+    "data.helm_template.",
+)
 
 
 def before_plan(
