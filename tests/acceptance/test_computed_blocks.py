@@ -1,10 +1,11 @@
-"""A large block that reads a computed path is always planned, and so is refreshed whole."""
+"""A large block that reads a computed path is always probed, but not refreshed whole."""
 
 import pytest
 
 from tests.support.branches import APPLY
 from tests.support.rest_cloud import running_rest_cloud
 from tests.support.rest_estate import KEYS, REPOS, Estate, repos
+from tests.support.scoped_plans import is_native
 
 pytestmark = pytest.mark.slow
 
@@ -26,13 +27,40 @@ def estate(terraform):
 
 @pytest.mark.quick
 @pytest.mark.opentofu
-def test_an_edit_of_a_computed_path_reads_all_keys(estate):
+def test_an_edit_of_a_computed_path_reads_only_its_key(estate):
     estate.create(COMPUTED)
     estate.terraform.write("from a file", "topics/r1-old")
     notices = estate.kl(f"{APPLY} -explain").err
     assert "always planned: local.repos reads a computed path" in notices
-    assert estate.reads == repos(*KEYS)
+    assert estate.reads == repos("r1")
     assert estate.topic("r1") == "from a file"
+
+
+@pytest.mark.costly
+def test_a_file_outside_the_directory_of_the_path_is_noticed(estate):
+    estate.topics["r1"] = "../far"
+    estate.terraform.write("", "topics/unused")
+    estate.terraform.write("first", "far")
+    estate.create(COMPUTED.replace("${key}-", ""))
+    assert "No changes" in estate.kl(APPLY).out
+    assert estate.reads == set()
+    estate.terraform.write("second", "far")
+    assert "1 to change" in estate.kl("plan -changed").out
+    estate.kl(APPLY)
+    assert estate.topic("r1") == "second"
+
+
+@pytest.mark.opentofu
+def test_only_opentofu_plans_everything_for_templatestring(estate):
+    rendered = 'R "rule" { input = templatestring(local.rule, { name = "a" }) }'
+    estate.create(f'{REPOS}locals {{ rule = "is $${{name}}" }}\n{rendered}')
+    estate.edit(r1="new")
+    notices = estate.kl(f"{APPLY} -explain").err
+    if "tofu" in estate.terraform.program[0]:
+        assert not is_native(notices, ["renders a template whose text is unknown"])
+    else:
+        assert "always planned: terraform_data.rule calls templatestring()" in notices
+        assert estate.reads == repos("r1")
 
 
 @pytest.mark.costly

@@ -1,4 +1,4 @@
-"""A large block is refreshed whole if its provider's settings read a new value."""
+"""All objects of a provider are refreshed if it has new settings, or if those read a new value."""
 
 import pytest
 
@@ -8,6 +8,9 @@ from tests.support.rest_estate import KEYS, REPOS, Estate, repos
 
 pytestmark = pytest.mark.slow
 
+FROM_FILE = """
+-- provider_override.tf --
+provider "restapi" { uri = file("uri.txt") }"""
 FROM_DATA = """
 data "local_file" "api" { filename = join(".", ["uri", "txt"]) }
 -- provider_override.tf --
@@ -60,3 +63,36 @@ def test_an_address_that_another_apply_has_stored_reads_all_keys(estate, plans_f
     if plans_first:
         estate.kl("plan -changed")
     assert "20 to change" in estate.kl("plan -changed -refresh").out
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        pytest.param(FROM_FILE, marks=pytest.mark.quick),
+        FROM_DATA,
+        pytest.param(FROM_RESOURCE, marks=pytest.mark.costly),
+    ],
+    ids=["file", "data source", "resource"],
+)
+@pytest.mark.parametrize("size", [2, pytest.param(20, marks=pytest.mark.costly)])
+def test_only_a_plan_with_a_refresh_confirms_an_address(estate, source, size):
+    estate.topics = dict.fromkeys(KEYS[:size], "old")
+    estate.create(REPOS + source, "local")
+    estate.kl("refresh")
+    point_elsewhere(estate)
+    if source == FROM_RESOURCE:
+        estate.terraform("apply", "-auto-approve", "-target=terraform_data.api")
+    assert "No changes" in estate.kl("plan -changed").out
+    assert f"{size} to change" in estate.kl("plan -changed -refresh").out
+
+
+@pytest.mark.costly
+@pytest.mark.parametrize("source", [FROM_FILE, FROM_DATA], ids=["file", "data source"])
+def test_kl_refresh_counts_for_a_confirmed_address(estate, source):
+    estate.create(REPOS + source, "local")
+    estate.edit(r1="new")
+    estate.kl(APPLY)
+    estate.kl("refresh")
+    estate.kl("plan -changed")
+    estate.kl(APPLY)
+    assert estate.reads == set()

@@ -78,3 +78,14 @@ def test_an_edit_stays_narrow_after_a_scheduled_refresh(estate):
     estate.edit(r1="new")
     assert "0 added, 1 changed" in estate.kl(APPLY).out
     assert estate.reads == repos("r1")
+
+
+def test_a_plan_that_adopts_a_manual_change_does_not_hide_its_revert(estate):
+    estate.create(NOISY)
+    estate.change_by_hand("r1")
+    estate.edit(r1="by hand")
+    assert "No changes" in estate.kl("plan -changed -out=unapplied").out
+    estate.edit(r1="old")
+    estate.kl(APPLY)
+    assert estate.topic("r1") == "old"
+    assert estate.reads == repos("r1")

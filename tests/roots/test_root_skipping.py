@@ -6,6 +6,8 @@ import pytest
 
 from tests.support.documents import state
 from tests.support.monorepo import git_module
+from tests.support.rest_cloud import PROVIDER, running_rest_cloud
+from tests.support.rest_estate import REPOS
 from tests.support.scoped_plans import install_providers
 
 
@@ -302,7 +304,6 @@ def test_verify_ends_the_skips_of_other_checkouts(repository, is_previewed):
     ("call", "reason"),
     [
         ('provider::fs::direxists("a")', "calls provider::fs::direxists()"),
-        ('templatestring(file("main.tf"), {})', "calls templatestring()"),
         ('provider::terraform::encode_expr("a")', "its state does not exist yet"),
     ],
 )
@@ -385,3 +386,28 @@ def test_a_reader_with_data_sources_is_planned_with_an_edited_root_of_its_cycle(
     assert repository.plan().planned == set()
     repository.write("z/unused.tf", 'output "unused" { value = 1 }')
     assert repository.plan().planned == {"a", "z"}
+
+
+@pytest.mark.slow
+@pytest.mark.opentofu
+def test_templatestring_may_read_files_only_in_opentofu(repository):
+    repository.root("a", 'locals { text = "a" }\nR "a" { input = templatestring(local.text, {}) }')
+    repository.write(".kl.toml", "skip_unedited = true")
+    repository.settle()
+    assert bool(repository.plan().planned) == ("tofu" in repository.terraform.program[0])
+
+
+@pytest.mark.slow
+def test_a_plan_without_a_refresh_confirms_no_address_of_a_provider(repository):
+    install_providers(repository.terraform, "restapi")
+    with running_rest_cloud() as cloud:
+        repository.root("a", REPOS + PROVIDER % cloud.url)
+        repository.write("a/repos.json", '{"r1": "old"}')
+        repository.settle()
+        repository.apply()
+        repository.kl("refresh -recursive")
+        cloud.objects["/other/repos/r1"] = {"id": "r1", "topic": "other"}
+        repository.edit("a/main.tf", cloud.url, f"{cloud.url}/other")
+        assert repository.plan().planned == {"a"}
+        assert repository.plan().planned == set()
+        assert repository.plan("-refresh").table == {"a": ("changes", "1 to update")}

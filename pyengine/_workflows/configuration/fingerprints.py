@@ -11,6 +11,7 @@ nothing to do. A block's fingerprint stands for those inputs:
 
 "Block" here means a resource, a data source, a root output, or an item that none of them uses, so
 that its errors appear. A block whose inputs cannot be listed is volatile: every plan includes it.
+Its digest still covers all the inputs that kl knows.
 """
 
 import re
@@ -136,6 +137,16 @@ class Fingerprints:
             for item in self._configuration.items(block)
         ]
         return _hash(self._common, block, items, settings)
+
+    def settings(self, block: Node) -> bytes:
+        """Hash the settings of a block's provider, including those from the environment."""
+        digests = sorted(self._own(node)[0].digest for node in self._behind_provider(block))
+        return _hash(self._common, digests)
+
+    def has_constant_settings(self, block: Node) -> bool:
+        """Return whether a block's provider reads only inputs that `settings` covers."""
+        parts = (self._own(node)[0] for node in self._behind_provider(block))
+        return not any(part.volatile or part.reads for part in parts)
 
     def settings_reads(self, block: Node) -> list[Edge]:
         """Return the attributes of resources and data sources that a block's provider reads."""
@@ -305,7 +316,8 @@ class Fingerprints:
         if function.startswith("provider::"):
             source = self._configuration.providers.source(module, function.split("::")[1])
             return default_name(source) == "local"
-        return function == "templatestring"  # OpenTofu allows file() in its template
+        # Terraform refuses file functions in such a template.
+        return function == "templatestring" and self._configuration.is_tofu
 
     def _add_calls(self, node: Node, item: Item, inputs: list[object]) -> str | None:
         """Add the inputs of an item's function calls: files, and the checkout's location."""

@@ -16,6 +16,7 @@ class Reason(Enum):
     STATE = "its state changed"
     READS = "a resource that it reads changed in the state"
     UNREAD = "no refresh has read it since it was last written"
+    SETTINGS = "no plan has refreshed it with the current settings of its provider"
     # A review is the saved result of `kl plan -recursive`, which its apply plans again.
     REVIEWED = "the review has a change for it"
     DATA = "a data source that it reads has new values"

@@ -7,6 +7,10 @@ receipts, and compares those parts with the current state.
 The values of data sources are known only after a plan. So a block that reads one gets two receipts.
 The first has only its inputs, and is checked before the plan. The second also has those values, and
 is checked after the plan.
+
+The hash of an *incomplete* block may lack a file, as with a computed path. Its receipt allows no
+skip, so Terraform evaluates it in every probe, wherever the path leads. Otherwise it is an ordinary
+block, of which a plan refreshes only the instances that change.
 """
 
 import os
@@ -82,6 +86,8 @@ class Receipts:
         self.digests: dict[Node, bytes] = {}
         # The blocks that never get a receipt, each with the reason.
         self.volatile: dict[Node, str] = {}
+        # Those, and the incomplete blocks in `digests`.
+        self.always_planned: dict[Node, str] = {}
         # The hashes of the volatile blocks in which kl would see an edit. See `find_unedited`.
         self._texts: dict[Node, bytes] = {}
         # The blocks in `digests` that read a data source.
@@ -90,6 +96,8 @@ class Receipts:
         created_first = find_created_first(root.configuration, guesses=True)
         for node, fingerprint in self.fingerprints.blocks():
             if fingerprint.volatile:
+                self.always_planned[node] = fingerprint.volatile
+            if fingerprint.volatile and not self._is_only_incomplete(node, fingerprint):
                 self.volatile[node] = fingerprint.volatile
                 is_lookup = node.kind in ("data", "ephemeral")
                 if is_lookup or not fingerprint.gap:
@@ -157,6 +165,12 @@ class Receipts:
                 batch, size = [], 0
         if batch:
             send(receipts=batch)
+
+    def _is_only_incomplete(self, node: Node, fingerprint: Fingerprint) -> bool:
+        """Return whether a plan without a refresh shows all that a block's unknown files change."""
+        if node.kind != "resource" or fingerprint.varies:
+            return False
+        return self.fingerprints.has_constant_settings(node)
 
     def _describe(
         self, blocks: Iterable[Node], state: PriorState, drift: Drift

@@ -54,8 +54,12 @@ class InstanceChoice:
         probe: Round,
         causes: Causes,
         reviewed: Collection[str],
+        unconfirmed: Collection[Node],
     ) -> None:
-        """Choose. `causes` has the scope, and `reviewed` the addresses that a review names."""
+        """Choose. `causes` has the scope, and `reviewed` the addresses that a review names.
+
+        `unconfirmed` has the blocks whose provider no plan has refreshed with its settings.
+        """
         assert probe.cut is not None
         self._root, self._receipts, self._causes = root, receipts, causes
         self._unit_of = partial(unit_of, root.configuration)
@@ -86,6 +90,7 @@ class InstanceChoice:
         self._blocks = [node for node in planned if self._unit_of(node) in self.chosen]
 
         self._exclude_edited()
+        self._exclude(map(self._unit_of, unconfirmed), Reason.SETTINGS.value)
         self._exclude_special()
         self._add_targets(reviewed)
         self._add_dependencies(probe.plan.managed)
@@ -179,7 +184,7 @@ class InstanceChoice:
         changing_units = set(map(self._unit_of, changing))
         idle = [node for node in candidates if self._unit_of(node) not in changing_units]
         inputs_of = self._receipts.fingerprints.editable_inputs
-        edited = (without_receipt | self._receipts.volatile.keys()) & changing
+        edited = (without_receipt | self._receipts.always_planned.keys()) & changing
         effective = set().union(*map(inputs_of, edited)) if idle else set()
         explained = {self._unit_of(node) for node in idle if inputs_of(node) & effective}
         unexplained = set(map(self._unit_of, readings.with_new_inputs(idle))) - explained

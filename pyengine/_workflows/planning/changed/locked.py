@@ -23,7 +23,7 @@ from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.scoping.orphans import Orphans
 
 # With these reasons, a plan has found the block unchanged with the same inputs.
-_UNEDITED: Final = (Reason.STATE, Reason.READS, Reason.UNREAD, Reason.DATA)
+_UNEDITED: Final = (Reason.STATE, Reason.READS, Reason.UNREAD, Reason.SETTINGS, Reason.DATA)
 
 
 class LockedBlocks:

@@ -13,6 +13,7 @@ from pyengine._workflows.configuration.addresses import Node, addresses, node_of
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.caching.drift import find_drift
 from pyengine._workflows.planning.caching.entries.probe import Entries
+from pyengine._workflows.planning.caching.provider_settings import ProviderSettings
 from pyengine._workflows.planning.caching.receipts import Receipts
 from pyengine._workflows.planning.changed.affected import find_affected
 from pyengine._workflows.planning.changed.instances import InstanceChoice
@@ -32,6 +33,7 @@ class Recorder:
     root: RootModule
     variables: Variables
     receipts: Receipts
+    settings: ProviderSettings
     unused_drift: UnusedDrift
     refreshes: bool
 
@@ -51,7 +53,7 @@ class Recorder:
             return
         # Receipts note all drift, because a plan without a refresh may use them, too.
         shown = self.unused_drift.hide(last, choice)
-        pending = self._require_refresh_of_drift(shown)
+        pending = self._require_refresh_of_drift(shown, choice)
         reason = self._find_doubt(last)
         if reason is None:
             with bookkeeping(self.root.reporter, "cache the results of this plan"):
@@ -137,6 +139,9 @@ class Recorder:
             return
 
         readings.mark(planned, planned, outline.version_no)
+        whole = {node for node in self._planned(last) if not (choice and choice.is_partial(node))}
+        drifted = set(map(node_of, pending))
+        self.settings.record(widest.plan.state, whole - frozen, drifted, outline.version_no)
         state = last.plan.state
         drift = find_drift(state)
         doubtful = frozen | {node_of(address) for address in pending if "[" not in address}
@@ -149,7 +154,7 @@ class Recorder:
         unchanged = last.plan.instances - {change.address for change in last.plan.changes}
         readings.record(filter(is_confirmed, unchanged), seen_no)
 
-    def _require_refresh_of_drift(self, last: Round) -> set[str]:
+    def _require_refresh_of_drift(self, last: Round, choice: InstanceChoice | None) -> set[str]:
         """Make the next plan refresh the drift that a change depends on, and return its addresses.
 
         Otherwise earlier receipts and readings would hide that change from the next plan.
@@ -158,7 +163,9 @@ class Recorder:
         drift = find_drift(state) if self.refreshes else {}
         if not drift:
             return set()
-        changing = {change.node for change in last.plan.changes}
+        # Drift can also cancel a change of the probe, if an edit has adopted a manual change.
+        probed = choice.probe.plan.changes if choice else ()
+        changing = {change.node for change in (*last.plan.changes, *probed)}
         blocks = self.receipts.find_read_drift(changing, drift) | (changing & drift.keys())
         knows_instances = self.root.state.supports(Feature.INSTANCES)
         pending = {

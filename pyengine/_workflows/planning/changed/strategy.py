@@ -26,6 +26,7 @@ from pyengine._workflows.configuration.cut import Cut, Scope, cut
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.caching.entries.probe import Entries
+from pyengine._workflows.planning.caching.provider_settings import ProviderSettings
 from pyengine._workflows.planning.caching.reasons import PlanCause, Reason
 from pyengine._workflows.planning.caching.receipts import Receipts, find_full_plan_reason
 from pyengine._workflows.planning.changed import downstream, report
@@ -112,7 +113,10 @@ class ChangedScope:
             fingerprints = self._receipts.fingerprints
             self.keys = KeyClosure(root, table, fingerprints, for_locks=True)
             self._refreshed_keys = KeyClosure(root, table, fingerprints, for_locks=False)
-            self._recorder = Recorder(root, variables, self._receipts, self._unused, self.refreshes)
+            self._settings = ProviderSettings(root.configuration, self._receipts)
+            self._recorder = Recorder(
+                root, variables, self._receipts, self._settings, self._unused, self.refreshes
+            )
             if not is_special:
                 named = [*terraform_flags.values(self.flags, "-replace"), *request.reviewed]
                 self.entries = Entries(root, self._receipts, table, named)
@@ -120,14 +124,16 @@ class ChangedScope:
 
     def _choose(self, receipts: Receipts) -> None:
         """Fill `causes` for the first round, or set the reason for a full plan."""
-        readings = Readings(self.root, receipts)
-        missing = readings.find_missing(self.outline) if self.outline.version_no else None
+        missing = self._find_missing(receipts) if self.outline.version_no else None
         if missing is None or (missing and not self.outline.has_receipts):
             self._full_plan_reason = "no results of earlier plans are cached"
             return
 
+        # An edit stays the cause of an incomplete block, because it may be meant to undo drift.
         volatile = {
-            node: PlanCause(Reason.VOLATILE, why) for node, why in receipts.volatile.items()
+            node: PlanCause(Reason.VOLATILE, why)
+            for node, why in receipts.always_planned.items()
+            if missing.get(node) != PlanCause(Reason.INPUT)
         }
         self._locked.update(self.outline, self.orphans)
         self.causes.add(self._locked.filter(receipts, missing | volatile))
@@ -144,6 +150,13 @@ class ChangedScope:
             if self.causes[node].reason is not Reason.REVIEWED
         ]
         self._add_precautions(self._cheap_dependents(likely_to_change))
+
+    def _find_missing(self, receipts: Receipts) -> dict[Node, PlanCause]:
+        """Return the blocks that have no usable receipt, whatever their data sources return."""
+        if self.refreshes:
+            self._settings.check()
+        unconfirmed = dict.fromkeys(self._settings.unconfirmed_blocks, PlanCause(Reason.SETTINGS))
+        return unconfirmed | Readings(self.root, receipts).find_missing(self.outline)
 
     def _probe_if_worthwhile(self, receipts: Receipts) -> None:
         """Find the changes first, if a refresh of the scope would be costly or meet a lock."""
@@ -289,6 +302,7 @@ class ChangedScope:
             probe,
             self.causes,
             self._request.reviewed,
+            self._settings.unconfirmed_blocks,
         )
         self._probing.choose(choice)
 
@@ -343,11 +357,15 @@ class ChangedScope:
         # This cause comes first, since an affected block is planned despite a colleague's lock.
         required.add(find_affected(self.root, receipts, last, refreshed))
         if state_changed:
-            required.add(Readings(self.root, receipts).find_missing(self.outline))
+            required.add(self._find_missing(receipts))
         required.add(left_out)
         if self.outline.version_no:
             with_new_data = receipts.missing_for_data(last.plan.state)
             required.add(dict.fromkeys(with_new_data, PlanCause(Reason.DATA)))
+            if self.refreshes:
+                self._settings.check_data(last.plan.state)
+            unconfirmed = self._settings.unconfirmed_blocks
+            required.add(dict.fromkeys(unconfirmed, PlanCause(Reason.SETTINGS)))
         return self._locked.filter(receipts, required)
 
     def omitted(self, last: Round) -> set[Node]:
@@ -412,6 +430,14 @@ class ChangedScope:
     def _record_entries(self, last: Round) -> None:
         if self.entries and self._seen_no == self.outline.version_no:
             self._recorder.record_entries(self.entries, last, self.outline)
+
+    def has_confirmed_settings(self, last: Round) -> bool:
+        """Return whether a plan with a refresh has used the current settings of all providers."""
+        if self._receipts is None:
+            return False
+        self._settings.check()
+        self._settings.check_data(last.plan.state)
+        return not self._settings.unconfirmed_blocks
 
     def has_state_changed(self) -> bool:
         """Return whether the state was written since the last round."""

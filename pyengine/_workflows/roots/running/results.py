@@ -60,7 +60,7 @@ def conclude_success(task: RootTask, module: RootModule, planned: Planned) -> Ro
         _report_wrong_skip(task, outcome)
     elif root in task.comparison.inputs and not _has_work_left(planned):
         with bookkeeping(task.reporter, "cache the result of this root module"):
-            _store_receipts(task, module, last, outcome, may_write=may_write)
+            _store_receipts(task, module, planned.strategy, last, outcome, may_write=may_write)
     return outcome
 
 
@@ -133,14 +133,27 @@ def _has_work_left(planned: Planned) -> bool:
 
 
 def _store_receipts(
-    task: RootTask, module: RootModule, last: Round, outcome: RootOutcome, *, may_write: bool
+    task: RootTask,
+    module: RootModule,
+    strategy: ChangedScope,
+    last: Round,
+    outcome: RootOutcome,
+    *,
+    may_write: bool,
 ) -> None:
     """Store the receipts of an empty plan. If it gets none, -explain says why."""
     before = task.comparison.inputs[task.root]
+    is_refreshed = task.request.refreshes and not last.is_minimal
     reason = None
     try:
         version_no, receipts = receipts_for(
-            task.root, task.repository, module, before, task.comparison.upstream, last.plan
+            task.root,
+            task.repository,
+            module,
+            before,
+            task.comparison.upstream,
+            last.plan,
+            has_confirmed_settings=is_refreshed or strategy.has_confirmed_settings(last),
         )
     except NoReceiptError as exc:
         reason = str(exc)
@@ -151,7 +164,7 @@ def _store_receipts(
                 "record_receipts",
                 version_no=version_no,
                 receipts=receipts,
-                refreshed=task.request.refreshes and not last.is_minimal,
+                refreshed=is_refreshed,
             )
         else:
             reason = "this token cannot cache plan results"

@@ -62,6 +62,19 @@ class Digests:
     # A receipt for any of these allows a skip.
     skips: dict[SkipRule, str]
 
+    @property
+    def unconfirmed_skips(self) -> dict[SkipRule, str]:
+        """Return the digests for plans with unconfirmed settings (caching/provider_settings.py).
+
+        Their receipts allow a skip only in a run without a refresh.
+        """
+        return {rule: hash_values(each, "unconfirmed").hex() for rule, each in self.skips.items()}
+
+    def accepted(self, *, refreshes: bool) -> dict[str, SkipRule]:
+        """Return the digests that allow a skip in a run, with the strictest rule first."""
+        kinds = [self.skips] if refreshes else [self.skips, self.unconfirmed_skips]
+        return {digests[rule]: rule for rule in self.skips for digests in kinds}
+
 
 def digests_of(
     root: DiscoveredRoot,
@@ -141,6 +154,8 @@ def receipts_for(
     before: Inputs,
     upstream: Upstream,
     plan: Plan,
+    *,
+    has_confirmed_settings: bool,
 ) -> tuple[int, list[dict[str, object]]]:
     """Return the state's version, and the receipts of an empty plan. Raises NoReceiptError.
 
@@ -173,11 +188,12 @@ def receipts_for(
     receipts: list[dict[str, object]] = []
     for lock_file, rule in _rules_by_lock_file(before, after, initialized).items():
         digests = digests_of(root, repository, replace(after, lock_file=lock_file), head, upstream)
-        if rule not in digests.skips:
+        skips = digests.skips if has_confirmed_settings else digests.unconfirmed_skips
+        if rule not in skips:
             continue
         # The server also keeps receipts of single blocks, with the addresses that they read. The
         # prefix "root:" marks the receipt of a whole root, whose digest already covers its reads.
-        for number, digest in enumerate([*digests.steps, digests.skips[rule]]):
+        for number, digest in enumerate([*digests.steps, skips[rule]]):
             address = f"root:{module.state.slice_name}:{number}"
             receipts.append({"address": address, "digest": digest, "reads": []})
     return head.version_no, receipts

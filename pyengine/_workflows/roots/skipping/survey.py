@@ -30,7 +30,10 @@ from pyengine._workflows.terraform.binary import find_binary
 from pyengine.errors import KilolockError
 
 # Why a matching receipt does not count, in a run with a refresh and in a run without one.
-_UNREAD: Final = "no refresh has read some of its objects since they were last written"
+_UNREAD: Final = (
+    "no refresh has read some of its objects since they were last written, or with the current"
+    " settings of their provider"
+)
 _DRIFTED: Final = "it was found unchanged only after a refresh that was not stored"
 
 
@@ -104,11 +107,12 @@ class ReceiptComparison:
             if not self.reasons[root]:
                 digests[root] = digests_of(root, repository, inputs, head, self.upstream)
 
-        skips = {root: list(own.skips.values()) for root, own in digests.items()}
+        accepted = {root: own.accepted(refreshes=self._refreshes) for root, own in digests.items()}
+        skips = {root: list(rules) for root, rules in accepted.items()}
         matched = repository.servers.match(skips, refresh=self._refreshes)
         unmatched = {}
         for root, own in digests.items():
-            rules = [rule for rule, digest in own.skips.items() if (root, digest) in matched]
+            rules = [rule for digest, rule in accepted[root].items() if (root, digest) in matched]
             if rules:
                 self._rules[root] = rules[0]
             else:
@@ -118,11 +122,12 @@ class ReceiptComparison:
     def _explain(self, digests: Mapping[DiscoveredRoot, Digests]) -> None:
         """Find out why these roots have no receipt that counts."""
         # `refresh=None` also matches the receipts that do not count for this kind of run.
+        skips = {root: own.accepted(refreshes=False) for root, own in digests.items()}
         matched = self._repository.servers.match(
-            {root: [*own.steps, *own.skips.values()] for root, own in digests.items()}, refresh=None
+            {root: [*own.steps, *skips[root]] for root, own in digests.items()}, refresh=None
         )
         for root, own in digests.items():
-            if any((root, digest) in matched for digest in own.skips.values()):
+            if any((root, digest) in matched for digest in skips[root]):
                 self.reasons[root] = _UNREAD if self._refreshes else _DRIFTED
             else:
                 # The steps add the files, the state and the outputs in turn, so the first step

@@ -70,7 +70,7 @@ class EntryInputs:
             return f"it {obstacle}"
         if source := self._loops.describe(unit).loops_over:
             return f"it has a for_each that depends on {show(source)}"
-        if volatile := self._receipts.volatile.keys() & self._loops.members(unit):
+        if volatile := self._receipts.always_planned.keys() & self._loops.members(unit):
             return f"{show(min(volatile))} is always planned"
         if unit in self._loops.closure(self._loops.needs(unit)):
             return "its instances may read one another"
