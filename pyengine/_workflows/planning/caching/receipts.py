@@ -15,7 +15,7 @@ block, of which a plan refreshes only the instances that change.
 
 import os
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cache, partial
 from pathlib import Path
 from typing import Any, Final, TypeVar
@@ -88,7 +88,7 @@ class Receipts:
         self.volatile: dict[Node, str] = {}
         # Those, and the incomplete blocks in `digests`.
         self.always_planned: dict[Node, str] = {}
-        # The hashes of the volatile blocks in which kl would see an edit. See `find_unedited`.
+        # The hashes of the volatile blocks in which kl would see an edit. See `find_edits`.
         self._texts: dict[Node, bytes] = {}
         # The blocks in `digests` that read a data source.
         self._data_dependents: dict[Node, Fingerprint] = {}
@@ -101,7 +101,7 @@ class Receipts:
                 self.volatile[node] = fingerprint.volatile
                 is_lookup = node.kind in ("data", "ephemeral")
                 if is_lookup or not fingerprint.gap:
-                    self._texts[node] = with_values(fingerprint.digest, [b"volatile"])
+                    self._texts[node] = with_values(fingerprint.digest, [b"always planned"])
                 continue
             self.digests[node] = fingerprint.digest
             if node in created_first:  # an edit of a dependent can add or remove this setting
@@ -117,13 +117,15 @@ class Receipts:
         """Return the blocks without a receipt for the values that data sources have now."""
         return self._unmatched(self._with_data(state), refresh=self._refreshes)
 
-    def find_unedited(self, volatile: Iterable[Node]) -> set[Node]:
-        """Return the volatile blocks that a plan has found harmless with the same inputs.
+    def find_edits(self, volatile: Collection[Node]) -> dict[Node, PlanCause]:
+        """Return why some volatile blocks would be planned if they were ordinary ones.
 
-        Such a receipt allows no skip, except while another run holds a dependency (locked.py).
+        Their receipts allow no skip, except beside another run's lock (locked.py). A block whose
+        hash may lack a file counts as edited.
         """
         digests = {node: self._texts[node] for node in volatile if node in self._texts}
-        return self.find_marked(digests)
+        unhashed = {node: PlanCause(Reason.INPUT) for node in volatile if node not in digests}
+        return unhashed | self._unmatched(digests, refresh=False)
 
     def find_read_drift(self, changing: set[Node], drift: Drift) -> set[Node]:
         """Return the blocks whose drifted attributes the changing blocks read."""
@@ -179,24 +181,30 @@ class Receipts:
         with_data = self._with_data(state)
         for node in blocks:
             if node in self._texts:
-                yield _describe_mark(node, self._texts[node])
+                reads = self._list_reads(node) if node.kind == "resource" else []
+                yield _describe_mark(node, self._texts[node]) | {"reads": reads}
             if node not in self.digests:
                 continue
-            is_stored = node.kind == "resource" or is_root_output(node)
-            own = addresses(self._root.statements.connected([node])) if is_stored else []
-            edges = self.fingerprints.of(node).reads
-            # An entry is "ADDRESS ATTRIBUTE". An empty attribute means the block's own objects.
-            reads = [f"{address} " for address in own]
-            for dependency, attribute in edges:
-                if dependency.kind != "data":
-                    reads.append(f"{show(dependency)} {attribute}")
 
-            receipt: dict[str, Any] = {"address": show(node), "reads": reads}
-            if node in drift or sources_among(edges, drift):
+            receipt: dict[str, Any] = {"address": show(node), "reads": self._list_reads(node)}
+            if node in drift or sources_among(self.fingerprints.of(node).reads, drift):
                 receipt["has_drift"] = True  # it then counts only for plans that refresh
             yield receipt | {"digest": self.digests[node].hex()}
             if node in with_data:
                 yield receipt | {"digest": with_data[node].hex()}
+
+    def _list_reads(self, node: Node) -> list[str]:
+        """Return the parts of the state on which a block's receipt rests.
+
+        An entry is "ADDRESS ATTRIBUTE". An empty attribute means the block's own objects.
+        """
+        is_stored = node.kind == "resource" or is_root_output(node)
+        own = addresses(self._root.statements.connected([node])) if is_stored else []
+        reads = [f"{address} " for address in own]
+        for dependency, attribute in self.fingerprints.of(node).reads:
+            if dependency.kind != "data":
+                reads.append(f"{show(dependency)} {attribute}")
+        return reads
 
     def _with_data(self, state: PriorState) -> dict[Node, bytes]:
         """Return the digests of the second receipts, which include the values of data sources."""

@@ -26,4 +26,8 @@ def find_affected(
     file_users = receipts.fingerprints.users_of_written_files()
     for node in (*file_users, *dependents.reach(file_users)):
         found[node] = PlanCause(Reason.WRITTEN_FILE)
-    return {node: cause for node, cause in found.items() if node in receipts.digests}
+    # A volatile resource is in the scope anyway, unless it is left out beside a running apply.
+    volatile = {node for node in receipts.volatile if node.kind == "resource"}
+    return {
+        node: cause for node, cause in found.items() if node in receipts.digests or node in volatile
+    }

@@ -62,13 +62,16 @@ class LockedBlocks:
         """Return the blocks that must be planned despite the locks, and remember the others."""
         waiting = {node: cause for node, cause in causes.items() if self._would_wait(node)}
         volatile = [node for node, cause in waiting.items() if cause.reason is Reason.VOLATILE]
-        unedited = receipts.find_unedited(volatile)
+        edits = receipts.find_edits(volatile)
         for node, cause in waiting.items():
             # An affected output can be computed after the apply, without a lock on what it reads.
             can_follow = is_root_output(node) and cause.reason is Reason.AFFECTED
             is_unaffected = node in self._unchanged and cause.reason is not Reason.AFFECTED
-            has_known_inputs = cause.reason in _UNEDITED and not self._may_roll_back(node, cause)
-            if has_known_inputs or node in unedited or is_unaffected or can_follow:
+            edit = edits.get(node) if cause.reason is Reason.VOLATILE else cause
+            has_known_inputs = edit is None or (
+                edit.reason in _UNEDITED and not self._may_roll_back(node, edit)
+            )
+            if has_known_inputs or is_unaffected or can_follow:
                 self.left_out[node] = cause
         return {node: cause for node, cause in causes.items() if node not in self.left_out}
 

@@ -272,7 +272,9 @@ class ChangedScope:
                 return True
 
         self.reservation = reservation = self._find_reservation(receipts, last, chosen)
-        if self._locking.must_wait(last, reservation):
+        # An always planned block may be in a probe only to show that it is unedited (locked.py).
+        optional = receipts.always_planned if last.options.is_probe else ()
+        if self._locking.must_wait(last, reservation, optional):
             self._prepare_to_wait()
             return True
         if last.options.is_probe:

@@ -11,7 +11,7 @@ fails as any other.
 """
 
 import re
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Container, Sequence
 from dataclasses import dataclass, field
 from typing import Final, Self
 
@@ -165,25 +165,29 @@ class Locking:
         has_keys = any(is_keyed(configuration, node) for node in cut.writes | cut.reads)
         return not (has_keys or is_probe)
 
-    def must_wait(self, last: Round, reservation: Reservation) -> bool:
+    def must_wait(
+        self, last: Round, reservation: Reservation, optional: Container[Node] = ()
+    ) -> bool:
         """Return whether a plan that took no lock needs something that another run is writing.
 
-        If so, the rounds take a lock until the next call.
+        If so, the rounds take a lock until the next call. An `optional` block of the cut counts
+        only if the reservation has it.
         """
         assert last.cut is not None
-        is_locked = not last.options.takes_lock and self._is_locked(last.cut, reservation)
+        blocks = {node for node in last.cut.writes | last.cut.reads if node not in optional}
+        is_locked = not last.options.takes_lock and self._is_locked(blocks, reservation)
         self._is_waiting = is_locked and self._waits_for_locks
         if self._is_waiting:
             self._tries_left -= 1
         return self._is_waiting
 
-    def _is_locked(self, cut: Cut, reservation: Reservation) -> bool:
+    def _is_locked(self, blocks: set[Node], reservation: Reservation) -> bool:
         needed = [*reservation.written_addresses(), *reservation.read_addresses()]
         try:
             is_locked = self._root.state.call(
                 "is_locked",
                 addresses=[address for address in needed if not is_root_output(node_of(address))],
-                blocks=addresses(node for node in cut.writes | cut.reads if node.is_object),
+                blocks=addresses(node for node in blocks if node.is_object),
             )
         except KilolockError as exc:
             if exc.code != "state_not_found":
