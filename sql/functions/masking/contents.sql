@@ -13,9 +13,10 @@
 -- 2. The secret attribute of a common resource type, even without a mark (likely_secrets.sql).
 -- 3. Values that are named like a secret, also inside JSON-encoded strings and scripts
 --    (named_values.sql); secrecy.sql classifies the names. Also credentials in a recognizable
---    format, such as a PEM private key (announced_secrets.sql).
--- 4. Copies, within the same object, of the values that steps 1 to 3 mask (masked_attributes.sql,
---    likely_secrets.sql).
+--    format, such as a PEM private key, and the data of a Kubernetes Secret
+--    (announced_secrets.sql).
+-- 4. Copies, within the same object, of the values that steps 1 to 3 mask (masked_attributes.sql),
+--    and a provider's known copies of a masked input, whatever their value (known_copies.sql).
 -- 5. If the marks are incomplete, as before Terraform 1.8: the strings whose attribute is in no
 --    known schema (unknown_strings.sql). Before 0.15: all strings (untraced_secrets.sql). The
 --    strings that only this step masks are called *hidden strings*.

@@ -38,6 +38,11 @@ begin
                 then jsonb_set(v_value, '{config,value}', kl_internal.mask_path(
                     v_value #> '{config,value}', v_path - 0
                 ))
+                when p_type = 'kubernetes_manifest'
+                    and kl_internal.is_manifest_field(v_value, v_path)
+                then jsonb_set(v_value, '{manifest,value}', kl_internal.mask_path(
+                    v_value #> '{manifest,value}', v_path - 0
+                ))
                 else kl_internal.mask_path(v_value, v_path)
             end;
         end loop;
@@ -75,8 +80,10 @@ begin
             );
         end if;
         v_value := kl_internal.mask_named(v_value, p_type, p_output);
-        if kl_internal.reformatted_inputs() ? p_type then
-            v_value := kl_internal.mask_reformatted(v_clear, v_value, p_type);
+        if kl_internal.known_copies() ? p_type then
+            v_value := kl_internal.mask_known_copies(v_clear, v_value, p_type);
+        elsif p_type = 'kubernetes_manifest' then
+            v_value := kl_internal.mask_live_object(v_clear, v_value);
         end if;
     end if;
     if p_document ? '(abbreviated)' then
@@ -84,6 +91,18 @@ begin
     end if;
     return v_value;
 end;
+$$;
+
+-- Whether p_path is Terraform's mark for a field of a stored manifest, so that the other fields can
+-- stay readable. Terraform's paths omit the wrapper {"type", "value"}. A mark that Kilolock has
+-- derived from a stored value includes it, and masks the whole manifest. Inlined.
+create or replace function kl_internal.is_manifest_field(p_attributes jsonb, p_path jsonb)
+returns boolean
+language sql immutable parallel safe
+as $$
+    select p_path #>> '{0,value}' = 'manifest'
+        and kl_internal.is_dynamic(p_attributes -> 'manifest')
+        and coalesce(p_path #>> '{1,value,value}', p_path #>> '{1,value}') not in ('type', 'value');
 $$;
 
 -- Remove the digests from the placeholders of abbreviated (very large) values. Anyone who sees a

@@ -3,7 +3,9 @@
 --
 --     {"DB_PASS": "x"}                            the value
 --     {"name": "DB_PASS", "value": "x"}           the value
---     either of these in a JSON-encoded string    that value, in a string that is still JSON
+--     {"path": "db/password", "value": "x"}       the value
+--     {"kind": "Secret", "data": {"a": "x"}}      each value of data and stringData
+--     any of these in a JSON-encoded string       that value, in a string that is still JSON
 --     DB_PASS=x, db_pass: x, pg://app:x@db        the whole string
 --     Bearer x, under any name                    the whole string (announced_secrets.sql)
 --
@@ -60,7 +62,8 @@ as $$
         -- The name must end here. Skip a JSON key whose value is null, a Boolean or empty.
         || '(?: [^a-z_"] | "[^:] | ":[^\ ] | ":\ (?: [^"[nft] | "[^"] | \[[^]] ) )'
         || '| :\\*/\\*/ [^/:\s"]* : [^@\s"]+ @'
-        || '| bearer[\ \\%+] | private\ key |' || lower(kl_internal.token_prefixes())
+        || '| bearer[\ \\%+] | private\ key | hooks\.slack |'
+        || lower(kl_internal.token_prefixes())
     );
 $$;
 
@@ -123,9 +126,14 @@ begin
         shown := '"(sensitive value)"';
         secrets := array(select kl_internal.hidden_values(p_value, shown));
     elsif v_kind = 'object' then
+        if p_value ->> 'kind' = 'Secret' then
+            v_part := kl_internal.mask_secret_data(p_value);
+            shown := v_part.shown;
+            secrets := v_part.secrets;
+        end if;
         v_is_map := kl_internal.is_map_of_secrets(p_value, p_name);
         for v_field in
-            select * from kl_internal.named_fields(p_value, p_name, v_is_map)
+            select * from kl_internal.named_fields(shown, p_name, v_is_map)
         loop
             v_part := kl_internal.mask_named_part(
                 v_field.value, coalesce(nullif(v_field.name, p_naming_field), ''),
@@ -140,7 +148,7 @@ begin
             end loop;
         end loop;
         if v_fields <> '{}' then
-            shown := p_value || ('{' || array_to_string(v_fields, ',') || '}')::jsonb;
+            shown := shown || ('{' || array_to_string(v_fields, ',') || '}')::jsonb;
         end if;
     elsif v_kind = 'array' then
         for v_no in 0 .. jsonb_array_length(p_value) - 1 loop
@@ -230,6 +238,9 @@ as $$
     select
         field.key,
         case
+            -- A path counts only if it names a secret, so that it never outranks another name.
+            when field.key in ('value', 'Value') and kl_internal.has_secret_path(p_object)
+                then p_object ->> 'path'
             -- A field "value" takes its name from a sibling such as "name", or else from its
             -- parent, as in {"DB_PASS": {"value": "x"}}.
             when field.key in ('value', 'Value') then coalesce(
@@ -247,6 +258,17 @@ as $$
         kl_internal.has_stem(field.key || field.value::text)
         and kl_internal.may_name_secret(field.key || ' ' || field.value::text)
     );
+$$;
+
+-- Whether the field "path" of a JSON object makes its field "value" a secret, as in a key of
+-- Consul. Inlined.
+create or replace function kl_internal.has_secret_path(p_object jsonb)
+returns boolean
+language sql immutable parallel safe
+as $$
+    select case when jsonb_typeof(p_object -> 'path') = 'string'
+        then kl_internal.secrecy(p_object ->> 'path', null) >= kl_internal.level('secret')
+    end;
 $$;
 
 -- Mask the secrets inside a string whose own name does not suggest one. In JSON, only the secret
@@ -276,7 +298,9 @@ begin
         end;
     end if;
     if v_document is null then
-        if kl_internal.announces_secret(p_text) or kl_internal.assigns_secret(p_text) then
+        if kl_internal.announces_secret(p_text) or kl_internal.assigns_secret(p_text)
+            or kl_internal.has_secret_manifest(p_text)
+        then
             shown := '"(sensitive value)"';
         end if;
         return;
