@@ -15,11 +15,11 @@ from cli.options import TEXT, VERSION, Command, Group, format_of, shared_options
 from cli.output import operation, print_json, print_table, title
 from cli.state_options import state_argument, state_of, state_option, state_or_all
 from pyengine._workflows.client import ServerClient, decode
-from pyengine._workflows.text import cell, encode_json
+from pyengine._workflows.text import around_difference, cell, encode_json
 from pyengine.errors import EXIT_FAILED
 from pyengine.wording import count
 
-_WIDEST_VALUE: Final = 60
+_WIDEST_VALUE: Final = 80  # as in the summaries of drift
 # Marks a fact about an author that the identity provider has confirmed.
 _PROVEN: Final = "*"
 # The fields that describe an author, each with the text that precedes its value.
@@ -175,15 +175,18 @@ def _diff_lines(change: dict[str, Any]) -> Iterator[tuple[object, ...]]:
 
 def change_cells(change: dict[str, Any]) -> tuple[str | None, ...]:
     """Return the path, the old value and the new value of a changed attribute, for a table."""
-    return change["path"], _short(change, "old"), _short(change, "new")
+    old, new = (
+        encode_json(change[side]).decode() if side in change else None for side in ("old", "new")
+    )
+    if old and new:
+        old, new = around_difference(old, new, _WIDEST_VALUE)
+    return change["path"], _short(old), _short(new)
 
 
-def _short(change: dict[str, Any], side: str) -> str | None:
-    """Return an attribute's old or new value as shortened JSON, or None if it has none."""
-    if side not in change:
-        return None
-    text = encode_json(change[side]).decode()
-    return text if len(text) <= _WIDEST_VALUE else f"{text[:_WIDEST_VALUE]}..."
+def _short(text: str | None) -> str | None:
+    if text is None or len(text) <= _WIDEST_VALUE:
+        return text
+    return f"{text[: _WIDEST_VALUE - 3]}..."
 
 
 @click.group(cls=Group)

@@ -23,6 +23,7 @@ _TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d
 # The two groups are the parts before and after any credentials.
 _WEB_URL: Final = re.compile(r"(?i)(https?://)(?:[^/]*@)?([^\s<>]+)")
 _MOST_SHOWN: Final = 10  # in a sentence
+_CONTEXT_CHARACTERS: Final = 30  # on each side of a difference
 
 
 encode_json: Final = msgspec.json.Encoder(decimal_format="number").encode
@@ -31,6 +32,27 @@ encode_json: Final = msgspec.json.Encoder(decimal_format="number").encode
 def shorten(names: Sequence[str], most: int = _MOST_SHOWN) -> str:
     """Join the first `most` names for use in a sentence, and say how many more there are."""
     return listed(names, most)
+
+
+def around_difference(old: str, new: str, width: int) -> tuple[str, str]:
+    """Remove most of the common start and end of two texts, if one is longer than `width`.
+
+    kl_internal.short_value applies the same rule to the summaries of drift.
+    """
+    if old == new or max(len(old), len(new)) <= width:
+        return old, new
+    start = _common_length(old, new) - _CONTEXT_CHARACTERS
+    if start > 0:
+        old, new = f"...{old[start:]}", f"...{new[start:]}"
+    end = _common_length(old[::-1], new[::-1]) - _CONTEXT_CHARACTERS
+    if end > 0:
+        old, new = f"{old[:-end]}...", f"{new[:-end]}..."
+    return old, new
+
+
+def _common_length(first: str, second: str) -> int:
+    shortest = min(len(first), len(second))
+    return next((index for index in range(shortest) if first[index] != second[index]), shortest)
 
 
 def name_part(addresses: Sequence[str], slice_name: str | None) -> str:

@@ -142,8 +142,8 @@ begin
                         '%s[%s]%s', split_part(change.value ->> 'path', '[', 1),
                         given.value -> 'element', substring(change.value ->> 'path' from '\](.*)')
                     ) else change.value ->> 'path' end,
-                    ' ', kl_internal.short_value(change.value -> 'old'),
-                    ' -> ', kl_internal.short_value(change.value -> 'new')
+                    ' ', kl_internal.short_value(change.value -> 'old', change.value -> 'new'),
+                    ' -> ', kl_internal.short_value(change.value -> 'new', change.value -> 'old')
                 )
                 when change.value ->> 'path' ~ '^[\w-]+\[\d+\]$' and change.value ? 'element'
                     then concat_ws(
@@ -190,17 +190,59 @@ begin
 end;
 $$;
 
--- A value as text of at most 80 characters.
-create or replace function kl_internal.short_value(p_value jsonb)
+-- A value as text of at most 80 characters. If it is shown beside p_other, and one of the two is
+-- too long, it first loses their common start and end, except for 30 characters around the
+-- difference. kl applies the same rule to diffs, in pyengine/_workflows/text.py.
+create or replace function kl_internal.short_value(p_value jsonb, p_other jsonb default null)
 returns text
 language plpgsql immutable
 as $$
+declare
+    v_width   constant integer := 80;
+    v_context constant integer := 30;
+    v_text    text := p_value::text;
+    v_other   text := p_other::text;
+    v_excess  integer;
 begin
-    return case
-        when p_value = '"(sensitive value)"' then '(sensitive value)'
-        when length(p_value::text) > 80 then left(p_value::text, 77) || '...'
-        else p_value::text
-    end;
+    if p_value = '"(sensitive value)"' then
+        return '(sensitive value)';
+    elsif v_text <> v_other and greatest(length(v_text), length(v_other)) > v_width then
+        v_excess := kl_internal.common_length(v_text, v_other) - v_context;
+        if v_excess > 0 then
+            v_text := '...' || substr(v_text, v_excess + 1);
+            v_other := '...' || substr(v_other, v_excess + 1);
+        end if;
+        v_excess := kl_internal.common_length(reverse(v_text), reverse(v_other)) - v_context;
+        if v_excess > 0 then
+            v_text := left(v_text, -v_excess) || '...';
+        end if;
+    end if;
+    if length(v_text) > v_width then
+        return left(v_text, v_width - 3) || '...';
+    end if;
+    return v_text;
+end;
+$$;
+
+-- The length of the common start of two texts, found by bisection.
+create or replace function kl_internal.common_length(p_one text, p_other text)
+returns integer
+language plpgsql immutable
+as $$
+declare
+    v_low    integer := 0;
+    v_high   integer := least(length(p_one), length(p_other));
+    v_middle integer;
+begin
+    while v_low < v_high loop
+        v_middle := (v_low + v_high + 1) / 2;
+        if left(p_one, v_middle) = left(p_other, v_middle) then
+            v_low := v_middle;
+        else
+            v_high := v_middle - 1;
+        end if;
+    end loop;
+    return v_low;
 end;
 $$;
 

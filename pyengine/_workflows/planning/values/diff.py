@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 from msgspec import UNSET, Struct
 
-from pyengine._workflows.text import escaped
+from pyengine._workflows.text import around_difference, escaped
 from pyengine.wording import count
 
 Json = Any
@@ -26,7 +26,6 @@ _MASK: Final = "(sensitive value)"
 _CHANGED_MASK: Final = "(new sensitive value)"
 _PLACEHOLDERS: Final = (UNKNOWN, UNKNOWN_BLOCKS, _MASK, _CHANGED_MASK)
 _LONG: Final = 120  # characters of a value on one line
-_CONTEXT_CHARACTERS: Final = 30
 _CONTEXT_LINES: Final = 2
 _MOST_CONTEXT_FIELDS: Final = 12
 _MOST_UNKNOWN_LINES: Final = 3
@@ -92,15 +91,7 @@ def diff_lines(values: ChangeValues, forced_by: Collection[str] = ()) -> list[st
 
 def contrast(old: Json, new: Json) -> tuple[str, str]:
     """Return two values on one line each. Long ones lose most of their common start and end."""
-    texts = [_inline(old), _inline(new)]
-    if max(map(len, texts)) > _LONG:
-        start = _common_length(*texts) - _CONTEXT_CHARACTERS
-        if start > 0:
-            texts = [f"...{text[start:]}" for text in texts]
-        end = _common_length(*(text[::-1] for text in texts)) - _CONTEXT_CHARACTERS
-        if end > 0:
-            texts = [f"{text[:-end]}..." for text in texts]
-    return texts[0], texts[1]
+    return around_difference(_inline(old), _inline(new), _LONG)
 
 
 def _pruned(value: Json, *, is_block: bool = False) -> Json:
@@ -111,11 +102,6 @@ def _pruned(value: Json, *, is_block: bool = False) -> Json:
         unset: list[Json] = [None, "", []] if is_block else []
         return {key: _pruned(inner) for key, inner in value.items() if inner not in unset}
     return value
-
-
-def _common_length(first: str, second: str) -> int:
-    shortest = min(len(first), len(second))
-    return next((index for index in range(shortest) if first[index] != second[index]), shortest)
 
 
 def _compare(label: str, old: Json, new: Json, depth: int) -> Iterator[_Line]:
