@@ -276,4 +276,5 @@ def test_views_have_no_rows_for_a_slice_token(guarded, more):
         with suppress(KilolockError), db.translated(), conn.transaction():
             conn.execute("select set_config('kl.token', %s, true)", (token,))
             filled |= {name for _ in conn.execute(f"table kl.{name}")}
-    assert filled == {"error_codes", "functions", "installation", "tolerated_fields"}
+    constant = {"error_codes", "functions", "installation", "reporting_fields", "tolerated_fields"}
+    assert filled == constant

@@ -39,7 +39,8 @@
 --    owners can be in any state of the environment (claims.sql). If the block does not set the
 --    argument (block_arguments.sql), each element without an owner is a finding, even if it is
 --    stored. So is a resource policy without an owner, unless the cloud provides a default policy.
---    No finding of a shared argument is tolerated.
+--    No finding of a shared argument is tolerated. In any other list, a member is no drift if a
+--    dependent of the object manages it (managed_members.sql).
 -- 5. Each value of a finding is posted to the webhook once (drift_news.sql). An accepted finding is
 --    no longer listed, but is still watched, so that no later reading reports the same value again.
 --
@@ -59,4 +60,5 @@
 -- kl_internal.drift also has rows that need no attention. Their kinds are computed
 -- (compare_values.sql), normalized (only the representation changed) and ignored
 -- (ignored_values.sql). The view kl.findings shows each open row, and kl.drift summarizes them in
--- one row for each object.
+-- one row for each object. A computed field that reports live configuration counts as an argument
+-- (reporting_fields.sql).

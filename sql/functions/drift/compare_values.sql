@@ -1,5 +1,6 @@
 -- The rule: a difference needs attention only if it is in a value that a configuration can set. The
--- provider's schema says which values those are. Without a schema, every attribute counts.
+-- provider's schema says which values those are. Without a schema, every attribute counts. The
+-- computed fields of reporting_fields.sql always count.
 --
 --     result    what differs                                    example
 --     changed   an argument that a configuration can set        size: "small" -> "large"
@@ -199,7 +200,8 @@ begin
     end if;
     return coalesce(
         jsonb_path_query_first(p_schema, '$.attributes[*] ? (@.name == $name)', v_name),
-        jsonb_path_query_first(p_schema, '$.block_types[*] ? (@.type_name == $name)', v_name)
+        jsonb_path_query_first(p_schema, '$.block_types[*] ? (@.type_name == $name)', v_name),
+        p_schema -> 'other_attributes'  -- only kl_internal.drift_schema adds this
     );
 end;
 $$;

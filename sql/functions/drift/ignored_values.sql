@@ -158,7 +158,7 @@ set enable_seqscan = off  -- the table grows
 as $$
 begin
     return (
-        select '^(' || string_agg(kl_internal.attribute_pattern(
+        select kl_internal.with_reporting_fields('^(' || string_agg(kl_internal.attribute_pattern(
             -- Rewrite tags_all to tags, and effective_labels or effective_annotations likewise,
             -- because findings use those names (judged_values.sql). An ignore_changes entry for the
             -- whole of tags_all is not rewritten.
@@ -169,7 +169,7 @@ begin
                 )
             end,
             rule.source = 'user' or rule.attribute = '*'
-        ), '|') || ')$'
+        ), '|') || ')$', p_address)
         from kl_internal.rules_for(p_state_id, p_address) as rule
     );
 end;

@@ -32,6 +32,8 @@ set search_path = pg_catalog, pg_temp
 set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
+    v_type     constant text := kl_internal.type_of(p_origin.state_id, p_object.id);
+    v_schema   constant jsonb := kl_internal.drift_schema(p_schema, v_type);
     -- The part's findings that have not ended, oldest first. Only the last can be open; the others
     -- are accepted.
     v_watched  constant kl_internal.drift[] := array(
@@ -52,7 +54,7 @@ declare
         when p_part.is_unowned then jsonb_build_object(p_part.argument, null)
         else p_part.stored
     end;
-    v_kind     text := kl_internal.part_change(v_intended, p_part.live, p_schema, p_ignored);
+    v_kind     text := kl_internal.part_change(v_intended, p_part.live, v_schema, p_ignored);
     -- All of the part's findings end if it is another resource's concern (is_delegated), if it has
     -- its intended value, or if its drift has shrunk to a difference in computed values.
     v_is_over  constant boolean := p_part.is_delegated or v_kind is null
@@ -68,7 +70,7 @@ begin
         from unnest(v_watched) as accepted
         where accepted.settled_at is not null and kl_internal.part_change(
             kl_internal.finding_value(accepted, accepted.after_id, p_values), p_part.live,
-            p_schema, p_ignored
+            v_schema, p_ignored
         ) is distinct from 'changed'
     ) then
         -- The live value is one that was accepted, so end only the open finding.
@@ -76,7 +78,7 @@ begin
         return true;
     elsif v_open_ids <> '{}' then
         perform kl_internal.update_finding(
-            p_origin, p_reading, v_last, p_part, p_schema, p_values, p_ignored
+            p_origin, p_reading, v_last, p_part, v_schema, p_values, p_ignored
         );
         return true;
     end if;
@@ -88,12 +90,12 @@ begin
         p_is_added => (p_part.element is not null or p_part.is_unowned)
             and kl_internal.is_empty(v_intended -> p_part.argument),
         p_is_expected => kl_internal.is_expected(
-            kl_internal.type_of(p_origin.state_id, p_object.id),
+            v_type,
             case
                 when v_last.id is null then v_intended
                 else kl_internal.finding_value(v_last, v_last.after_id, p_values)
             end,
-            p_part.live, p_schema, p_ignored
+            p_part.live, v_schema, p_ignored
         )
     );
     return true;

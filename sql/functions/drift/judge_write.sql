@@ -11,7 +11,8 @@
 -- There is one exception to the second case. If the resource block does not set the argument, and
 -- no plan changes it, then Terraform has only read the new value from the cloud. That value is
 -- further drift, unless the block was edited after kl recorded which arguments it sets. A write
--- cannot tell which, so the finding stays open, and the next refresh decides.
+-- cannot tell which, so the finding stays open, and the next refresh decides. A computed field that
+-- reports an argument has its own rule (reporting_fields.sql).
 --
 -- A value from a state edit or a rollback ends no finding, because the real object has not changed.
 -- The remaining findings in an apply's scopes stay open, because the apply may have used -target.
@@ -153,14 +154,26 @@ begin
         select finding.id
         from compared as written
         cross join lateral kl_internal.watched_findings(p_version.state_id, written.path) as finding
+        cross join lateral (
+            select case when finding.argument <> '' then kl_internal.is_rewritten(
+                finding, written.previous_id, written.id, p_version.source <> 'move',
+                written.values, written.schema, written.shared, written.ignored
+            ) end
+            offset 0  -- computed once
+        ) as judged (is_rewritten)
         where
             case
-                when finding.argument <> '' then kl_internal.is_rewritten(
-                    finding, written.previous_id, written.id, p_version.source <> 'move',
-                    written.values, written.schema, written.shared, written.ignored
-                ) and (written.relation = 'successor' or not kl_internal.is_only_stored(
-                    finding, written.id, written.values, written.schema, written.shared
-                ))
+                when finding.argument <> '' and written.relation = 'successor'
+                    then judged.is_rewritten
+                when finding.argument <> '' then coalesce(
+                    kl_internal.ends_reported_drift(
+                        finding, written.previous_id, written.id, judged.is_rewritten,
+                        written.values, written.schema
+                    ),
+                    judged.is_rewritten and not kl_internal.is_only_stored(
+                        finding, written.id, written.values, written.schema, written.shared
+                    )
+                )
                 -- A finding without an argument is about a whole object: a deletion or a harmless
                 -- change. End it if the object is new (no relation) or replaced ("successor"). Also
                 -- end it if the attributes differ, unless the write has only restored a removed

@@ -199,7 +199,9 @@ set enable_seqscan = off  -- the table grows
 as $$
 begin
     select
-        kl_internal.type_block(p_state_id, block.type, coalesce(object.provider, block.provider)),
+        kl_internal.drift_schema(kl_internal.type_block(
+            p_state_id, block.type, coalesce(object.provider, block.provider)
+        ), block.type),
         kl_internal.shared_arguments_of(block.type)
     into schema, shared
     from kl_internal.object_of(p_state_id, p_id) as object

@@ -37,7 +37,7 @@ begin
         order by 1
     loop
         if (p_object.shared ? v_argument) is not true then
-            return query select * from kl_internal.field_parts(p_object, v_argument);
+            return query select * from kl_internal.field_parts(p_object, v_argument, p_origin);
             continue;
         end if;
         v_ownership := kl_internal.ownership_of(p_origin, p_object, v_argument);
@@ -53,9 +53,12 @@ $$;
 
 -- For an argument that is not shared, return the parts that have changed or have a finding that has
 -- not ended. If a whole collection already has a finding, changes inside it are not separate parts.
+-- With p_origin, is_delegated is set for the members of a list that other resources manage
+-- (managed_members.sql).
 create or replace function kl_internal.field_parts(
     p_object   kl_internal.compared_object,
-    p_argument text
+    p_argument text,
+    p_origin   kl_internal.reading_origin default null
 )
 returns setof kl_internal.part
 language plpgsql stable rows 2
@@ -74,10 +77,17 @@ begin
         select divided.field, divided.element, divided.no
         from kl_internal.argument_fields(
             p_argument, kl_internal.compared_attributes(p_object.state_id, p_object.stored_id),
-            kl_internal.compared_attributes(p_object.state_id, p_object.live_id), p_object.schema
+            kl_internal.compared_attributes(p_object.state_id, p_object.live_id),
+            kl_internal.drift_schema(
+                p_object.schema, kl_internal.type_of(p_object.state_id, p_object.live_id)
+            )
         ) with ordinality as divided (field, element, name, changes, is_part, no)
         where divided.is_part
             and p_object.stored -> p_argument is distinct from p_object.live -> p_argument
+    ),
+    managed as materialized (
+        select member.element
+        from kl_internal.managed_members(p_origin, p_object, p_argument) as member
     ),
     parts as (
         select watched.field, watched.element, 0 as no from watched
@@ -98,7 +108,10 @@ begin
             p_object.stored, p_argument, part.field, part.element, p_object.ignored
         ),
         kl_internal.part_of(p_object.live, p_argument, part.field, part.element, p_object.ignored),
-        false, false, part.field
+        false, part.field = '{}' and exists (
+            select from managed where managed.element is not distinct from part.element
+        ),
+        part.field
     from parts as part
     group by part.field, part.element
     order by min(part.no);

@@ -59,6 +59,10 @@ begin
         kl_internal.part_of(current.arguments, origin.argument, origin.field, origin.element),
         kl_internal.part_of(planned.arguments, origin.argument, origin.field, origin.element),
         null, origin.argument = any (change.arguments)
+            -- An update also overwrites what a finding's reporting field shows.
+            or origin.field <> '{}' and (change.type, origin.argument) in (
+                select known.type, known.attribute from kl.reporting_fields as known
+            )
     )
     order by 1, 2;
 end;

@@ -76,7 +76,9 @@ begin
             continue;
         end if;
         if v_shared is null then
-            v_schema := kl_internal.type_block(v_any.state_id, v_pair.type, v_pair.provider);
+            v_schema := kl_internal.drift_schema(
+                kl_internal.type_block(v_any.state_id, v_pair.type, v_pair.provider), v_pair.type
+            );
             v_shared := coalesce(kl_internal.shared_arguments_of(v_pair.type), '{}');
         end if;
         if v_shared ? v_group.argument then

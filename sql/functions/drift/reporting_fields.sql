@@ -1,0 +1,147 @@
+-- The rule: some providers never read an argument back, and report its live value only in a
+-- computed field. For drift, such a "reporting field" counts as an argument.
+--
+--     event                             values  metadata.values  findings
+--     an apply                          tag 2   tag 2
+--     helm upgrade, then a refresh      tag 2   debug            metadata.values: 2 -> debug
+--     an apply that changes nothing     tag 2   debug            the same one, now older
+--     an apply that updates the values  tag 3   tag 3            ended by "apply"
+--
+-- The field is ignored if one of the arguments that it reports is ignored. Otherwise a secret whose
+-- block only sets a placeholder, with ignore_changes, would always have drift.
+create or replace view kl.reporting_fields as
+select
+    known.type, known.attribute, known.field, string_to_array(known.arguments, ' ') as arguments,
+    known.reason
+from (values
+    ('helm_release', 'metadata', 'values', 'values set set_list set_sensitive set_wo_revision',
+        'it has the values of the deployed release'),
+    ('helm_release', 'metadata', 'chart', 'chart', 'it names the deployed chart'),
+    ('vault_kv_secret_v2', 'metadata', 'version', 'data_json data_json_wo_version',
+        'each write of the secret raises it'),
+    ('vault_kv_secret_v2', 'metadata', 'deletion_time', 'data_json data_json_wo_version',
+        'a deletion of the current version sets it'),
+    ('vault_kv_secret_v2', 'metadata', 'destroyed', 'data_json data_json_wo_version',
+        'the destruction of the current version sets it')
+) as known (type, attribute, field, arguments, reason);
+
+comment on view kl.reporting_fields is
+'One row for each computed field that reports live configuration, and whose change counts as drift.
+
+arguments: the arguments whose live values the field reports. If ignore_changes or an ignore rule
+covers one of them, the field is ignored, too.';
+
+-- Return p_schema, the provider's schema for the resource type p_type, with the type's reporting
+-- fields described as arguments. The other fields of their attribute stay computed.
+create or replace function kl_internal.drift_schema(p_schema jsonb, p_type text)
+returns jsonb
+language plpgsql stable strict
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- plan once
+as $$
+declare
+    v_attribute record;
+    v_given     jsonb;
+begin
+    for v_attribute in
+        select
+            known.attribute as name,
+            jsonb_agg(jsonb_build_object('name', known.field, 'type', 'string')) as fields
+        from kl.reporting_fields as known
+        where known.type = p_type
+        group by known.attribute
+    loop
+        v_given := kl_internal.member_schema(p_schema, v_attribute.name);
+        continue when not kl_internal.is_computed(v_given);
+        -- kl_internal.member_schema takes the first attribute of a name.
+        p_schema := jsonb_insert(p_schema, '{attributes,0}', jsonb_build_object(
+            'name', v_attribute.name,
+            'nested_type', jsonb_build_object(
+                -- Version 2 of the Helm provider has a list of one object.
+                'nesting', case v_given #>> '{type,0}' when 'list' then 'LIST' else 'SINGLE' end,
+                'attributes', v_attribute.fields,
+                'other_attributes', '{"computed": true}'::jsonb
+            )
+        ));
+    end loop;
+    return p_schema;
+end;
+$$;
+
+-- Return p_pattern, a regular expression for the ignored paths of the object at p_address, extended
+-- by the reporting fields of the arguments that it ignores.
+create or replace function kl_internal.with_reporting_fields(p_pattern text, p_address text)
+returns text
+language plpgsql stable strict
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- plan once
+as $$
+begin
+    return (
+        select concat_ws('|', p_pattern, '^(' || string_agg(
+            kl_internal.attribute_pattern(known.attribute || separator || known.field, true), '|'
+        ) || ')$')
+        from kl.reporting_fields as known
+        cross join unnest('{., [*].}'::text[]) as separator
+        where known.type = split_part(kl_internal.without_keys(p_address), '.', -2) and exists (
+            select from unnest(known.arguments) as argument where chr(1) || argument ~ p_pattern
+        )
+    );
+end;
+$$;
+
+-- Whether a write ends the open finding of a reporting field. Null for any other finding, and
+-- if the written object has no predecessor.
+--
+-- An update sends the configured arguments again, so it ends the finding. That holds even if the
+-- field keeps its drifted value, provided that a reported argument has changed: the configuration
+-- has then adopted the value. Without an update, Terraform has only stored what it has read, which
+-- ends the finding only if that is the value before the drift.
+--
+-- p_is_rewritten: the result of kl_internal.is_rewritten, which describes the other parameters.
+create or replace function kl_internal.ends_reported_drift(
+    p_finding      kl_internal.drift,
+    p_read_id      bigint,
+    p_written_id   bigint,
+    p_is_rewritten boolean,
+    p_values       jsonb,
+    p_schema       jsonb
+)
+returns boolean
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- plan once
+as $$
+declare
+    v_read      constant jsonb := (p_values -> p_read_id::text) - p_finding.argument;
+    v_written   constant jsonb := (p_values -> p_written_id::text) - p_finding.argument;
+    v_reported  constant text[] := array(
+        select unnest(known.arguments)
+        from kl.reporting_fields as known
+        where known.type = kl_internal.type_of(p_finding.state_id, p_written_id)
+            and known.attribute = p_finding.argument
+    );
+begin
+    if v_reported = '{}' or p_finding.kind = 'computed' or p_finding.settled_at is not null
+        or v_read is null
+    then
+        return null;
+    elsif exists (
+        select
+        from unnest(v_reported) as argument
+        where kl_internal.value_change(
+            jsonb_build_object(argument, v_read -> argument),
+            jsonb_build_object(argument, v_written -> argument), p_schema
+        ) = 'changed'
+    ) then
+        return true;
+    end if;
+    return p_is_rewritten and (
+        kl_internal.value_change(v_read, v_written, p_schema) is not distinct from 'changed'
+        or kl_internal.value_change(
+            kl_internal.intended_value(p_finding, p_values),
+            kl_internal.finding_value(p_finding, p_written_id, p_values), p_schema
+        ) is distinct from 'changed'
+    );
+end;
+$$;

@@ -1,0 +1,115 @@
+"""A computed field that reports live configuration counts as an argument."""
+
+import json
+
+import pytest
+
+from tests.support.findings import Team, aws
+
+RELEASE = "helm_release.app"
+UPGRADED = 'metadata.values.tag "v1" -> "debug"'
+_FIELDS = {"values": "string", "chart": "string", "revision": "number"}
+_NESTED = [{"name": name, "type": kind, "computed": True} for name, kind in _FIELDS.items()]
+_ARGUMENTS = [
+    {"name": "values", "type": ["list", "string"], "optional": True},
+    {"name": "timeout", "type": "number", "optional": True},
+]
+
+
+def release(configured="v1", live="v1", revision=1, *, timeout=300, as_list=False):
+    metadata = {"values": json.dumps({"tag": live}), "chart": "web", "revision": revision}
+    return aws(
+        RELEASE,
+        values=[f"tag: {configured}"],
+        timeout=timeout,
+        metadata=[metadata] if as_list else metadata,
+    )
+
+
+def describe(team, kind, **metadata):
+    team.describe(kind, attributes=[*_ARGUMENTS, {"name": "metadata", "computed": True} | metadata])
+
+
+@pytest.fixture
+def team(backend):
+    """A release that was upgraded by hand."""
+    team = Team(backend)
+    team.apply(release())
+    describe(team, "helm_release", nested_type={"nesting": "SINGLE", "attributes": _NESTED})
+    assert team.refresh(release(live="debug", revision=2)) == {RELEASE: "changed"}
+    return team
+
+
+def test_an_upgrade_by_hand_is_drift_until_it_is_rolled_back(team):
+    assert team.findings() == [UPGRADED]
+    assert team.news() == ["metadata.values"]
+    team.refresh(release(revision=3))
+    assert team.findings() == []
+
+
+@pytest.mark.variant
+@pytest.mark.parametrize(
+    ("written", "has_ended"),
+    [
+        (release(live="debug", revision=2), False),
+        (release(live="further", revision=3), False),
+        (release(revision=3), True),
+        (release("v2", "v2", 3), True),
+        (release("debug", "debug", 3), True),
+        (release(revision=3, timeout=60), True),
+        (release(live="debug", revision=3, timeout=60), False),
+    ],
+    ids=["idle", "stores more", "stores rollback", "new", "adopted", "resent", "reused values"],
+)
+def test_only_a_write_that_repairs_or_adopts_ends_the_finding(team, written, has_ended):
+    team.apply(written, aws("aws_vpc.other"))
+    assert team.findings() == ([] if has_ended else [UPGRADED])
+
+
+@pytest.mark.variant
+def test_an_ignored_argument_ignores_its_field(team):
+    team.call("ignore_drift", address=RELEASE, attribute="timeout", reason="another argument")
+    assert team.findings() == [UPGRADED]
+    team.call("ignore_drift", address=RELEASE, attribute="values", reason="set by a pipeline")
+    assert team.findings() == []
+    team.refresh(release(live="further", revision=3))
+    assert team.findings() == []
+
+
+@pytest.mark.variant
+def test_an_update_is_said_to_overwrite_the_drift(team):
+    current = release(live="debug", revision=2)["instances"][0]["attributes"]
+    change = {
+        "address": RELEASE,
+        "type": "helm_release",
+        "current": current,
+        "planned": {"timeout": 60, "metadata": {"(unknown)": True}},
+        "arguments": ["values", "timeout"],
+    }
+    found = team.call("reverted_drift", changes=[change])
+    assert found == [{"address": RELEASE, "attribute": "metadata"}]
+
+
+@pytest.mark.variant
+def test_the_second_version_of_the_provider_has_a_list(backend):
+    team = Team(backend)
+    team.apply(release(as_list=True))
+    describe(team, "helm_release", type=["list", ["object", _FIELDS]])
+    assert team.refresh(release(revision=2, as_list=True)) == {RELEASE: "computed"}
+    team.refresh(release(live="debug", revision=3, as_list=True))
+    assert team.findings() == ['metadata[0].values.tag "v1" -> "debug"']
+    team.call("ignore_drift", address="*", attribute="values", reason="set by a pipeline")
+    assert team.findings() == []
+
+
+@pytest.mark.variant
+def test_only_the_listed_keys_of_a_map_count(backend):
+    def secret(**changed):
+        metadata = {"version": "1", "created_time": "noon", "deletion_time": ""}
+        return aws("vault_kv_secret_v2.app", metadata=metadata | changed)
+
+    team = Team(backend)
+    team.apply(secret())
+    describe(team, "vault_kv_secret_v2", type=["map", "string"])
+    team.refresh(secret(version="2", created_time="night", deletion_time="dawn"))
+    assert team.findings() == ['metadata.deletion_time "" -> "dawn"', 'metadata.version "1" -> "2"']
