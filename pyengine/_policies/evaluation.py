@@ -49,6 +49,8 @@ _UNREAD_STATES: Final = """
     group by gap.cause
     order by gap.cause
 """
+# How kl_internal.as_stored wraps a planned object or list of dynamic type.
+_WRAPPED_OBJECT: Final = '"type": "dynamic"'
 _SELECTS_DATA_SOURCES: Final = re.compile(r"\bmode\s*(=|in\s*\()\s*'data'", re.IGNORECASE)
 
 
@@ -82,11 +84,13 @@ async def check(
             await _send(conn, "kl.plan", masked)
             notices += await _begin(conn, scope)
             results = [await _run(conn, policy, scope, door.limits.rows) for policy in policies]
-            # The author of a plan cannot correct a stored policy, so a plan's check is silent.
-            if request.policies or not request.plans:
+            # The author of a plan cannot correct a stored policy, so a plan's check is silent,
+            # unless a policy has missed a value of this very plan inside its wrapper.
+            is_silent = bool(request.plans) and not request.policies
+            if not is_silent or _WRAPPED_OBJECT in masked:
                 for policy, result in zip(policies, results, strict=True):
                     if result.error is None:
-                        notices += await _check_names(conn, policy, scope)
+                        notices += await _check_names(conn, policy, scope, only_wrappers=is_silent)
     return CheckResponse(results, notices)
 
 
@@ -229,9 +233,15 @@ async def _run(conn: db.Connection, policy: Policy, scope: _Scope, rows: int) ->
     return msgspec.convert(found, PolicyResult)
 
 
-async def _check_names(conn: db.Connection, policy: Policy, scope: _Scope) -> list[str]:
+async def _check_names(
+    conn: db.Connection, policy: Policy, scope: _Scope, *, only_wrappers: bool
+) -> list[str]:
     found = await _statements.find_unknown_names(
-        conn, policy.statement, scope.environment, scope.visible
+        conn,
+        policy.statement,
+        scope.environment,
+        scope.visible,
+        only_planned_wrappers=only_wrappers,
     )
     return [f"warning: policy {policy.name}: {warning}" for warning in found]
 

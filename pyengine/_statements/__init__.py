@@ -186,7 +186,12 @@ async def find_gaps(conn: db.Connection, text: str, environment: str | None = No
 
 
 async def find_unknown_names(
-    conn: db.Connection, text: str, environment: str, visible: list[str]
+    conn: db.Connection,
+    text: str,
+    environment: str,
+    visible: list[str],
+    *,
+    only_planned_wrappers: bool = False,
 ) -> list[str]:
     """Return the warnings about a policy's names. Only states with a prefix in `visible` count.
 
@@ -194,7 +199,8 @@ async def find_unknown_names(
     """
     reads = _read_statement(text)
     if reads is None:
-        return _unread(text, reads)
+        return [] if only_planned_wrappers else _unread(text, reads)
+    reads.only_planned_wrappers = only_planned_wrappers
     for path in reads.paths:
         path.reports_masks = False
     async with conn.transaction(force_rollback=True):

@@ -48,6 +48,8 @@ class Reads(Struct):
     types: set[str] = set()
     paths: list[NamedPath] = []
     typed_paths: list[NamedPath] = []
+    # kl.name_notices checks only for paths that miss the wrapper of a planned value.
+    only_planned_wrappers: bool = False
 
 
 def find_reads(statement: ast.Node) -> Reads:

@@ -63,7 +63,8 @@ comment on column kl.inventory.arn is 'The attribute arn, masked if it is secret
 comment on column kl.inventory.attributes is
 'The attributes as Terraform stored them, with secrets masked.';
 comment on column kl.inventory.properties is
-'The attributes without nulls and empty strings. An unset list or block can still be [].';
+'The attributes without nulls and empty strings. An unset list or block can still be [].
+A value of dynamic type is inside {value, type}: read a manifest''s kind as {manifest,value,kind}.';
 comment on column kl.inventory.account is
 'The AWS account, Azure subscription or Google project. Null if it is not known.';
 comment on column kl.inventory.region is

@@ -341,9 +341,10 @@ returns text[]
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
-    select case p_type
-        when 'terraform_data' then '{input,output,triggers_replace}'
-        when 'kubernetes_manifest' then '{manifest,object}'
+    select case
+        when kl_internal.known_dynamic_attributes() ? p_type then array(
+            select jsonb_array_elements_text(kl_internal.known_dynamic_attributes() -> p_type)
+        )
         else array(
             select distinct a.key
             from (
@@ -371,6 +372,17 @@ as $$
             end
         )
     end;
+$$;
+
+-- The dynamically typed attributes of two common resource types. Inlined.
+create or replace function kl_internal.known_dynamic_attributes()
+returns jsonb
+language sql immutable parallel safe
+as $$
+    select '{
+        "kubernetes_manifest": ["manifest", "object"],
+        "terraform_data": ["input", "output", "triggers_replace"]
+    }'::jsonb;
 $$;
 
 -- Convert planned attributes to the format of a stored object, so that the same SQL expression

@@ -49,6 +49,15 @@ declare
     v_objects kl_internal.object_group[];
 begin
     p_reads := kl_internal.as_inventory_reads(p_reads);
+    if p_reads @> '{"only_planned_wrappers": true}' then
+        return query
+        select distinct notice
+        from jsonb_array_elements(p_reads -> 'paths') as path
+        cross join kl_internal.describe_missed_wrapper(path, '{}', p_is_found => true) as notice
+        where notice is not null
+        order by 1;
+        return;
+    end if;
     -- Check the type names only if the statement reads a view or function in v_typed. Skip the
     -- check if it also reads kl.outputs, whose column "type" is not a resource type.
     if p_reads -> 'types' <> '[]' and p_reads -> 'sources' ?| v_typed
@@ -106,7 +115,8 @@ comment on function kl.name_notices(jsonb, text, text[]) is
 'Warn of the types and attributes in a SQL statement that do not exist or are masked.
 
 kl.query_notices includes these warnings, and describes p_reads and p_environment. p_visible: only
-the states whose names have one of these prefixes count.
+the states whose names have one of these prefixes count. With "only_planned_wrappers": true in
+p_reads, it warns only of the paths that miss the wrapper {value, type} of a planned object.
 Raises: KL101, KL102, KL206.';
 
 -- A JSON array of strings as an array. Null for anything else.
@@ -145,7 +155,16 @@ declare
     v_is_found constant boolean := v_outcomes && '{found, masked}';
     v_mistake  text;
 begin
-    if not v_is_found then
+    -- Few paths come near a dynamic value, so test that cheaply first.
+    if current_setting('kl.plan', true) <> '' or exists (
+        select
+        from unnest(p_objects) as alike
+        where alike.attributes -> (p_path #>> '{steps,0}') @? 'strict $.**.value'
+            or kl_internal.known_dynamic_attributes() ? alike.type
+    ) then
+        v_mistake := kl_internal.describe_missed_wrapper(p_path, p_objects, v_is_found);
+    end if;
+    if v_mistake is null and not v_is_found then
         v_mistake := kl_internal.describe_unknown_path(
             p_path, p_objects, p_state_ids, p_has_data_sources, p_has_past
         );

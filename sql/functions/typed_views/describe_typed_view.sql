@@ -45,6 +45,8 @@ returns table (name text, comment text, replaces text[])
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
+declare
+    v_dynamic constant text[] := kl_internal.wrapped_attributes(p_view.included_types);
 begin
     return query
     select
@@ -52,6 +54,8 @@ begin
         concat_ws(' ', sentence.origin, case
             when shown.sql_type = 'text[]' then sentence.list
             when shown.sql_type <> 'jsonb' then null
+            when cardinality(shown.keys) = 1 and shown.keys[1] = any (v_dynamic)
+                then sentence.wrapper
             when wanted.is_array_of_one then sentence.block
             when wanted.is_collection then sentence.collection
         end),
@@ -75,7 +79,11 @@ begin
                     then format('the column %s__FIELD, or ', array_to_string(shown.keys, '__'))
                 end,
                 shown.name
-            ) as block
+            ) as block,
+            format(
+                'A value of dynamic type, which is stored inside {value, type}. To read a field,'
+                    ' use %I -> ''value'' ->> ''FIELD''.', shown.name
+            ) as wrapper
     ) as sentence
     where shown.type = p_view.type
     union all
@@ -91,6 +99,25 @@ begin
     union all
     select '_unreadable', 'The columns whose value is masked, or does not fit the column.', '{}';
 end;
+$$;
+
+-- The top-level attributes of p_types whose type is dynamic in a known schema.
+create or replace function kl_internal.wrapped_attributes(p_types text[])
+returns text[]
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select array(
+        select jsonb_path_query(known.shapes, 'strict $[*].keyvalue() ? (@.value == "any").key')
+            #>> '{}'
+        from kl_internal.type_shapes as known
+        where known.type = any (p_types) and known.mode = 'managed'
+        union
+        select attribute.value ->> 'name'
+        from kl_internal.resource_schemas as cached
+        cross join kl_internal.members(cached.schema #> '{block,attributes}') as attribute
+        where cached.type = any (p_types) and attribute.value ->> 'type' = 'dynamic'
+    );
 $$;
 
 -- The attributes that have the same name as a column that every typed view has, such as region. The
