@@ -44,7 +44,7 @@ SLICE = {
     "record_inventory", "changes_since_review", "current_version_id", "record_apply_result",
     "overlapping_changes", "plan_conflicts", "same_objects", "drift_origins", "secret_outputs",
     "drift_news", "reverted_drift", "record_checkout", "last_runs", "clean_commits",
-    "moved_away", "hidden_object_users", "later_runs",
+    "moved_away", "hidden_object_users", "later_runs", "turn_holders",
 }  # fmt: skip
 PUBLIC = ("/healthz", "/readyz", "/versionz", "/v1/openapi.json", "/v1/token", "/ui/sign-in")
 BY_TYPE = {
@@ -276,5 +276,5 @@ def test_views_have_no_rows_for_a_slice_token(guarded, more):
         with suppress(KilolockError), db.translated(), conn.transaction():
             conn.execute("select set_config('kl.token', %s, true)", (token,))
             filled |= {name for _ in conn.execute(f"table kl.{name}")}
-    constant = {"error_codes", "functions", "installation", "reporting_fields", "tolerated_fields"}
-    assert filled == constant
+    lists_of_types = {"reporting_fields", "shared_parents", "tolerated_fields"}
+    assert filled == {"error_codes", "functions", "installation"} | lists_of_types
