@@ -84,6 +84,8 @@ class Feature(Enum):
     REFERRERS = "0.16", "the argument referrers of kl.begin_scoped_apply"
     STALE_CHILDREN = "0.16", "the column parent of kl.stale_causes"
     TURNS = "0.16", "kl.parent_arguments and kl.request_turns"
+    LOST_OBJECTS = "0.16", "the columns lost and version of kl.required_providers"
+    PLACE_EVIDENCE = "0.16", "kl.place_evidence"
 
     def __init__(self, release: str, meaning: str, listed_as: str = "") -> None:
         self.release = release

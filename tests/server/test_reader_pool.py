@@ -161,6 +161,7 @@ def test_every_read_only_function_is_a_report_or_needed_by_writers(service):
         object_users pending_moves plan_conflicts same_objects unsearched_states
         parent_arguments turn_holders
         once_configured dependency_closure changed_owners dropped_objects slice_members
+        place_evidence
         clean_commits is_locked last_runs mere_reverts outputs_losing_changes unread_objects
         changes_since_review current_version_id overlapping_changes unfinished_runs
         copied_imports list_imports list_policies match_workspaces require_importable

@@ -40,6 +40,7 @@ READS: Final = frozenset(
     once_configured supersedes_file list_activity
     clean_commits is_locked last_runs mere_reverts outputs_losing_changes unread_objects
     inventory_at moved_away dropped_objects slice_members changed_owners
+    place_evidence
     """.split()  # noqa: SIM905 - one name per line would hide the rest of the module
 )
 # Steps of a plan, apply, edit or refresh. A second call changes nothing, or the server refuses it.

@@ -231,7 +231,8 @@ begin
     ) then
         return;
     end if;
-    if not p_reading.is_kept then
+    -- A failed refresh removes nothing, so the object keeps its other findings.
+    if not p_reading.is_kept and p_origin.is_stored then
         perform kl_internal.end_findings(p_origin, array(
             select finding.id
             from kl_internal.watched_findings(p_origin.state_id, p_stored.path) as finding
@@ -240,7 +241,7 @@ begin
     end if;
 
     update kl_internal.drift as finding
-    set after_id = v_kept_id,
+    set after_id = v_kept_id, before_id = p_stored.id,  -- lost_objects.sql reads it again
         -- Assign the finding to the refresh that confirms the deletion, so that this refresh
         -- reports it again.
         run_id = case

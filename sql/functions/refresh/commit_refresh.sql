@@ -15,7 +15,8 @@
 -- A refresh that finds no change also writes a version, but keeps the serial. A failed refresh
 -- writes none, but keeps the findings of the objects that it has read (drift/about_drift.sql). A
 -- dry run also writes no version: it records the findings, reads the changes, and rolls the
--- findings back. A refresh that has read another account is refused (refuse_other_account.sql).
+-- findings back. A refresh that has read the wrong place is refused (refuse_other_account.sql,
+-- drift/place_evidence.sql). A removed object can return (drift/lost_objects.sql).
 
 create or replace function kl.commit_refresh(
     p_state            text,
@@ -33,7 +34,8 @@ create or replace function kl.commit_refresh(
     p_ignore_changes   jsonb default null,
     p_blocks           jsonb default null,
     p_plan             jsonb default null,
-    p_unread           bigint[] default null
+    p_unread           bigint[] default null,
+    p_returned         bigint[] default '{}'
 )
 returns table (version_no bigint, serial numeric, changes json, superseded bigint)
 language plpgsql volatile security definer
@@ -54,14 +56,21 @@ declare
     v_is_complete boolean;
 begin
     -- Step 1: choose the objects to restore, replace or remove.
+    if p_returned <> '{}' then
+        p_returned := kl_internal.choose_returned(v_run, v_paths, p_returned, p_failed > 0);
+    end if;
     perform kl_internal.refuse_other_account(v_run);
     v_found := kl_internal.choose_refreshed(
-        v_run, v_paths, p_gone, p_doubtful, v_unread, p_accept_deletions
+        v_run, v_paths, p_gone, p_doubtful, v_unread, p_returned, p_accept_deletions
     );
     if not p_dry_run then
         -- Refuse if another client has reserved a changed object. Do so even if the refresh has
         -- failed: it still records drift, and a running apply may have caused the differences.
         perform kl_internal.refuse_reserved(v_state.id, v_found.closed);
+    end if;
+    -- This comes last, because a running apply may have replaced the objects.
+    if not p_accept_deletions then
+        perform kl_internal.refuse_other_place(v_run, v_paths, p_gone, v_unread);
     end if;
 
     -- Step 2: write the new version, and update the drift findings.
@@ -72,6 +81,9 @@ begin
         end if;
         if p_ignore_changes is not null then
             perform kl_internal.record_ignore_changes(v_state.id, v_paths, p_ignore_changes);
+        end if;
+        if p_returned <> '{}' then
+            perform kl_internal.reopen_findings(v_state.id, p_returned);
         end if;
         v_origin := kl_internal.judge_refresh(
             v_run, version_no, v_found.read, p_gone, v_found.unconfirmed, p_doubtful, p_upgraded,
@@ -105,7 +117,7 @@ $$;
 
 comment on function kl.commit_refresh(
     text, uuid, bigint[], bigint[], integer, integer, text, boolean, boolean, jsonb, bigint[],
-    bigint[], jsonb, jsonb, jsonb, bigint[]
+    bigint[], jsonb, jsonb, jsonb, bigint[], bigint[]
 ) is
 'Save the results of a refresh as a new version, and end the refresh.
 
@@ -131,10 +143,15 @@ objects need no such confirmation. All other gone objects stay, and are reported
 "deleted".
 p_doubtful: gone objects that stay even if another object of their type was found; their open drift
 of kind "changed" stays as it is. p_skipped: objects for which the refresh got no result, but which
-do not count as failed.
+do not count as failed. p_returned: the objects of the column "lost" that their providers have
+found. Each is restored if it has its old unique ID or, lacking one, if no apply has run since its
+removal, and if no other address manages it. Report the other lost objects in no array.
 
-If the attribute "arn" of a staged object names another AWS account than before, this raises KL001,
-unless the cached schema says that the provider does not compute it. Then call kl.finish_refresh.
+This raises KL001 with the reason "wrong_place" in two cases. Then call kl.finish_refresh. First, if
+the attribute "arn" of a staged object names another AWS account or region than before, unless the
+cached schema says that the provider does not compute it. Second, without p_accept_deletions, if an
+object has another identifier (kl.place_evidence), a second object of its provider address is gone
+or has another identifier, and none has the same.
 
 Returns the new version''s number and serial, and two more columns. changes: address, deposed and
 kind of each changed object; kind "settled" is drift that ended; is_kept: the object is gone, but
@@ -144,19 +161,21 @@ Locks: state row. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL204, KL205
 KL303, KL306.';
 
 -- Decide which objects a refresh restores, replaces or removes. The result has these fields:
--- - restored: objects that an earlier refresh removed from a mirrored state, and that exist again.
+-- - restored: objects that an earlier refresh removed, and that exist again.
 -- - unconfirmed: gone objects that stay in the state (unconfirmed_deletions.sql).
 -- - closed: the stored objects to replace or remove.
 -- - superseded: how many results are dropped because another client has written the object.
 -- - read: the objects for which the refresh has a result.
 -- p_paths: the address ranges of the run's slice. p_unread: all objects without a result, whether
--- they failed, were not reached or were skipped. The other parameters are as in kl.commit_refresh.
+-- they failed, were not reached or were skipped. p_returned: the lost objects to restore. The other
+-- parameters are as in kl.commit_refresh.
 create or replace function kl_internal.choose_refreshed(
     p_run              kl_internal.refresh_runs,
     p_paths            kl_internal.paths,
     p_gone             bigint[],
     p_doubtful         bigint[],
     p_unread           bigint[],
+    p_returned         bigint[],
     p_accept_deletions boolean
 )
 returns kl_internal.refresh_outcome
@@ -174,7 +193,8 @@ declare
     v_found   kl_internal.refresh_outcome;
 begin
     v_found.restored := kl_internal.stage_restored(
-        p_run.state_id, array(select unnest(v_removed) except select unnest(p_gone || p_unread))
+        p_run.state_id,
+        p_returned || array(select unnest(v_removed) except select unnest(p_gone || p_unread))
     );
     v_found.unconfirmed := '{}';
     if not p_accept_deletions then

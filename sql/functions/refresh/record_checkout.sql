@@ -1,6 +1,7 @@
 -- The configuration that a refresh sees (its "checkout") may not be applied yet, so it is recorded
--- only for queries, in the tables checkouts and checkout_reads. The views prefer what an apply or
--- an empty plan has recorded. Nothing else reads the two tables, so a checkout never:
+-- apart, in the tables checkouts and checkout_reads. The views prefer what an apply or an empty
+-- plan has recorded. Beside them, only a refresh without a lock file reads the record, to choose a
+-- provider's version (required_providers.sql). So a checkout never:
 -- - removes the record that a state reads another with terraform_remote_state;
 -- - unmasks a value;
 -- - removes a state from a blast radius (what a change may affect).

@@ -21,12 +21,8 @@ returns bigint[]
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
-    -- Look for witnesses in each permanent slice separately. Each has its own provider blocks, so
-    -- the same provider address may mean another account or region.
     with slices as materialized (
-        select slice.name, (kl_internal.find_slice(p_state_id, slice.name)).writes as paths
-        from kl_internal.slices as slice
-        where slice.state_id = p_state_id and slice.permanent
+        select slice.paths, slice.name from kl_internal.permanent_slices(p_state_id) as slice
     ),
     checked as (
         select
@@ -47,6 +43,17 @@ as $$
     from checked
     where checked.closed_no is null
         and (checked.all_gone or checked.id in (select unnest(p_doubtful)));
+$$;
+
+-- The permanent slices of a state. Each has its own provider blocks, so the same provider address
+-- may mean another account or region in each. Inlined.
+create or replace function kl_internal.permanent_slices(p_state_id uuid)
+returns table (name text, paths kl_internal.paths)
+language sql stable
+as $$
+    select slice.name, (kl_internal.find_slice(p_state_id, slice.name)).writes
+    from kl_internal.slices as slice
+    where slice.state_id = p_state_id and slice.permanent;
 $$;
 
 -- Whether a provider's gone objects need a witness. False only for time and tls, which have no

@@ -1,0 +1,201 @@
+-- Providers look up most objects by name. In the wrong cluster or on the wrong server, they return
+-- a "namesake": another object of the same name. So finding an object does not prove that a
+-- provider has read the right place. Its identifier does: the region and account of its ARN, or
+-- else its unique ID (inventory/object_identity.sql).
+--
+-- The rule: a refresh stores nothing if a provider configuration returns a namesake, a second of
+-- its objects is gone or a namesake, and none keeps its identifier. One namesake alone was probably
+-- created again by hand.
+--
+--     object a     object b     object c     result
+--     other        gone         unchanged    refused, unless the user accepts deletions
+--     other        other        changed      refused, unless the user accepts deletions
+--     other        gone         same         stored: c proves the place
+--     other        unchanged    changed      stored
+--     gone         gone         gone         stored, but see refresh/unconfirmed_deletions.sql
+--
+-- The client's guard of plans judges by the same evidence (planning/guards/accounts.py).
+
+create or replace function kl.place_evidence(p_state text, p_reads jsonb, p_slice text default '')
+returns table (evidence text, objects bigint)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    perform kl_internal.find_state(p_state, 'state:read', p_slice);
+    return query
+    select judged.evidence, count(*)
+    from jsonb_to_recordset(p_reads) as read (type text, stored text, live text, arguments text[])
+    cross join lateral (
+        select kl_internal.projected(read.stored::json), kl_internal.projected(read.live::json)
+        offset 0  -- parsed once
+    ) as parsed (stored, live)
+    cross join lateral kl_internal.evidence_of(
+        read.type, parsed.stored, parsed.live, read.arguments
+    ) as judged (evidence)
+    group by judged.evidence
+    order by judged.evidence;
+end;
+$$;
+
+comment on function kl.place_evidence(text, jsonb, text) is
+'Count what some reads of objects say about the account, cluster or server that a provider has read.
+
+p_reads: [{"type", "stored", "live", "arguments"}], with the attributes before and after each read
+as strings of JSON. live is null if the object is gone. arguments: the names that its resource block
+sets, or null for all. evidence: "same" or "other" for an object with an identifier, which is the
+region and account of its ARN, or else its unique ID; "unchanged" or "changed", by those arguments,
+for an object without one; or "gone". p_slice: the slice that the caller''s token covers. Nothing is
+stored.
+Raises: KL001, KL101, KL102, KL201, KL206.';
+
+-- The evidence of one read. p_live: null if the object is gone. p_arguments: if given, only these
+-- attributes can make it "changed". Some providers change another at every read, such as an ETag.
+create or replace function kl_internal.evidence_of(
+    p_type      text,
+    p_stored    jsonb,
+    p_live      jsonb,
+    p_arguments text[] default null
+)
+returns text
+language sql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+    select case
+        when p_live is null then 'gone'
+        when identifier.differs then 'other'
+        when not identifier.differs then 'same'
+        when p_arguments is null and kl_internal.value_change(p_stored, p_live) is not null
+            then 'changed'
+        when exists (
+            select
+            from unnest(p_arguments) as argument (name)
+            where kl_internal.value_change(
+                jsonb_build_object(argument.name, p_stored -> argument.name),
+                jsonb_build_object(argument.name, p_live -> argument.name)
+            ) is not null
+        ) then 'changed'
+        else 'unchanged'
+    end
+    from (select kl_internal.identifiers_differ(p_type, p_stored, p_live)) as identifier (differs);
+$$;
+
+-- Whether two sets of attributes have different identifiers. Null if either has none. Inlined.
+create or replace function kl_internal.identifiers_differ(p_type text, p_stored jsonb, p_live jsonb)
+returns boolean
+language sql immutable
+as $$
+    select coalesce(
+        kl_internal.arn_places_differ(p_stored ->> 'arn', p_live ->> 'arn'),
+        kl_internal.unique_id(p_type, p_stored) <> kl_internal.unique_id(p_type, p_live)
+    );
+$$;
+
+-- Apply the rule above to the providers' results in kl_internal.staged_objects.
+-- p_paths: the refreshed addresses. p_unread: the objects without a result. Raises: KL001.
+create or replace function kl_internal.refuse_other_place(
+    p_run    kl_internal.refresh_runs,
+    p_paths  kl_internal.paths,
+    p_gone   bigint[],
+    p_unread bigint[]
+)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- the table grows
+set jit = off
+as $$
+declare
+    v_address  text;
+    v_provider text;
+begin
+    -- Parse the unchanged objects only if there is a namesake, which is rare.
+    if not exists (select from kl_internal.staged_namesakes(p_run.state_id)) then
+        return;
+    end if;
+    with slices as materialized (
+        select slice.paths, slice.name from kl_internal.permanent_slices(p_run.state_id) as slice
+    ),
+    staged as materialized (
+        select kl_internal.object_path(staged.address, staged.deposed) as path, staged.body
+        from kl_internal.staged_objects as staged
+        where staged.xact = pg_current_xact_id()
+    ),
+    read as materialized (
+        select
+            object.address, coalesce(object.provider, block.provider) as provider,
+            (select min(slice.name) from slices as slice where slice.paths @> object.path) as slice,
+            kl_internal.evidence_of(
+                block.type, kl_internal.projected(object.body) -> 'attributes',
+                case when object.id not in (select unnest(p_gone)) then
+                    coalesce(
+                        kl_internal.projected(coalesce(staged.body, object.body)) -> 'attributes',
+                        '{}'  -- the object has attributes_flat, and is not gone
+                    )
+                end
+            ) as evidence
+        from kl_internal.objects_at(p_run.state_id, p_run.from_no, p_paths) as object
+        cross join lateral kl_internal.block_of(p_run.state_id, object.block) as block
+        left join staged on staged.path = object.path
+        where block.mode = 'managed' and object.id not in (select unnest(p_unread))
+            and object.closed_no is null  -- or else another client has written it since
+    )
+    select min(read.address) filter (where read.evidence = 'other'), read.provider
+    into v_address, v_provider
+    from read
+    group by read.provider, read.slice
+    having bool_or(read.evidence = 'other') and not bool_or(read.evidence = 'same')
+        and count(*) filter (where read.evidence in ('other', 'gone')) > 1
+    order by read.provider;
+    if found then
+        perform kl_internal.raise_wrong_place(v_address, v_provider, format(
+            'the provider has returned another object of the same name for %s, and no object with'
+            ' its stored unique ID, so the refresh stored nothing and recorded no drift; check the'
+            ' cluster, context or server address. If the objects were really deleted or created'
+            ' again, add -accept-deletions',
+            v_address
+        ));
+    end if;
+end;
+$$;
+
+-- The current objects whose staged object has another identifier. Inlined.
+create or replace function kl_internal.staged_namesakes(p_state_id uuid)
+returns setof kl_internal.objects
+language sql stable
+as $$
+    select stored.*
+    from kl_internal.staged_objects as staged
+    cross join lateral kl_internal.open_object(
+        p_state_id, kl_internal.object_path(staged.address, staged.deposed)
+    ) as stored
+    cross join lateral kl_internal.block_of(p_state_id, stored.block) as block
+    cross join lateral (
+        select
+            kl_internal.projected(stored.body) -> 'attributes',
+            kl_internal.projected(staged.body) -> 'attributes'
+        offset 0  -- parsed once
+    ) as parsed (stored, live)
+    where staged.xact = pg_current_xact_id()
+        and kl_internal.identifiers_differ(block.type, parsed.stored, parsed.live);
+$$;
+
+-- Refuse a refresh. Clients store the message where analysts read it, so it must quote no
+-- attribute. Raises: KL001.
+create or replace function kl_internal.raise_wrong_place(
+    p_address  text,
+    p_provider text,
+    p_message  text
+)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    raise exception using
+        errcode = 'KL001', message = p_message,
+        detail = json_build_object(
+            'address', p_address, 'provider', p_provider, 'reason', 'wrong_place'
+        );
+end;
+$$;
