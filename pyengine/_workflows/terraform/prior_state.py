@@ -34,11 +34,32 @@ _VALUES: Final = msgspec.json.Decoder(float_hook=str)
 
 
 class _RefreshResult(NamedTuple):
-    """A stored resource instance with its block, and whether the refresh has found it."""
+    """A stored resource instance with its block and `object_key`, and what the refresh found."""
 
     node: Node
+    key: str
     instance: Instance
-    is_found: bool
+    found: Instance | None
+
+
+class Read(NamedTuple):
+    """The attributes of an object before and after the refresh."""
+
+    provider: str
+    stored: Raw
+    # None if the object is gone.
+    live: Raw | None
+
+    @property
+    def has_changed(self) -> bool:
+        """Return whether the object exists, and differs by more than null against empty."""
+        if self.live is None or self.live == self.stored:
+            return False
+        return _plain(_VALUES.decode(self.live)) != _plain(_VALUES.decode(self.stored))
+
+
+# By block and `object_key`.
+Reads = dict[tuple[Node, str], Read]
 
 
 class PriorState:
@@ -116,7 +137,7 @@ class PriorState:
         Terraform has not looked for the others, although both states of a plan file have them.
         """
         read = self._identify(addresses)
-        return self._with_results(lambda result: id(result.instance) in read or not result.is_found)
+        return self._with_results(lambda result: id(result.instance) in read or not result.found)
 
     def without_drift(self, names: Mapping[Node, set[str]], exceptions: Iterable[str]) -> Self:
         """Return the state in which an object is as stored, if only some attributes of it differ.
@@ -155,15 +176,18 @@ class PriorState:
 
     def lost_providers(self, ignored: AbstractSet[Node]) -> set[str]:
         """Return the provider configurations of whose objects the refresh has found none."""
-        used = {result.instance.provider for result in self._results if result.node not in ignored}
-        return used - self.found_providers(ignored)
+        reads = self.reads(ignored).values()
+        found = {read.provider for read in reads if read.live is not None}
+        return {read.provider for read in reads} - found
 
-    def found_providers(self, ignored: AbstractSet[Node]) -> set[str]:
-        """Return the provider configurations of which the refresh has found an object."""
+    def reads(self, ignored: AbstractSet[Node] = frozenset()) -> Reads:
+        """Return the objects that the refresh has looked for, except those of some blocks."""
         return {
-            instance.provider
-            for node, instance, is_found in self._results
-            if is_found and node not in ignored
+            (node, key): Read(
+                instance.provider, instance.attributes, found.attributes if found else None
+            )
+            for node, key, instance, found in self._results
+            if node not in ignored
         }
 
     def resources(self) -> set[Node]:
@@ -239,14 +263,14 @@ class PriorState:
         """Return the blocks with a current object that is stored with this setting."""
         return {
             node
-            for node, instance, _ in self._results
+            for node, _, instance, _ in self._results
             if not instance.deposed
             and bool(instance.create_before_destroy) == create_before_destroy
         }
 
     def never_destroyed(self) -> set[Node]:
         """Return the blocks that are stored with `destroy = false`."""
-        return {node for node, instance, _ in self._results if instance.skip_destroy}
+        return {node for node, _, instance, _ in self._results if instance.skip_destroy}
 
     def digest(self, node: Node, attribute: str) -> bytes:
         """Return a hash of one attribute, or of ALL, in all instances of a block."""
@@ -316,8 +340,8 @@ class PriorState:
 
     def lost_objects(self) -> Iterator[tuple[Node, dict[str, Any]]]:
         """Yield the block and the stored attributes of each object that the refresh has lost."""
-        for node, instance, is_found in self._results:
-            if not is_found:
+        for node, _, instance, found in self._results:
+            if not found:
                 yield node, _VALUES.decode(instance.attributes)
 
     def instances(self, node: Node) -> Iterator[tuple[str, dict[str, Any]]]:
@@ -360,5 +384,5 @@ def _refresh_results(stored: Blocks, fresh: Blocks) -> list[_RefreshResult]:
     for node, instances in stored.items():
         if node.kind != "data":
             for key, instance in instances.items():
-                results.append(_RefreshResult(node, instance, key in fresh.get(node, ())))
+                results.append(_RefreshResult(node, key, instance, fresh.get(node, {}).get(key)))
     return results

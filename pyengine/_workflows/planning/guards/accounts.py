@@ -1,25 +1,31 @@
-"""Notice credentials for the wrong account or region.
+"""Notice credentials for the wrong account, region, cluster or server.
 
 With such credentials, a refresh reports every object as deleted, and the plan creates them all
 again. A full plan shows that by itself. A scoped plan may have read only one object, which may
 really be gone, or none at all, because its blocks are new. So kl reads a few more before it
 decides. That takes a second plan, which is discarded.
 
-A provider configuration is "lost" here if a refresh looked for its objects, and found none.
+Finding an object does not prove the place: it may be a namesake, and some providers return an empty
+object for a missing one. sql/functions/drift/place_evidence.sql says what each read shows. A
+provider configuration is "lost" here if its reads speak against the place (`_proves_place`).
 """
 
-from collections.abc import Iterable, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from itertools import chain
 from typing import Final
 
+from pyengine._features import Feature, if_supported
 from pyengine._workflows.configuration.addresses import Node, node_of, show
+from pyengine._workflows.configuration.block_arguments import configured_arguments
 from pyengine._workflows.configuration.cut import Scope, cut
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.configuration.provider_graph import ProviderAddress
 from pyengine._workflows.configuration.units import is_keyed, unit_of
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.request import Request
+from pyengine._workflows.planning.reverts.last_runs import is_encrypted
 from pyengine._workflows.planning.rounds.one_round import (
     PlanFailedError,
     Round,
@@ -29,6 +35,8 @@ from pyengine._workflows.planning.rounds.one_round import (
 from pyengine._workflows.planning.rounds.outdated import planned_provider
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.plan import Plan, PlannedChange
+from pyengine._workflows.terraform.prior_state import Read, Reads
+from pyengine._workflows.terraform.state_blocks import node_and_key
 from pyengine._workflows.text import shorten
 
 # These providers say nothing about an account. Their objects exist only in the state, disappear
@@ -45,18 +53,19 @@ def find_wrong_account(root: RootModule, last: Round, request: Request) -> str |
     """Return why the credentials of a plan are probably for another account or region."""
     if not request.refreshes or request.accept_deletions:
         return None
-    lost = set(filter(_has_account, last.plan.state.lost_providers(_forgotten(last.plan))))
+    reads = _reads_by_provider(last.plan)
+    verdicts = {provider: _proves_place(root, last.plan, own) for provider, own in reads.items()}
     samples = {}
     if last.is_minimal or last.options.targets:
         # The blocks of such a plan also have instances that it has not read.
-        samples = _choose_samples(root, last.plan, set(), lost, _unread_deletions(last))
+        samples = _choose_samples(root, last.plan, set(), verdicts, _unread_deletions(last))
     elif last.cut:
-        samples = _choose_samples(root, last.plan, last.cut.keep, lost, [])
+        samples = _choose_samples(root, last.plan, last.cut.keep, verdicts, [])
 
     sample = list(chain.from_iterable(samples.values()))
     if sample:
         try:
-            state = _refresh(root, sample, last.plan, request.flags).state
+            second = _refresh(root, sample, last.plan, request.flags)
         except PlanFailedError as exc:
             root.reporter.output(exc.output)
             return (
@@ -64,19 +73,90 @@ def find_wrong_account(root: RootModule, last: Round, request: Request) -> str |
                 " go on without that check, add -accept-deletions"
             )
         moved = {each.moved_from: each.address for each in last.plan.managed if each.moved_from}
+        sampled = second.state.reads()
         for provider, addresses in samples.items():
-            if any(state.has_instance(moved.get(address, address)) for address in addresses):
-                lost.discard(provider)
-            else:
-                lost.add(provider)
+            keys = (node_and_key(moved.get(address, address), "") for address in addresses)
+            own = reads.setdefault(provider, {})
+            own.update({key: sampled[key] for key in keys if key in sampled})
+            verdicts[provider] = _proves_place(root, second, own)
 
-    if not lost:
+    lost = {provider: reads[provider] for provider in verdicts if verdicts[provider] is False}
+    return _describe(lost) if lost else None
+
+
+def _reads_by_provider(plan: Plan) -> dict[str, Reads]:
+    """Return the reads of each provider configuration that has an account."""
+    found: dict[str, Reads] = defaultdict(dict)
+    for key, read in plan.state.reads(_forgotten(plan)).items():
+        found[read.provider][key] = read
+    return {provider: own for provider, own in found.items() if _has_account(provider)}
+
+
+def _proves_place(root: RootModule, plan: Plan, reads: Reads) -> bool | None:
+    """Return whether the reads of one provider configuration speak for the place or against it.
+
+    Returns None if they do neither, as for one object that was created again by hand.
+    """
+    if all(read.live is None for read in reads.values()):
+        return False
+    evidence = _count_evidence(root, plan, reads)
+    if evidence is None or evidence["same"]:
+        return True
+    if evidence["unchanged"] and not evidence["other"]:
+        return True
+    gone = sum(read.live is None for read in reads.values())
+    return False if evidence["other"] + gone > 1 else None
+
+
+def _count_evidence(root: RootModule, plan: Plan, reads: Reads) -> Counter[str] | None:
+    """Return the result of kl.place_evidence for the found objects.
+
+    Returns None if any found object must count as proof: because none has changed, the server must
+    not see their values, or the server is too old.
+    """
+    if not plan.state.has_stored_values or is_encrypted(root):
         return None
-    names = [str(ProviderAddress.parse(text) or text) for text in sorted(lost)]
+    changed, unchanged = [], {}
+    for (node, _), read in reads.items():
+        if read.has_changed:
+            changed.append((node, read))
+        elif read.live is not None:
+            unchanged[node.type] = (node, read)  # one shows whether the type has an identifier
+    if not changed:
+        return None
+
+    sent = [_as_argument(root, node, read) for node, read in (*changed, *unchanged.values())]
+    with if_supported(Feature.PLACE_EVIDENCE):
+        rows = root.state.call("place_evidence", reads=sent, slice=root.state.slice_name)
+        return Counter({row["evidence"]: row["objects"] for row in rows})
+    return None
+
+
+def _as_argument(root: RootModule, node: Node, read: Read) -> dict[str, object]:
+    """Return the read of a found object as kl.place_evidence takes it."""
+    assert read.live is not None
+    has_block = node in root.configuration
+    return {
+        "type": node.type,
+        "stored": bytes(read.stored).decode(),
+        "live": bytes(read.live).decode(),
+        "arguments": list(configured_arguments(root.configuration, node)) if has_block else None,
+    }
+
+
+def _describe(lost: Mapping[str, Reads]) -> str:
+    """Return the objection for the lost provider configurations."""
+    names = shorten([str(ProviderAddress.parse(text) or text) for text in sorted(lost)])
+    if all(read.live is None for reads in lost.values() for read in reads.values()):
+        return (
+            f"the refresh found none of the objects of {names}; the credentials are probably for"
+            " another account or region. If the objects are really gone, apply with"
+            " -accept-deletions"
+        )
     return (
-        f"the refresh found none of the objects of {shorten(names)}; the credentials are probably"
-        " for another account or region. If the objects are really gone, apply with"
-        " -accept-deletions"
+        f"the refresh found none of the objects of {names} as the state has them: they are gone,"
+        " changed, or other objects of the same name. The provider probably uses another account,"
+        " cluster or server. If it uses the right one, apply with -accept-deletions"
     )
 
 
@@ -121,16 +201,16 @@ def _choose_samples(
     root: RootModule,
     plan: Plan,
     planned: set[Node],
-    lost: set[str],
+    verdicts: Mapping[str, bool | None],
     unread: Sequence[PlannedChange],
 ) -> dict[str, list[str]]:
     """Return the addresses of a few unplanned objects to read, by provider configuration.
 
     Only configurations that are lost or that the changes use need a sample, and only if the plan
-    has found none of their objects. The objects of the `unread` deletions are the sample of a
+    has not proved their place. The objects of the `unread` deletions are the sample of a
     configuration that has no other block.
     """
-    found = plan.state.found_providers(_forgotten(plan))
+    lost = {provider for provider, verdict in verdicts.items() if verdict is False}
     used = _find_used_providers(root, plan)
     if not (used or lost or unread) or not root.state.read_version_no():
         return {}
@@ -143,7 +223,7 @@ def _choose_samples(
         deleted = [change.address for change in unread if node_of(change.stored_address) in blocks]
         is_used = provider in lost or ProviderAddress.parse(provider) in used
         may_be_used = (may_use_any or bool(deleted)) and _has_account(provider)
-        if (is_used or may_be_used) and provider not in found:
+        if (is_used or may_be_used) and not verdicts.get(provider):
             configured = [node for node in blocks - planned if node in root.configuration]
             if chosen := _choose_objects(root, configured) or deleted[:_SAMPLE_SIZE]:
                 samples[provider] = chosen

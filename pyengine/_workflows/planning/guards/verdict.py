@@ -62,7 +62,7 @@ class Guard(Enum):
     INCOMPLETE = "may break dependents outside its scope"
     REMOVED_BLOCK = "destroys a resource whose block is gone"
     LOCKED_BLOCK = "is empty, but leaves out a block that another run is changing"
-    WRONG_ACCOUNT = "finds none of a provider's objects, as in the wrong account"
+    WRONG_ACCOUNT = "finds none of a provider's objects, or only namesakes, as in the wrong account"
     OVERLAP = "could undo an apply that ended after this one began"
     UNREVIEWED = "goes beyond the review"
     PENDING_IMPORT = "destroys an object that a later root may import (until that is previewed)"
