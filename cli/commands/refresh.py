@@ -85,7 +85,8 @@ concurrency_option = click.option(
 @click.option(
     "-accept-deletions",
     is_flag=True,
-    help="Remove objects that their provider does not find, even if the deletion is unconfirmed.",
+    help="Remove objects that their provider does not find, even if the deletion is unconfirmed,"
+    " and store objects that were created again, even if none has kept its unique ID.",
 )
 @click.option(
     "-upgrade",

@@ -8,6 +8,7 @@ import zipfile
 import zlib
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
@@ -101,10 +102,11 @@ class SearchPath(Struct, frozen=True):
             directory=here,
         )
 
-    def find(self, source: str) -> FoundProvider:
-        """Find the version in the lock file or, without a lock file, the newest installed one.
+    def find(self, source: str, preferred: str | None = None) -> FoundProvider:
+        """Find the version in the lock file or, without a lock file, the best installed one.
 
-        The first directory that has the provider wins. Raises ProviderError.
+        That is the version `preferred`, or else the newest with its major version, or else the
+        newest. The first directory that has such a version wins. Raises ProviderError.
         """
         address = parse_source(source)
         if address.is_builtin:
@@ -134,7 +136,7 @@ class SearchPath(Struct, frozen=True):
             return self._find_locked(address, packages, platform)
         if not usable:
             raise self._not_installed(address, platform)
-        return self._open(max(usable[0], key=_version_order))[0]
+        return self._open(_choose_package(usable, preferred))[0]
 
     def _find_locked(
         self, address: SourceAddress, installed: list[_Package], platform: str
@@ -218,6 +220,19 @@ def _packages(directory: Path, address: SourceAddress) -> Iterator[_Package]:
                 yield _Package(address, entry.name, unpacked.name, unpacked)
         elif match := archive.fullmatch(entry.name):
             yield _Package(address, match[1], match[2].lower(), entry)
+
+
+def _choose_package(places: Sequence[Sequence[_Package]], preferred: str | None) -> _Package:
+    """Choose among the packages of some directories, as `SearchPath.find` describes."""
+    if preferred:
+        for package in chain.from_iterable(places):
+            if package.version == preferred:
+                return package
+        major = preferred.partition(".")[0]
+        for place in places:
+            if similar := [each for each in place if each.version.partition(".")[0] == major]:
+                return max(similar, key=_version_order)
+    return max(places[0], key=_version_order)
 
 
 def _entries(directory: Path) -> list[Path]:

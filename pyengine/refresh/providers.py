@@ -71,6 +71,10 @@ class RequiredProvider(Struct, frozen=True):
     types: list[str]
     objects: list[int]
     config: Raw
+    # The objects that refreshes have removed, and that may return. See Feature.LOST_OBJECTS.
+    lost: list[int] = []
+    # The version that the state is known to use.
+    version: str | None = None
 
     @property
     def is_configured(self) -> bool:
@@ -151,13 +155,14 @@ class Providers:
         `overrides` replaces some of its arguments, if the provider has them.
         Raises ProviderError, and CodecError if the configuration does not fit the schema.
         """
-        found = await self._find(parse_config_address(required.provider))
+        found = await self._find(parse_config_address(required.provider), required.version)
         directory = self._root.directory if self._root else None
         async with await Provider.start(found.executable, directory) as client:
             try:
                 schemas = await self._schemas(found, required.types, client)
                 accepted = ProviderConfig(bytes(schemas.provider))
-                config, guess, notices = self._choose_config(required, accepted)
+                name = f"{found.address} {found.version}"
+                config, guess, notices = self._choose_config(required, accepted, found.version)
                 if overrides:
                     config = _override(config, overrides)
                 try:
@@ -166,7 +171,6 @@ class Providers:
                     if not guess or exc.code != "provider_failed":
                         raise
                     raise ProviderError(exc.code, f"{exc.message} ({guess})", exc.details) from exc
-                name = f"{found.address} {found.version}"
                 types = {
                     key: ResourceType(bytes(text), name) for key, text in schemas.resources.items()
                 }
@@ -223,18 +227,30 @@ class Providers:
             async with await Provider.start(found.executable) as client:
                 await self._fetch_schemas(found, types, client, for_all_states=False)
 
-    async def _find(self, address: ConfigAddress) -> FoundProvider:
+    async def describe(
+        self, required: RequiredProvider, block: ProviderBlock
+    ) -> tuple[FoundProvider, Mapping[str, str]]:
+        """Return `found` and `notices` for a provider that Terraform has run. Raises ProviderError.
+
+        This also caches its schemas, which the database needs to mask objects and to judge drift.
+        """
+        found = await self._find(parse_config_address(required.provider))
+        await self.cache_for_state(str(found.address), required.types)
+        return found, _defaults(block)
+
+    async def _find(self, address: ConfigAddress, preferred: str | None = None) -> FoundProvider:
         # In a thread, since the plugin may have to be hashed.
-        return await asyncio.to_thread(self._search.find, str(address.source))
+        return await asyncio.to_thread(self._search.find, str(address.source), preferred)
 
     def _choose_config(
-        self, required: RequiredProvider, accepted: ProviderConfig
+        self, required: RequiredProvider, accepted: ProviderConfig, version: str
     ) -> tuple[bytes, str, dict[str, str]]:
         """Return the encoded configuration, with `guess` and `notices` of a ReadyProvider."""
         name = required.provider
         block = self._root.blocks.get(name, _UNEVALUATED) if self._root else None
         if required.is_configured:
-            config = self._build(accepted, bytes(required.config), name, _CONFIGURE)
+            advice = _advise_on_stored(version, required.version)
+            config = self._build(accepted, bytes(required.config), name, advice)
             if block is None or accepted.is_empty:
                 return config, "", {}
             return config, "", _compare(accepted, config, block)
@@ -324,6 +340,19 @@ class Providers:
         if not for_all_states and self._state is not None:
             await cache(resources=needed, state=self._state)
         return Schemas(Raw(schemas.provider), needed)
+
+
+def _advise_on_stored(version: str, known: str | None) -> str:
+    """Return what to do if this version of a provider refuses the stored configuration."""
+    if known and known != version:
+        return (
+            f"the provider has version {version}, but the state was last seen with {known};"
+            f" install that version, or {_CONFIGURE}"
+        )
+    return (
+        f"the provider has version {version}. If the state uses another, run kl refresh once in its"
+        f" root module, which records that version. Otherwise, {_CONFIGURE}"
+    )
 
 
 def _override(config: bytes, overrides: Mapping[str, object]) -> bytes:

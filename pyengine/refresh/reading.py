@@ -80,7 +80,7 @@ async def read_object(
 
     With `may_upgrade`, the object may get a newer schema version, which older providers reject.
     With `keep_identity`, a changed ID, ARN or identity raises `provider_unconfigured`.
-    An object from another account always raises `provider_wrong_account`.
+    An object from another account or region always raises `provider_wrong_account`.
     """
     name = msgspec.json.decode(stored.resource["type"], type=str)
     [instance] = msgspec.json.decode(stored.resource["instances"], type=list[dict[str, Raw]])

@@ -37,6 +37,15 @@ class Options(Struct, frozen=True):
     listing_regions: Sequence[str] = ()
 
 
+class PlannedRead(Struct, frozen=True):
+    """An object in the two states of a refresh-only plan, as an instance of a state document."""
+
+    # The stored object, with the provider's current schema.
+    before: bytes
+    # None if the object is gone.
+    after: bytes | None
+
+
 class ProviderBlock(Struct, frozen=True):
     """The arguments of a provider block as JSON, or the reason why they are unknown."""
 
@@ -44,6 +53,8 @@ class ProviderBlock(Struct, frozen=True):
     problem: str = ""
     # The variables that the block reads and that took their default values.
     defaults: Sequence[str] = ()
+    # If only Terraform can configure the provider: what it has read, by the objects' row IDs.
+    reads: Mapping[int, PlannedRead] | None = None
 
 
 # The earlier name is public.

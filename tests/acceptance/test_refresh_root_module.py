@@ -212,9 +212,10 @@ provider "widget" {
 }
 """
     at = _prepare(terraform, backend, text, widget("a"), widget("b", provider=f"{PROVIDER}.b"))
-    [failure] = _refresh(terraform)["failures"]
-    assert "ephemeral.random_password.p, which is an ephemeral resource" in failure["message"]
-    assert _configs(at) == [EMPTY | {"region": "ap", "token": "T0P"}]
+    assert _refresh(terraform)["failures"] == []
+    by_terraform, by_kl = _configs(at)
+    assert len(by_terraform["token"]) == 8
+    assert by_kl == EMPTY | {"region": "ap", "token": "T0P"}
 
 
 @pytest.mark.costly

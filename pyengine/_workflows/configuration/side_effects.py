@@ -3,10 +3,12 @@
 kl leaves them out of the plans that the user has not asked for.
 """
 
+from collections.abc import Set as AbstractSet
 from fnmatch import fnmatchcase
 from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node
+from pyengine._workflows.configuration.graph import Configuration
 
 _READ_IN_PLAN: Final = ("data", "ephemeral")
 _RUNNING_CODE: Final = (
@@ -19,6 +21,12 @@ def runs_code(node: Node) -> bool:
     """Return whether the plan of an item runs a program, or invokes a function."""
     is_read = node.kind in _READ_IN_PLAN
     return is_read and any(fnmatchcase(node.type, pattern) for pattern in _RUNNING_CODE)
+
+
+def find_needless_code(configuration: Configuration, kept: AbstractSet[Node]) -> Node | None:
+    """Return an item that runs code, unless a provider block needs it, as for its credentials."""
+    helpers = configuration.closure(node for node in kept if node.kind == "provider")
+    return min(filter(runs_code, kept - helpers), default=None)
 
 
 def writes_files(node: Node) -> bool:

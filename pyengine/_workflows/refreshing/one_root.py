@@ -23,6 +23,7 @@ from pyengine._workflows.migration.records import BackendState
 from pyengine._workflows.migration.source_check import check_source
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.refreshing.checkout import record_checkout
+from pyengine._workflows.refreshing.configured.ephemeral_providers import read_with_terraform
 from pyengine._workflows.refreshing.configured.mirrored_module import MirroredModule
 from pyengine._workflows.refreshing.configured.provider_blocks import evaluate_blocks
 from pyengine._workflows.refreshing.drift_inputs import add_drift_inputs
@@ -76,14 +77,15 @@ def refresh_root_module(
     reporter = invocation.reporter
     local: MirroredModule | None = None
 
-    def read_root(providers: list[str]) -> Root:
+    def read_root(required: list[RequiredProvider]) -> Root:
         nonlocal local
         module = RootModule.open(invocation, directory, started_in or directory, given)
         _limit_plans(module.binary, options)
         with closing(module.runs):  # the plan has secrets, so it is deleted at once
-            blocks = evaluate_blocks(module, providers, flags)
+            blocks = evaluate_blocks(module, _addresses(required), flags)
         pull = partial(module.state.read, url.slice)
         local = MirroredModule(module.binary, directory, "default", pull)
+        blocks = read_with_terraform(local, url.state, required, blocks, flags, connect)
         root = Root(directory, blocks, None)
         return add_drift_inputs(root, local.configuration, flags, connect)
 
@@ -119,7 +121,7 @@ def refresh_mirrored_module(
         pieces = client.read_state(state.name, {"version": "current", "slice": ""})
         return b"".join([piece async for piece in pieces])
 
-    def read_root(providers: list[str]) -> Root:
+    def read_root(required: list[RequiredProvider]) -> Root:
         nonlocal module
         binary = find_binary(directory, started_in or directory, settings)
         binary.variables.clear()  # Terraform does not contact Kilolock, so it gets no token
@@ -127,7 +129,9 @@ def refresh_mirrored_module(
         _limit_plans(binary, options)
         module = MirroredModule(binary, locked_in, state.workspace, lambda: use(pull))
         require_variables(module.configuration, terraform_flags.collect("plan", flags))
-        root = Root(directory, evaluate_blocks(module, providers, flags), None)
+        blocks = evaluate_blocks(module, _addresses(required), flags)
+        blocks = read_with_terraform(module, state.name, required, blocks, flags, use)
+        root = Root(directory, blocks, None)
         return add_drift_inputs(root, module.configuration, flags, use)
 
     def find_plugins() -> SearchPath:
@@ -143,6 +147,10 @@ def refresh_mirrored_module(
     if module and not options.dry_run:
         _finish(reporter, module, flags, RefreshTarget(use, state.name), result)
     return result
+
+
+def _addresses(required: Sequence[RequiredProvider]) -> list[str]:
+    return [entry.provider for entry in required]
 
 
 def _limit_plans(binary: TerraformBinary, options: Options) -> None:
@@ -169,26 +177,27 @@ def _refresh(
     reporter: Reporter,
     directory: Path,
     state: str,
-    read_root: Callable[[list[str]], Root],
+    read_root: Callable[[list[RequiredProvider]], Root],
     find_plugins: Callable[[], SearchPath],
     options: Options,
     progress: Progress,
     use: Callable[[Work[Any]], Any],
 ) -> Result:
-    """Refresh a state with what `read_root` finds for the addresses of its providers."""
+    """Refresh a state with what `read_root` finds for its providers."""
     options = replace(options, upgrade=True)
     required: list[RequiredProvider] = use(
         lambda client: Session(client).call(
             list[RequiredProvider], "required_providers", state=state, slice=options.slice
         )
     )
-    providers = [entry.provider for entry in required if not entry.is_builtin]
+    external = [entry for entry in required if not entry.is_builtin]
 
     warnings = []
     try:
-        root = read_root(providers)
+        root = read_root(external)
     except KilolockError as exc:  # stored configurations and providers without arguments still work
-        root = Root(directory, dict.fromkeys(providers, ProviderBlock(problem=exc.message)), None)
+        blocks = dict.fromkeys(_addresses(external), ProviderBlock(problem=exc.message))
+        root = Root(directory, blocks, None)
         notice = Diagnostic("warning", f"ignore_changes was not read: {exc.message}")
         warnings.append(Message("", None, _UNREADABLE, str(notice), (notice,)))
 

@@ -50,4 +50,4 @@ async def check_providers(
         return checked
 
     needed = await session.call(list[RequiredProvider], "required_providers", state=state)
-    return await asyncio.gather(*map(check, needed))
+    return await asyncio.gather(*(check(required) for required in needed if required.objects))

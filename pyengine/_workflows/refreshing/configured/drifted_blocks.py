@@ -19,7 +19,7 @@ from pyengine._workflows.configuration.addresses import Node, node_of, show
 from pyengine._workflows.configuration.cut import Cut, Scope
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.items import FallbackError
-from pyengine._workflows.configuration.side_effects import runs_code
+from pyengine._workflows.configuration.side_effects import find_needless_code
 from pyengine._workflows.planning.rounds.one_round import PlanFailedError
 from pyengine._workflows.refreshing.configured.mirrored_module import MirroredModule, Overrides
 from pyengine._workflows.refreshing.configured.provider_blocks import cut_with_flags
@@ -75,7 +75,8 @@ def plan_from(
         return dict.fromkeys(starts, PlannedObject())
     try:
         chosen, plan_flags = cut_with_flags(module, Scope(blocks), flags)
-        _refuse_programs(module.configuration, chosen.keep)
+        if program := find_needless_code(module.configuration, chosen.keep):
+            raise NoPlanError(f"its plan would run {show(program)}", failed=[program])
         pinned = {node for node in chosen.keep - blocks - drifted if node.kind == "resource"}
         plan, has_stored_keys = _plan(module, chosen, pinned, starts, plan_flags, unknown)
     except FallbackError as exc:
@@ -124,14 +125,6 @@ def _plan(
         for node, keys in stored.items():
             scratch.set_keys(node, keys)
         return module.plan_changes(scratch, flags), True
-
-
-def _refuse_programs(configuration: Configuration, kept: AbstractSet[Node]) -> None:
-    """Raise NoPlanError if a plan would run code. What a provider block needs gets credentials."""
-    helpers = configuration.closure(node for node in kept if node.kind == "provider")
-    for node in sorted(kept - helpers):
-        if runs_code(node):
-            raise NoPlanError(f"its plan would run {show(node)}", failed=[node])
 
 
 def _find_failed(configuration: Configuration, output: bytes) -> set[Node]:

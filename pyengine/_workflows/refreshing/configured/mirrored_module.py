@@ -7,6 +7,7 @@ scratch copy without the backend block, on a local file with the objects that it
 import signal
 import subprocess
 import tempfile
+import zipfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from contextlib import contextmanager
@@ -80,11 +81,16 @@ class MirroredModule:
 
     @contextmanager
     def scratch(
-        self, cut: Cut, pinned: AbstractSet[Node], values: Overrides | None = None
+        self,
+        cut: Cut,
+        pinned: AbstractSet[Node],
+        values: Overrides | None = None,
+        added: Sequence[object] = (),
     ) -> Iterator[Scratch]:
         """Write a cut with its state. The files have secrets, and are deleted also on SIGTERM.
 
-        `values` has attributes that replace the stored ones.
+        `values` has attributes that replace the stored ones. `added` has further resources for the
+        state.
         """
         cut = replace(cut, keep=cut.keep - _BACKENDS)
         before = signal.signal(signal.SIGTERM, signal.default_int_handler)
@@ -99,9 +105,9 @@ class MirroredModule:
                 if self.workspace != "default":
                     root = root / f"{STATE_FILE}.d" / self.workspace
                     root.mkdir(parents=True)
-                if pinned or values:
+                if pinned or values or added:
                     nodes = cut.keep | cut.reads | cut.writes
-                    (root / STATE_FILE).write_bytes(self._state_with(nodes, values or {}))
+                    (root / STATE_FILE).write_bytes(self._state_with(nodes, values or {}, added))
                 yield scratch
         finally:
             signal.signal(signal.SIGTERM, before)
@@ -114,6 +120,13 @@ class MirroredModule:
     def plan_changes(self, scratch: Scratch, flags: Sequence[str]) -> Plan:
         """Like `plan`, but read the plan file, which saves another start of the providers."""
         return read_plan(*self._plan(scratch, flags), tofu=self.binary.is_tofu)
+
+    def plan_states(self, scratch: Scratch, flags: Sequence[str]) -> tuple[Plan, bytes, bytes]:
+        """Like `plan_changes`, but also return the state documents before and after the refresh."""
+        path, show = self._plan(scratch, flags)
+        with zipfile.ZipFile(path) as parts:
+            stored, fresh = parts.read("tfstate-prev"), parts.read("tfstate")
+        return read_plan(path, show, tofu=self.binary.is_tofu), stored, fresh
 
     def _plan(self, scratch: Scratch, flags: Sequence[str]) -> tuple[Path, Callable[[], bytes]]:
         """Return the plan file, and a function that returns it in JSON."""
@@ -136,11 +149,13 @@ class MirroredModule:
 
         return plan, show
 
-    def _state_with(self, nodes: AbstractSet[Node], values: Overrides) -> bytes:
+    def _state_with(
+        self, nodes: AbstractSet[Node], values: Overrides, added: Sequence[object]
+    ) -> bytes:
         """Return the state with only some resources. A plan would destroy the others."""
         document = msgspec.json.decode(self.pull(), type=dict[str, Raw])
         by_key = {node_and_key(address, ""): own for address, own in values.items()}
-        resources = []
+        resources = list(added)
         for text in msgspec.json.decode(document["resources"], type=list[Raw]):
             resource = msgspec.json.decode(text, type=_Resource)
             if resource.node in nodes:

@@ -65,6 +65,21 @@ def evaluate_blocks(
     `flags` has Terraform's -var and -var-file flags. Raises KilolockError if the configuration
     cannot be read.
     """
+    found, nodes = find_blocks(root, providers, flags)
+    for evaluated in _evaluate(root, sorted(set(nodes.values())), flags):
+        config = None if evaluated.problem else msgspec.json.encode(evaluated.values)
+        for provider, node in nodes.items():
+            key = parse_config_address(provider).key
+            fails_all_instances = evaluated.problem and not evaluated.key
+            if node == evaluated.node and (evaluated.key == key or fails_all_instances):
+                found[provider] = ProviderBlock(config, evaluated.problem, evaluated.defaults)
+    return found
+
+
+def find_blocks(
+    root: Module, providers: Sequence[str], flags: Sequence[str]
+) -> tuple[dict[str, ProviderBlock], dict[str, Node]]:
+    """Return the result for each provider address unless a block gives one, and those blocks."""
     configuration = _readable(root)
     computed = _computed_sources(root, flags)
     addresses = {provider: ProviderAddress.parse(provider) for provider in providers}
@@ -88,14 +103,7 @@ def evaluate_blocks(
         elif not (address.module or address.alias):
             # Terraform gives a default provider without a block no arguments.
             found[provider] = ProviderBlock(b"{}")
-    for evaluated in _evaluate(root, sorted(set(nodes.values())), flags):
-        config = None if evaluated.problem else msgspec.json.encode(evaluated.values)
-        for provider, node in nodes.items():
-            key = parse_config_address(provider).key
-            fails_all_instances = evaluated.problem and not evaluated.key
-            if node == evaluated.node and (evaluated.key == key or fails_all_instances):
-                found[provider] = ProviderBlock(config, evaluated.problem, evaluated.defaults)
-    return found
+    return found, nodes
 
 
 def store_blocks(
@@ -236,7 +244,9 @@ def _evaluate(root: Module, nodes: Sequence[Node], flags: Sequence[str]) -> list
     found, planned = [], []
     for node in nodes:
         if problem := find_problem(root.configuration, node):
-            found.append(_Evaluated(node, problem))
+            given = Variables(root.directory, terraform_flags.collect("plan", flags)).texts
+            defaults = _defaults(root.configuration, node, given)
+            found.append(_Evaluated(node, problem, defaults=defaults))
         elif root.configuration.providers.is_empty(node):
             found.append(_Evaluated(node))
         else:
