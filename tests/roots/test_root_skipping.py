@@ -77,6 +77,7 @@ def test_every_input_ends_the_skip(repository, service):
     assert "input changed" in reason("-var=undeclared=2")
     assert "input changed" in reason(TF_VAR_v="2")
     assert "input changed" in reason(AWS_REGION="eu-west-3")
+    assert "input changed" in reason(VAULT_ADDR="http://127.0.0.1:1")
     assert "-upgrade" in reason(TF_CLI_ARGS_init="-upgrade")
     assert reason(TF_VAR_other="2") == "unchanged"
     repository.write("app/other.hcl", 'address = "STATES/other"')

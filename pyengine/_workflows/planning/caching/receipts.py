@@ -49,10 +49,13 @@ _Owner = TypeVar("_Owner", Node, str)
 # This is part of every digest. Raise it when the meaning of a receipt changes, to void old ones.
 _RULES_VERSION: Final = 5
 _BATCH: Final = 20_000  # digests or addresses in one request
-# Variables through which providers get defaults that show in plans.
+# Variables through which providers get defaults that show in plans, or choose their service.
 _ENVIRONMENT: Final = re.compile(
     r"AWS_(DEFAULT_)?(REGION|PROFILE)$|TF_AWS_|(GOOGLE|GCLOUD|CLOUDSDK)_\w*(PROJECT|REGION|ZONE)$"
     r"|ARM_(SUBSCRIPTION_ID|TENANT_ID|ENVIRONMENT)$|KUBE_(CTX|HOST)|GITHUB_OWNER$"
+    r"|KUBE_CONFIG_PATHS?$|HELM_(NAMESPACE|DRIVER)$|VAULT_(ADDR|AGENT_ADDR|NAMESPACE)$"
+    r"|CONSUL_(HTTP_ADDR|ADDRESS|NAMESPACE|PARTITION)$|NOMAD_(ADDR|REGION|NAMESPACE)$"
+    r"|PG(HOST|PORT|DATABASE)$"
 )
 # The keys are the reasons that kl.unmatched_receipts returns.
 _CAUSES: Final = {
