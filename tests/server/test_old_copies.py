@@ -1,6 +1,7 @@
 """`terraform init -migrate-state` does not replace a state with a copy that lacks its writes."""
 
 import json
+from uuid import uuid4
 
 import pytest
 
@@ -109,7 +110,8 @@ def test_an_unrelated_state_may_share_outputs_and_data_sources(backend):
     shared = resource("region", mode="data")
     outputs = {"stage": output("prod")}
     backend.post(state(1, MAIL, shared, lineage=OTHER_LINEAGE, outputs=outputs)).raise_for_status()
-    assert not is_refused(backend, state(11, WEB, shared, outputs=outputs))
+    unrelated = state(11, WEB, shared, outputs=outputs, lineage=str(uuid4()))
+    assert not is_refused(backend, unrelated)
 
 
 @variant
@@ -188,3 +190,33 @@ def test_a_slice_is_judged_by_its_own_objects(backend):
 
     apply(team, WEB, LATE, MAIL)
     assert is_refused(team, state(99, WEB, resource("late", instance({"id": "changed"}))))
+
+
+@pytest.fixture
+def staging(service):
+    """The document of another live state, whose lineage no other test uses."""
+    document = state(7, resource("db", instance({"id": "staging"})), lineage=str(uuid4()))
+    other = service.backend()
+    other.post(document).raise_for_status()
+    return other
+
+
+def test_the_document_of_another_state_is_refused(moved, staging):
+    apply(moved, WEB, MAIL)
+    document = staging.get().json()
+    assert is_refused(moved, document)
+    leave(moved)  # as an earlier switch from this state to the other one
+    assert is_refused(moved, document)
+    assert write(moved, "state-push", document).is_success
+
+
+@variant
+@pytest.mark.parametrize("case", ["no own write", "no objects", "deleted source"])
+def test_the_document_of_another_state_replaces_what_is_not_in_use(moved, staging, case):
+    document = staging.get().json()
+    if case == "no objects":
+        apply(moved)
+    elif case == "deleted source":
+        apply(moved, WEB, MAIL)
+        staging.delete().raise_for_status()
+    assert not is_refused(moved, document)

@@ -11,7 +11,8 @@
 --
 -- 1. The state has had no own write, or has departed since the last one and not yet returned
 --    (states/departed_states.sql). Imports, refreshes and migrations are not own writes.
--- 2. The document is no copy. It replaces an unrelated state, as after a trial.
+-- 2. The document is no copy. It replaces an unrelated state, as after a trial, unless it is
+--    another live state's document (refuse_other_state.sql).
 -- 3. The copy was taken after the last own write, as by terraform state pull.
 --
 -- Cases 2 and 3 compare objects. If encryption or pruning hides some, they do not apply.
@@ -49,6 +50,9 @@ begin
         return;
     end if;
 
+    if p_slice = '' then
+        perform kl_internal.refuse_other_state(p_state.id, p_head.lineage, p_digests);
+    end if;
     if (p_slice = '' and kl_internal.is_evidently_older(p_state.id, p_head, p_digests))
         or kl_internal.may_lack_own_write(p_state.id, p_slice, p_paths, p_head.lineage, p_digests)
     then

@@ -124,7 +124,8 @@ may hold a lock. outcome is "written", or "unchanged" if the document changes no
 retry. p_rest: the document''s other top-level fields, such as check_results. p_digests is null if
 the client encrypted the document. p_source: the kind of write, as in kl.state_versions. p_force:
 accept an old serial or, for a whole state, another lineage. Under the lock of terraform init
--migrate-state, a copy that lacks the state''s own writes is refused.
+-migrate-state, a copy that lacks the state''s own writes is refused, and so is another state''s
+document.
 Locks: state row. Raises: KL001, KL002, KL101, KL102, KL205, KL206, KL302, KL303, KL304, KL307,
 KL308, KL310.';
 
