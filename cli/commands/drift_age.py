@@ -111,5 +111,5 @@ def _explain(state: LastRefresh) -> str:
             return f"{last} was superseded by its source; run kl mirror, and refresh again"
         return f"{last} failed; the view refresh_runs says why"
     if state.slices:
-        return f"{state.name} was never refreshed as a whole, only in {shorten(state.slices)}"
+        return f"{state.name} was refreshed only in some of its slices: {shorten(state.slices)}"
     return f"{state.name} was never refreshed; run: {kl_command('refresh', state.name)}"

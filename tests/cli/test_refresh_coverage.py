@@ -53,6 +53,49 @@ def chat():
         yield started
 
 
+@pytest.mark.variant
+def test_the_least_recently_refreshed_slice_decides(estate):
+    server, app = estate.server, estate.app
+    app.put(widget("a"), widget("b"), serial=2)
+    server.backend("app").slice("part", "widget_thing.a")
+    server.backend("app").slice("empty", "widget_thing.none")
+
+    def refreshed_versions():
+        """Return the version of the refresh that counts, according to each reader."""
+        query = """
+            select
+                (select last_refresh_version_no from kl.freshness where state_name = 'app'),
+                (kl.state_status('app') #>> '{last_refresh,to_version_no}')::bigint,
+                max(to_version_no) filter (where finished_at = (
+                    select succeeded_at from kl.refresh_coverage where state_name = 'app'
+                )),
+                max(to_version_no) filter (where extract(epoch from finished_at)::float8 = (
+                    select value from kl.metrics() where name ~ 'refreshed_timestamp'
+                ))
+            from kl.refresh_runs
+        """
+        return set(server.rows(query)[0])
+
+    app.refresh(slice="part")
+    assert (estate.coverage(), refreshed_versions()) == ("never refreshed", {None})
+    assert "only in some of its slices: part" in estate.kl("drift", "app").err
+    app.refresh(slice="rest")
+    assert (estate.coverage(), refreshed_versions()) == ("covered", {3})
+    assert estate.kl("drift", "app", "-detailed-exitcode").exit_code == 0
+
+    estate.end_run("failed", slice="rest")
+    app.refresh(slice="part")
+    assert (estate.coverage(), refreshed_versions()) == ("failed", {4})
+    app.refresh()
+    assert (estate.coverage(), refreshed_versions()) == ("covered", {6})
+
+    estate.end_run("failed")
+    app.refresh(slice="part")
+    assert (estate.coverage(), refreshed_versions()) == ("failed", {6})
+    app.refresh(slice="rest")
+    assert (estate.coverage(), refreshed_versions()) == ("covered", {7})
+
+
 def test_the_last_whole_refresh_decides(estate):
     assert estate.coverage() == "never refreshed"
     estate.end_run(None)
@@ -62,9 +105,7 @@ def test_the_last_whole_refresh_decides(estate):
     assert estate.coverage() == "failed"
 
     estate.app.refresh()
-    estate.server.backend("app").slice("part", "widget_thing.a")
     estate.end_run("failed", dry_run=True)
-    estate.end_run("failed", slice="part")
     estate.end_run(None)
     assert estate.coverage() == "covered"
 

@@ -18,7 +18,7 @@ _REASONS: Final = {
     "outdated": "a write failed to update the drift",
     "superseded": "the last refresh was superseded",
     "never refreshed": "never refreshed",
-    "only in slices": "never refreshed as a whole",
+    "only in slices": "refreshed only in some slices",
     "encrypted": "encrypted by the client",
 }
 
@@ -29,7 +29,7 @@ class LastRefresh(Struct):
     name: str
     objects: int
     encrypted: bool
-    # None if the state was never refreshed as a whole, or cannot be.
+    # None if the state or one of its slices was never refreshed, or cannot be.
     refreshed_at: datetime | None
     # The slices that had a refresh of their own.
     slices: list[str]

@@ -1,5 +1,6 @@
--- A state is *covered* if its drift is known. Its last finished refresh of the whole state decides,
--- and dry runs do not count. A run that was cancelled, timed out or was killed counts as failed.
+-- A state is *covered* if its drift is known. Its last finished refresh decides, and dry runs do
+-- not count. A run that was cancelled, timed out or was killed counts as failed. For a state with
+-- slices, see slice_refreshes.sql.
 -- Example: a refresh succeeds on Monday and fails on Tuesday. The coverage is then "failed", while
 -- refreshed_at, the time of the results, is still Monday.
 
@@ -34,13 +35,14 @@ $$;
 comment on function kl.last_refreshes(text) is
 'Show how recent and complete the results of kl.list_drift are, for one state or for all states.
 
-name: as in kl list. refreshed_at: the last successful refresh of the whole state, or null if there
-was none or its client encrypts it. slices: the slices that had a refresh of their own. coverage:
-"covered" if the last refresh of the whole state succeeded or the state is empty. Every other value
-means that the drift is unknown: "failed" (also cancelled or killed), "superseded" (the old backend
-of a mirrored state had changed or was locked), "never refreshed", "encrypted" or "outdated" (a
-later write could not update the drift). attempted_at: when the last refresh of the whole state
-ended, successful or not. Dry runs do not count.
+name: as in kl list. refreshed_at: the last successful refresh, or null if there was none or the
+state''s client encrypts it. slices: the slices that had a refresh of their own. coverage: "covered"
+if the last refresh succeeded or the state is empty. Every other value means that the drift is
+unknown: "failed" (also cancelled or killed), "superseded" (the old backend of a mirrored state had
+changed or was locked), "never refreshed", "encrypted" or "outdated" (a later write could not update
+the drift). attempted_at: when the last refresh ended, successful or not. Dry runs do not count.
+A state with slices is as fresh, and as covered, as the worst of its permanent slices with managed
+objects. A refresh of the whole state counts for every slice.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 -- This is a view of kl, and reads no other one, so that connect_databases.sql extends it with the
@@ -51,25 +53,27 @@ as
 select
     state.id as state_id, state.name as state_name,
     environment.state_prefix || state.name as short_name, environment.public_id as env_public_id,
-    version.object_count, version.encrypted, result.refreshed_at,
+    version.object_count, version.encrypted,
+    greatest(result.refreshed_at, worst_slice.oldest_success_at) as refreshed_at,
     case
         when version.encrypted then 'encrypted'
         when state.drift_failed_no is not null then 'outdated'
         when version.object_count = 0 then 'covered'  -- nothing can drift
-        -- Results that are newer than the last run count as covered. They come from a state file
-        -- that a client uploaded with "refresh" as its kind of operation. Such an upload adds no
-        -- row to kl.refresh_runs.
-        when result.refreshed_at > coalesce(last_run.finished_at, '-infinity') then 'covered'
-        when last_run.status is null then 'never refreshed'
-        when last_run.status = 'succeeded' then 'covered'
-        when last_run.status = 'superseded' then 'superseded'
-        else 'failed'
+        else case coalesce(worst_slice.status, whole.status)
+            when 'succeeded' then 'covered'
+            when 'none' then 'never refreshed'
+            when 'superseded' then 'superseded'
+            else 'failed'
+        end
     end as coverage,
-    last_run.finished_at as attempted_at,
-    (
-        select max(run.finished_at)
-        from kl_internal.refresh_runs as run
-        where run.state_id = state.id and run.slice = '' and run.to_no is not null
+    coalesce(worst_slice.attempted_at, last_run.finished_at) as attempted_at,
+    greatest(
+        (
+            select max(run.finished_at)
+            from kl_internal.refresh_runs as run
+            where run.state_id = state.id and run.slice = '' and run.to_no is not null
+        ),
+        worst_slice.oldest_success_at
     ) as succeeded_at,
     (
         select max(run.renewed_at)
@@ -133,11 +137,38 @@ left join lateral (
     )
     order by finished_at desc
     limit 1
-) as last_run on true;
+) as last_run on true
+cross join lateral (
+    select
+        case
+            -- Results that are newer than the last run count as a success. They come from a state
+            -- file that a client uploaded with "refresh" as its kind of operation. Such an upload
+            -- adds no row to kl.refresh_runs.
+            when result.refreshed_at > coalesce(last_run.finished_at, '-infinity') then 'succeeded'
+            else coalesce(last_run.status, 'none')
+        end as status,
+        coalesce(greatest(result.refreshed_at, last_run.finished_at), '-infinity') as ended_at
+) as whole
+left join lateral (
+    select
+        latest.status, greatest(part.attempted_at, last_run.finished_at) as attempted_at,
+        first_value(part.succeeded_at) over (order by part.succeeded_at nulls first)
+            as oldest_success_at
+    from kl_internal.slice_refreshes(state.id) as part
+    cross join lateral (
+        select case when part.attempted_at > whole.ended_at then part.status else whole.status end
+    ) as latest (status)
+    -- Most states have no slices, and this lookup is cheaper than the call.
+    where exists (
+        select from kl_internal.slices as rest where rest.state_id = state.id and rest.name = 'rest'
+    )
+    order by latest.status = 'succeeded', latest.status = 'none', part.attempted_at nulls first
+    limit 1
+) as worst_slice on true;
 
 comment on view kl.refresh_coverage is
 'One row for each state, with how recent and complete its drift findings are.
 
-refreshed_at, coverage, attempted_at and slices are as in kl.last_refreshes. succeeded_at: when the
-last run of the whole state that wrote a version ended. Unlike refreshed_at, it ignores state files
-that were uploaded as a refresh. is_running: a refresh of the whole state is running now.';
+refreshed_at, coverage, attempted_at and slices are as in kl.last_refreshes. succeeded_at: like
+refreshed_at, but it ignores state files that were uploaded as a refresh. is_running: a refresh of
+the whole state is running now.';

@@ -26,5 +26,6 @@ comment on function kl.stale_states(interval) is
 Left out: states that are being refreshed, empty ones, and those that their client encrypts.
 If a write failed to update the drift of a state, it is listed even if it is empty or was refreshed
 recently.
-refreshed_at: null if no refresh ever succeeded. Dry runs and refreshes of a slice do not count.
+refreshed_at: null if no refresh ever succeeded. Dry runs do not count, and slices count as in
+kl.last_refreshes.
 Raises: KL101, KL102.';

@@ -22,19 +22,27 @@ left join lateral (
     limit 1
 ) as a on true
 left join lateral (
-    select coalesce(v.refreshed_at, v.created_at) as created_at, v.version_no, v.actor
-    from kl_internal.state_versions as v
-    where v.state_id = s.id and v.source = 'refresh' and not v.is_slice_refresh
-    order by v.version_no desc
+    (
+        select coalesce(v.refreshed_at, v.created_at) as created_at, v.version_no, v.actor
+        from kl_internal.state_versions as v
+        where v.state_id = s.id and v.source = 'refresh' and not v.is_slice_refresh
+        order by v.version_no desc
+        limit 1
+    )
+    union all
+    select sliced.succeeded_at, sliced.to_no, sliced.actor
+    from kl_internal.oldest_slice_refreshes as sliced
+    where sliced.state_id = s.id and sliced.succeeded_at is not null
+    order by version_no desc
     limit 1
 ) as r on true;
 
 comment on view kl.freshness is
 'When each state was last written, applied and refreshed.
 
-age: the time since the last apply or refresh. Null if there was neither. A refresh of a single
-slice does not count. A version that was imported from another backend counts as an apply, with its
-original date.';
+age: the time since the last apply or refresh. Null if there was neither. A state with slices is
+as fresh as its least recently refreshed slice. A version that was imported from another backend
+counts as an apply, with its original date.';
 comment on column kl.freshness.state_id is 'The ID of the state. Join views on it.';
 comment on column kl.freshness.state_name is 'The name of the state within its environment.';
 comment on column kl.freshness.last_write_at is 'When the current version was written.';
@@ -42,7 +50,7 @@ comment on column kl.freshness.last_write_source is 'How the current version was
 comment on column kl.freshness.last_apply_at is 'When the last apply saved the state.';
 comment on column kl.freshness.last_apply_version_no is 'The version that the last apply saved.';
 comment on column kl.freshness.last_apply_actor is 'Who ran the last apply.';
-comment on column kl.freshness.last_refresh_at is 'When the whole state was last refreshed.';
+comment on column kl.freshness.last_refresh_at is 'When the state was last refreshed.';
 comment on column kl.freshness.last_refresh_version_no is 'The version of the last refresh.';
 comment on column kl.freshness.last_refresh_actor is 'Who ran the last refresh.';
 comment on column kl.freshness.age is 'The time since the last apply or refresh.';

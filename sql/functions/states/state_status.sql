@@ -122,13 +122,14 @@ output_clashes: outputs that a slice has written, although their names belong to
 field owner). locks, reservations, apply_runs, refresh_runs and last_refresh have the columns of
 kl.state_locks, kl.resource_reservations, kl.apply_runs and kl.refresh_runs, with ages in seconds.
 current_version is null during the first apply. waiting: rejected lock requests, which keep their
-queue position until they expire. last_refresh ignores refreshes of a single slice. failed_apply,
-failing_checks: rows of kl.failed_applies and kl.check_results. imported_from is the row of
-kl.state_sources, if the state was imported.
+queue position until they expire. last_refresh: for a state with slices, that of the least recently
+refreshed one. failed_apply, failing_checks: rows of kl.failed_applies and kl.check_results.
+imported_from is the row of kl.state_sources, if the state was imported.
 Raises: KL001, KL101, KL102, KL201, KL206, KL310.';
 
--- Return the last refresh of the whole state that wrote a version, as a row of kl.refresh_runs in
--- JSON. If there is none, build the row from the last version after v1 that has the source
+-- Return the last refresh that wrote a version (for slices, see slice_refreshes.sql), as a row of
+-- kl.refresh_runs in JSON.
+-- If there is none, build the row from the last version after v1 that has the source
 -- "refresh" but no recorded run, as after an import. Return null if there is neither.
 create or replace function kl_internal.last_refresh(p_state_id uuid)
 returns json
@@ -140,7 +141,17 @@ as $$
             select to_json(r)
             from kl.refresh_runs as r
             where r.state_id = p_state_id and r.refresh_run_id = (
-                select run.id from kl_internal.last_stored_refresh(p_state_id, '') as run
+                select candidate.id
+                from (
+                    select run.id, run.finished_at
+                    from kl_internal.last_stored_refresh(p_state_id, '') as run
+                    union all
+                    select sliced.run_id, sliced.succeeded_at
+                    from kl_internal.oldest_slice_refreshes as sliced
+                    where sliced.state_id = p_state_id
+                ) as candidate
+                order by candidate.finished_at desc nulls last
+                limit 1
             )
         ),
         (
