@@ -23,6 +23,7 @@ from pyengine._workflows.applying.withheld_outputs import WithheldOutputs
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.preparing.runs import ERRORED, Run
 from pyengine._workflows.planning.reporting.unfinished_runs import report_remaining_locks
+from pyengine._workflows.terraform.state_blocks import NO_STATE, object_address, read_blocks
 from pyengine.errors import KilolockError
 from pyengine.wording import count
 
@@ -83,6 +84,9 @@ def _save(root: RootModule, document: bytes, apply_ids: set[str]) -> None:
     except (msgspec.DecodeError, LookupError, TypeError):
         raise KilolockError("invalid_request", f"{ERRORED} is not a state") from None
 
+    if apply_ids and not any(_is_recorded(root, apply_id) for apply_id in apply_ids):
+        raise _unknown_run(root, document)
+
     # An apply in the fallback lane may still hold the backend's ordinary lock.
     status = root.state.status()
     for lock in status.get("locks", ()):
@@ -111,6 +115,54 @@ def _save(root: RootModule, document: bytes, apply_ids: set[str]) -> None:
             f" run: {push}; then delete it",
         )
     _save_with_new_lock(root, document, *apply_ids)
+
+
+def _is_recorded(root: RootModule, apply_id: str) -> bool:
+    try:
+        root.state.call_server("apply_run_status", apply_id=apply_id)
+    except KilolockError as exc:
+        if exc.code != "apply_run_not_found":
+            raise
+        return False
+    return True
+
+
+def _unknown_run(root: RootModule, document: bytes) -> KilolockError:
+    """Return the error for the document of a run that a restored database has lost.
+
+    Only the run's record tells which part of the state the document replaces.
+    """
+    stored = _managed_ids(root.state.read(root.state.slice_name) or NO_STATE)
+    missing = [
+        address
+        for address, object_id in _managed_ids(document).items()
+        if address not in stored or stored[address] != object_id
+    ]
+    advice = "The state has all its objects, so check a plan, and delete the file"
+    if missing:
+        advice = (
+            "The state lacks these objects, or has others at their addresses:"
+            f" {', '.join(missing)}. Import them with the IDs in the file, and only then delete it"
+        )
+    return KilolockError(
+        "apply_run_not_found",
+        f"the server has no record of the run that wrote {ERRORED}, as after a restore of its"
+        f" database, so the file was not saved. {advice}",
+    )
+
+
+def _managed_ids(document: bytes) -> dict[str, object]:
+    """Map the address of each managed object in a state document to its attribute `id`."""
+    ids = {}
+    for node, instances in read_blocks(document).items():
+        if node.kind != "resource":
+            continue
+        for key, instance in instances.items():
+            address = object_address(node, key)
+            if instance.deposed:
+                address += f" (deposed object {instance.deposed})"
+            ids[address] = (msgspec.json.decode(instance.attributes) or {}).get("id")
+    return ids
 
 
 def _save_to_temporary_slice(root: RootModule, document: bytes, row: dict[str, Any]) -> None:
