@@ -65,7 +65,8 @@ TASKS: Final[Mapping[str, Mapping[str, tuple[str, str]]]] = {
     "Change a state": {
         "state": ("resources", "List, show, move or remove resources; pull or push a state."),
         "rollback": ("resources", "Restore an earlier version of the state, but not of the cloud."),
-        "unlock": ("unlock", "Force-release the lock of a state."),
+        "lock": ("locks", "Lock states for maintenance, or after a restore."),
+        "unlock": ("locks", "Force-release the lock of a state."),
         "slice": ("slices", "Split a state between several root modules."),
     },
     "Maintain states": {

@@ -19,6 +19,7 @@ LOCK_THE_STATE: Final = frozenset(
         "finish_scoped_apply",
         "force_unlock",
         "ignore_drift",
+        "lock_manually",
         "lock_state",
         "mark_findings_announced",
         "move_resources",

@@ -9,6 +9,7 @@ from msgspec import Raw, Struct
 from psycopg.errors import QueryCanceled
 
 from pyengine import db, statefile
+from pyengine._database_names import database_name
 from pyengine._row_locks import LOCK_THE_STATE
 from pyengine.errors import KilolockError
 from pyengine.places import Places, Work
@@ -18,6 +19,10 @@ from pyengine.states import stage_objects
 TAKE_RESOURCES: Final = ("commit_refresh", "preview_edit")
 # Each database needs the schemas to mask sensitive attributes.
 _EVERYWHERE: Final = ("cache_provider_schema", "import_provider_schemas")
+# They return rows about the states of one database, so the rows of all databases are combined.
+_LISTS: Final = ("list_deleted_states",)
+# So do these. They change what they can, and report a missing database in a row.
+_BEST_EFFORT: Final = ("lock_all_manually", "release_manual_locks")
 # They follow dependencies between states. Only the main database sees those of all databases.
 _IN_MAIN: Final = (
     "blast_radius_across_states",
@@ -27,7 +32,19 @@ _IN_MAIN: Final = (
     "output_consumers",
     "unsearched_states",
 )
-
+# They read views of all databases. With a state they need only its own, so the views skip the
+# others, which may be down. A cached query plan keeps that setting: a function belongs here only if
+# it always names a state, or is inlined.
+_OF_ONE_DATABASE: Final = (
+    "last_refreshes",
+    "list_drift",
+    "list_drift_rules",
+    "list_findings",
+    "list_tags",
+    "match_workspaces",
+    "recorded_reads",
+    "sibling_roots",
+)
 # They write rows that belong to an environment, and to none of its states.
 _OF_ENVIRONMENT: Final = ("ignore_unmanaged", "remove_unmanaged_rule")
 
@@ -59,12 +76,15 @@ async def call(
         text, objects = await asyncio.to_thread(_split, encoded)
     else:
         text, objects = encoded.decode(), None
+    named = _named(text)
 
     async def work(conn: db.Connection) -> str | None:
         if objects is not None:
             await stage_objects(conn, objects)
         if seconds is not None:
             await db.apply_settings(conn, {"statement_timeout": f"{seconds}s"})
+        if function in _OF_ONE_DATABASE and (named.state or named.states):
+            await db.apply_settings(conn, {"kl.local": "on"})
         try:
             result: str | None = await db.call(
                 conn, "call", cast="text", function=function, arguments=text
@@ -83,7 +103,7 @@ async def call(
     async def run(database: db.Database, caller: db.Caller) -> str | None:
         return await database.run(work, caller)
 
-    result = await _route(places, caller, function, _named(text), run)
+    result = await _route(places, caller, function, named, run)
     return (result or "null").encode()
 
 
@@ -94,6 +114,8 @@ async def _route(
     if function in _EVERYWHERE and named.state is None:
         result, *_ = await places.run_everywhere(caller, run)
         return result
+    if function in _LISTS or function in _BEST_EFFORT:
+        return await _combine_rows(places, caller, run, may_be_partial=function in _BEST_EFFORT)
     if function in _IN_MAIN or named.across_states:
         return await run(places.main, caller)
     if function in _OF_ENVIRONMENT:
@@ -106,6 +128,24 @@ async def _route(
     if function in LOCK_THE_STATE and named.state is not None:
         return await places.run_in_turn(named.state, caller, run)
     return await places.run(named.states[0] if named.states else named.state, caller, run)
+
+
+async def _combine_rows(
+    places: Places, caller: db.Caller, run: Work[str | None], *, may_be_partial: bool
+) -> str:
+    """Run a call in all databases, and return all their rows."""
+
+    async def read_rows(database: db.Database, caller: db.Caller) -> list[object]:
+        try:
+            return list(msgspec.json.decode(await run(database, caller) or "[]", type=list[Raw]))
+        except KilolockError as exc:
+            if database is places.main or not may_be_partial:
+                raise
+            message = f"in the database {database_name(database.conninfo)}: {exc.message}"
+            return [{"name": None, "outcome": "failed", "message": message}]
+
+    results = await places.run_everywhere(caller, read_rows)
+    return msgspec.json.encode([row for rows in results for row in rows]).decode()
 
 
 def _named(arguments: str) -> _Named:

@@ -49,6 +49,7 @@ CODES: Final[tuple[ErrorCode, ...]] = (
 _SERVER_STATUS: Final[Mapping[str, int]] = MappingProxyType(
     {
         "unsupported_media_type": 415,
+        "environment_elsewhere": 409,  # a KL310 that no retry can end
         "query_refused": 400,
         "query_failed": 400,
         "query_busy": 503,

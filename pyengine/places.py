@@ -48,12 +48,18 @@ class Places:
             try:
                 return await work(self.main, caller)
             except KilolockError as exc:
-                if exc.code != "environment_moved":
+                if exc.code not in ("environment_moved", "environment_elsewhere"):
                     raise
         for database, checked in await self._find(state, caller):
             self._placed.add(environment)
-            result = await work(database, checked)
-            if database not in [place for place, _ in await self._find(state, caller)]:
+            try:
+                result = await work(database, checked)
+            except KilolockError as exc:
+                if exc.code != "environment_elsewhere" or await self._has(database, state, caller):
+                    raise
+                message = "the environment has just moved; try again"
+                raise KilolockError("environment_moved", message) from exc
+            if not await self._has(database, state, caller):
                 raise KilolockError(
                     "environment_moved",
                     "the environment moved during this request; check whether the change was"
@@ -121,6 +127,10 @@ class Places:
         """Close the sessions in the other databases."""
         for database in self._others.values():
             await database.close()
+
+    async def _has(self, database: Database, state: str, caller: Caller) -> bool:
+        """Return whether the main database still places a state in `database`."""
+        return database in [place for place, _ in await self._find(state, caller)]
 
     async def _find(self, state: str | None, caller: Caller) -> list[tuple[Database, Caller]]:
         """Return the other database that has a state, or all others, and the caller there."""

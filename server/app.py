@@ -36,6 +36,7 @@ from server.api import (
 )
 from server.bodies import DRAIN_BYTES
 from server.connections import refuse_odd_headers
+from server.monitor import Monitor
 from server.oidc import Verifier
 from server.readers import ReaderPool
 from server.web.public_url import public_path
@@ -64,8 +65,11 @@ class StateRouter(Router):
         return super().add(*args, **options)
 
 
-def create_app(settings: Settings) -> App:
-    """Build the application for a database whose schema is installed."""
+def create_app(settings: Settings, data_dir: Path | None = None) -> App:
+    """Build the application for a database whose schema is installed.
+
+    `data_dir` is the directory of that database, if it is embedded.
+    """
     app: App = Sanic(
         f"kilolock-{uuid4().hex[:8]}",
         router=StateRouter(),
@@ -89,6 +93,7 @@ def create_app(settings: Settings) -> App:
     app.ctx.replica = replica and db.Database(replica, timeout=1, application_name="kld")
     queries = QueryDoor(settings.query_conninfo, Limits(seconds=settings.query_seconds))
     app.ctx.readers = ReaderPool(app.ctx.database.conninfo, replica, queries)
+    app.ctx.monitor = Monitor(app.ctx.readers.places, settings, data_dir)
     app.ctx.verifier = Verifier()
     app.ctx.requests = metrics.Requests()
     app.add_route(home, "/", methods=["GET"])
@@ -119,7 +124,7 @@ async def home(request: Request) -> HTTPResponse:
 
 async def _open(app: App) -> None:
     await app.ctx.database.open()
-    await app.ctx.readers.open()
+    await app.ctx.readers.open(app.ctx.monitor)
     if app.ctx.replica:
         await app.ctx.replica.open_later()
 

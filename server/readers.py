@@ -19,6 +19,7 @@ from pyengine.query import QueryDoor
 from server.auth import caller_of
 from server.cache import keep_filled
 from server.logs import name_states
+from server.monitor import Monitor
 
 T = TypeVar("T")
 
@@ -96,11 +97,11 @@ class ReaderPool:
         """Run a coroutine in the readers' thread. Cancelling the caller cancels it, too."""
         return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(work, self._loop))
 
-    async def open(self) -> None:
-        """Start the thread, open the pools, and keep the query cache filled."""
+    async def open(self, monitor: Monitor) -> None:
+        """Start the thread, open the pools, keep the query cache filled, and run the checks."""
         self._loop = asyncio.new_event_loop()
         Thread(target=self._run_loop, name="readers", daemon=True).start()
-        await self.run(self._open())
+        await self.run(self._open(monitor))
 
     async def close(self) -> None:
         """Close the pools and end the thread. A page that is still computing is abandoned."""
@@ -112,15 +113,19 @@ class ReaderPool:
         with asyncio.Runner(loop_factory=lambda: self._loop):  # it cancels the remaining tasks
             self._loop.run_forever()
 
-    async def _open(self) -> None:
+    async def _open(self, monitor: Monitor) -> None:
         await self.places.main.open_later()
         if self.replica:
             await self.replica.open_later()
-        self._filling = asyncio.create_task(keep_filled(self.places))
+        self._background = [
+            asyncio.create_task(keep_filled(self.places)),
+            asyncio.create_task(monitor.run()),
+        ]
 
     async def _close(self) -> None:
-        self._filling.cancel()
-        await asyncio.wait([self._filling], timeout=1)
+        for task in self._background:
+            task.cancel()
+        await asyncio.wait(self._background, timeout=1)
         await self.places.aclose()
         await self.places.main.close()
         if self.replica:

@@ -11,6 +11,7 @@ import sys
 from collections.abc import Coroutine
 from contextlib import AsyncExitStack
 from dataclasses import replace
+from pathlib import Path
 from typing import Any, TypeVar
 from urllib.parse import urlsplit
 
@@ -68,18 +69,14 @@ async def _serve(settings: Settings, *, insecure_open: bool) -> None:
     try:
         async with AsyncExitStack() as stack:
             stack.callback(listener.close)
-            place = (
-                f"the directory {settings.data_dir}"
-                if settings.embedded
-                else "the configured PostgreSQL database"
-            )
+            data_dir = settings.data_dir if settings.embedded else None
             settings = await _unless(stop, _database(settings, stack))
             if settings.sql_port is not None:
                 port = await open_sql_port(
                     settings.sql_port, settings.sql_password or "", settings.query_url or ""
                 )
                 stack.callback(port.close)
-            await _run_app(settings, listener, tls, stop, place)
+            await _run_app(settings, listener, tls, stop, data_dir)
     except _StoppedError:
         return
 
@@ -120,11 +117,13 @@ async def _check_external(conninfo: str) -> None:
 async def _try_to_migrate(conninfo: str) -> bool:
     """Install the schema of this release. Return False if this role lacks the privileges."""
     try:
-        await install.migrate(conninfo)
+        outcome = await install.migrate(conninfo)
     except KilolockError as exc:
         if exc.code != "not_permitted_to_install":
             raise
         return False
+    for warning in outcome.warnings:
+        click.echo(f"kilolock: warning: {warning}", err=True)
     return True
 
 
@@ -178,7 +177,7 @@ async def _run_app(
     listener: socket.socket,
     tls: ssl.SSLContext | None,
     stop: asyncio.Event,
-    place: str,
+    data_dir: Path | None,
 ) -> None:
     from server.app import create_app
     from server.connections import Connection
@@ -187,7 +186,7 @@ async def _run_app(
     _allow_open_files(_OPEN_FILES)
     handshake = {"ssl_handshake_timeout": _HANDSHAKE_SECONDS} if tls else {}
     os.environ["SANIC_IGNORE_PRODUCTION_WARNING"] = "1"
-    app: Sanic[Any, Any] = create_app(settings)
+    app: Sanic[Any, Any] = create_app(settings, data_dir)
     server = await app.create_server(
         sock=listener,
         protocol=Connection,
@@ -206,6 +205,7 @@ async def _run_app(
         click.echo(f"kilolock: listening on {url}")
         here = url.replace("//0.0.0.0:", "//localhost:").replace("//[::]:", "//localhost:")
         click.echo(f"kilolock: open {settings.public_url or here}/ui in a browser")
+        place = f"the directory {data_dir}" if data_dir else "the configured PostgreSQL database"
         click.echo(f"kilolock: the states are in {place}")
         sys.stdout.flush()
         await stop.wait()

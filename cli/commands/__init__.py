@@ -10,7 +10,7 @@ exit status. Imports inside functions keep start-up fast for the commands that d
   and `provider.py`.
 - Inspecting: `states.py`, `outputs.py`, `find.py`, `graph.py`, `query.py` and `history.py`.
 - Changing a state: `resources.py`, `documents.py`, `edit.py` with `editor.py`, `slices.py`,
-  `unlock.py`, `deletion.py` and `retention.py`.
+  `locks.py`, `deletion.py` and `retention.py`.
 - Moving states in and out: `mirror.py`, `migrate.py` and `migrate_*.py`.
 - The client itself: `login.py` and `version.py`.
 """

@@ -130,6 +130,8 @@ def _print_activity(found: dict[str, Any]) -> None:
         line = f"{holder}: {lock['lock_id']}"
         if lock["slice"]:
             line += f", {name_part(lock['addresses'], lock['slice'])}"
+        if lock.get("reason"):
+            line += f", reason: {lock['reason']}"
         locks.append(line)
     print_list("locks", locks, "-json")
 

@@ -16,7 +16,32 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} environment databases are unreachable"
-          description: "Their states are unavailable. kld migrate names the environments."
+          description: "Their states are unavailable. kld doctor names the environments."
+
+      # The check "write" fails on a full disk, and "backup" if WAL archiving fails.
+      - alert: KilolockCheckCritical
+        expr: count by (check, database) (kilolock_check_status == 2)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The check {{ $labels.check }} has found a critical problem"
+          description: "kld doctor describes it, and names the next step."
+
+      - alert: KilolockCheckWarning
+        expr: count by (check, database) (kilolock_check_status == 1)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The check {{ $labels.check }} has a warning"
+          description: "kld doctor describes it, and names the next step."
+
+      - alert: KilolockCheckFailed
+        expr: count by (check, database) (kilolock_check_status == 3)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The check {{ $labels.check }} cannot run"
+          description: "Its result is unknown. kld doctor shows the error."
 
       - alert: KilolockReplicaDown
         expr: min(kilolock_replica_up) == 0
@@ -31,7 +56,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The last backup is older than 8 days, or there is none"
-          description: "Look at the job that runs kld backup."
+          description: "Look at the job that runs kld backup, or that takes base backups."
 
       - alert: KilolockErrors
         expr: sum by (route) (rate(kilolock_request_seconds_count{code=~"5.."}[5m])) > 0

@@ -27,8 +27,7 @@ def translate(exc: psycopg.Error) -> KilolockError:
     sqlstate = exc.sqlstate
     row = BY_SQLSTATE.get(sqlstate or "")
     if row is not None:
-        message = exc.diag.message_primary or row.code
-        return KilolockError(row.code, message, _parse_detail(exc.diag.message_detail))
+        return _own_error(exc, row.code)
     if sqlstate == _FORBIDDEN:
         return KilolockError(
             "forbidden",
@@ -39,8 +38,8 @@ def translate(exc: psycopg.Error) -> KilolockError:
         return KilolockError(
             "database_unavailable",
             "the database of another environment cannot be reached; the states of the other"
-            " databases can still be used. To omit it from lists and queries while it is"
-            " unreachable, run: kld migrate",
+            " databases can still be used, but not listed or queried. kld doctor names the"
+            " environment",
             sqlstate=sqlstate,
         )
     if connection_failed(exc):
@@ -82,6 +81,15 @@ def translate(exc: psycopg.Error) -> KilolockError:
         f"the database returned SQLSTATE {sqlstate or 'unknown'}{hint}",
         sqlstate=sqlstate,
     )
+
+
+def _own_error(exc: psycopg.Error, code: str) -> KilolockError:
+    """Return the error that one of Kilolock's SQL functions has raised."""
+    message = exc.diag.message_primary or code
+    details = _parse_detail(exc.diag.message_detail)
+    if code == "environment_moved" and details.get("is_permanent"):
+        return KilolockError("environment_elsewhere", message, sqlstate=exc.sqlstate)
+    return KilolockError(code, message, details)
 
 
 def _parse_detail(text: str | None) -> dict[str, Any]:

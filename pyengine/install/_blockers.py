@@ -17,7 +17,6 @@ from typing import Final
 
 from pyengine import db
 from pyengine.errors import KilolockError
-from pyengine.wording import listed
 
 LOCK_TIMEOUT: Final = "55P03"
 
@@ -71,14 +70,14 @@ async def take_locks(conn: db.Connection, *, with_tables: bool) -> None:
     Every installation replaces the views, but only migrations alter tables. Without one, a backup
     can go on. No single wait is longer than the transaction's lock_timeout.
     """
-    await _outwait_readers(conn, with_tables=with_tables)
+    await outwait_readers(conn, with_tables=with_tables)
     # Writers of the old release and other installers finish first.
     await conn.execute("lock table kl_internal.states in exclusive mode")
     if statements := await db.fetch_value(conn, _STATEMENTS, (with_tables,)):
         await conn.execute(statements.encode())
 
 
-async def _outwait_readers(conn: db.Connection, *, with_tables: bool) -> None:
+async def outwait_readers(conn: db.Connection, *, with_tables: bool) -> None:
     """Wait until the transactions that are in the way now have ended."""
     timeout = "select extract(epoch from current_setting('lock_timeout')::interval)::float8"
     deadline = time.monotonic() + await db.fetch_value(conn, timeout)
@@ -98,13 +97,7 @@ async def find_holders(conn: db.Connection) -> dict[str, str]:
     return dict(await cursor.fetchall())
 
 
-async def advise(conn: db.Connection, earlier: dict[str, str]) -> str:
-    """Return the next step after a failed attempt. `earlier` has the holders from before it."""
+async def find_blockers(conn: db.Connection, earlier: dict[str, str]) -> list[str]:
+    """Describe who has blocked a failed attempt. `earlier` has the holders from before it."""
     holders = await find_holders(conn)
-    blockers = [holders[transaction] for transaction in holders if transaction in earlier]
-    if not blockers:
-        return "Try again, or find these sessions in pg_stat_activity"
-    return (
-        f"Blocked by {listed(blockers)}; see pg_stat_activity. Wait, or end a session with"
-        " pg_terminate_backend(PROCESS), and try again"
-    )
+    return [holders[transaction] for transaction in holders if transaction in earlier]

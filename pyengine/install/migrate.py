@@ -1,17 +1,23 @@
-"""Install and upgrade the schema: one transaction, one installer at a time, as kl_owner."""
+"""Install and upgrade the schema: one transaction, one installer at a time, as kl_owner.
 
-from contextlib import suppress
+With several databases, each has a transaction. All of them take their locks before any does work,
+and none commits until all have done it. The main database commits last.
+"""
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import AsyncExitStack
 from pathlib import PurePath
 from typing import Final
 
 import msgspec
 import psycopg
-from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from pyengine import db
 from pyengine.db.retry import Failure, is_conflict, retried
 from pyengine.errors import KilolockError
-from pyengine.install import _blockers, _catalog, format_1, tree
+from pyengine.install import _blockers, _catalog, _targets, format_1, tree
+from pyengine.install._targets import Target
 from pyengine.install.roles import prepare
 from pyengine.install.tree import SqlTree, Statement
 
@@ -28,7 +34,7 @@ class Outcome(msgspec.Struct, frozen=True):
     functions: int
     # Optional statements that this role lacked the privileges to run.
     advice: tuple[str, ...]
-    # Warnings about environments in other databases that queries do not see.
+    # Warnings about environments in other databases that are missing, or were not upgraded.
     warnings: tuple[str, ...]
 
 
@@ -46,32 +52,60 @@ async def migrate(
     """
     files = tree.load() if sql is None else sql
     statements = tree.order(files.functions)
-    async with await db.connect(
-        conninfo, application_name="kilolock migrate", stateless=True
-    ) as conn:
-        for other in await _other_databases(conn):
-            with suppress(KilolockError):  # kl_internal.connect_databases reports the problem
-                await migrate(make_conninfo(conninfo, **conninfo_to_dict(other)), sql=files)
-
-        holders: dict[str, str] = {}
-
-        async def attempt() -> Outcome:
-            holders.update(await _blockers.find_holders(conn))
-            async with conn.transaction():
-                await db.apply_settings(conn)
-                await conn.execute(f"set local lock_timeout = {lock_timeout_ms}")
-                return await _install(conn, files, statements)
-
+    async with AsyncExitStack() as stack:
+        main = Target(await stack.enter_async_context(await _targets.connect(conninfo)))
+        others, skipped = await _targets.connect_others(stack, main, conninfo, files)
+        targets = [main, *others]
         try:
-            return await retried(attempt, when=_is_contention, seconds=wait_seconds)
+            outcome = await retried(
+                lambda: _upgrade(targets, files, statements, lock_timeout_ms),
+                when=_is_contention,
+                seconds=wait_seconds,
+            )
         except (psycopg.Error, KilolockError) as exc:
             if not _is_contention(exc):
                 raise
             raise _failed(
                 f"other sessions kept Kilolock's tables or views locked for {wait_seconds} s."
-                f" Nothing was changed. {await _blockers.advise(conn, holders)}",
+                f" Nothing was changed. {await _targets.advise(targets)}",
                 exc.sqlstate,
             ) from exc
+        warnings = (*skipped, *await _targets.find_missing(main))
+        return msgspec.structs.replace(outcome, warnings=warnings)
+
+
+async def _upgrade(
+    targets: Sequence[Target], sql: SqlTree, statements: list[Statement], lock_timeout_ms: int
+) -> Outcome:
+    """Make one attempt in all databases. Return the outcome of the first, which is the main one."""
+    for target in targets:
+        target.holders.update(await _blockers.find_holders(target.conn))
+    async with _targets.transactions(targets):
+        advice = [await _begin(target.conn, sql, lock_timeout_ms) for target in targets]
+        if len(targets) > 1:
+            await _lock_all(targets, sql)
+        # Side by side, because Terraform waits until the last database has finished.
+        results = await asyncio.gather(
+            *(_install(target.conn, sql, statements) for target in targets), return_exceptions=True
+        )
+        outcomes = []
+        for target, result in zip(targets, results, strict=True):
+            if isinstance(result, KilolockError) and target.name:
+                message = f"in the database {target.name}: {result.message}"
+                raise _failed(message, result.sqlstate) from result
+            if isinstance(result, BaseException):
+                raise result
+            outcomes.append(result)
+    return msgspec.structs.replace(outcomes[0], advice=advice[0])
+
+
+async def _lock_all(targets: Sequence[Target], sql: SqlTree) -> None:
+    """Take the locks in all databases. The main one is first, as for a query of all states."""
+    needs = [(target.conn, await _is_migrating(target.conn, sql)) for target in targets]
+    for conn, with_tables in needs:  # so that no database is locked while another one is busy
+        await _blockers.outwait_readers(conn, with_tables=with_tables)
+    for conn, with_tables in needs:
+        await _blockers.take_locks(conn, with_tables=with_tables)
 
 
 def _is_contention(failure: Failure) -> bool:
@@ -80,25 +114,19 @@ def _is_contention(failure: Failure) -> bool:
     return is_race or is_conflict(failure) or failure.sqlstate == _blockers.LOCK_TIMEOUT
 
 
-async def _other_databases(conn: db.Connection) -> list[str]:
-    """Return the other databases that have environments. They must have the same release."""
-    with suppress(psycopg.Error):  # nothing is installed yet, or this role may not install
-        async with conn.transaction():
-            await conn.execute("set local role kl_owner")
-            found = await conn.execute(
-                "select distinct e.database from kl_internal.placed_environments as e"
-            )
-            return [database for (database,) in await found.fetchall()]
-    return []
-
-
-async def _install(conn: db.Connection, sql: SqlTree, statements: list[Statement]) -> Outcome:
+async def _begin(conn: db.Connection, sql: SqlTree, lock_timeout_ms: int) -> tuple[str, ...]:
+    """Set up a transaction and the roles. Return the optional statements that could not run."""
+    await db.apply_settings(conn, {"lock_timeout": str(lock_timeout_ms), "kl.local": "on"})
     await conn.execute(
         "set local search_path = pg_catalog, pg_temp; set local check_function_bodies = off;"
         " set local client_min_messages = warning"
     )
     advice = await prepare(conn, sql.functions[tree.ROLES])
     await conn.execute("set local role kl_owner")
+    return advice
+
+
+async def _install(conn: db.Connection, sql: SqlTree, statements: list[Statement]) -> Outcome:
     applied: tuple[str, ...] = ()
     if is_format_1 := await format_1.set_aside(conn):
         first = dict(list(sql.migrations.items())[: format_1.MIGRATIONS])
@@ -106,7 +134,7 @@ async def _install(conn: db.Connection, sql: SqlTree, statements: list[Statement
         await format_1.copy_tables(conn)
     applied += await _apply_migrations(conn, sql)
     await _deploy_objects(conn, sql, statements)
-    warnings = await conn.execute("select kl_internal.connect_databases()")
+    await conn.execute("select kl_internal.connect_databases()")
     await _run(conn, tree.GRANTS, sql.functions[tree.GRANTS])
     await _finish_restore(conn)
     deployed = await conn.execute(
@@ -141,11 +169,11 @@ async def _install(conn: db.Connection, sql: SqlTree, statements: list[Statement
     if is_new_release:  # it may mask differently, or know other owners
         await _renew_derived(conn, gains_shapes=has_states and "0036_type_shapes" in applied)
     created = [statement for statement in statements if statement.kind != "comment"]
-    return Outcome(applied, len(created), advice, tuple(w for (w,) in await warnings.fetchall()))
+    return Outcome(applied, len(created), advice=(), warnings=())
 
 
 async def _finish_restore(conn: db.Connection) -> None:
-    """Discard the cached results of a backup, which `kld restore` marks with an empty checksum.
+    """Record a restore, which `kld restore` marks with an empty checksum, and discard its caches.
 
     The installer does this so that it also happens after an interrupted restore.
     """
@@ -156,6 +184,7 @@ async def _finish_restore(conn: db.Connection) -> None:
     )
     if is_restored:
         await conn.execute("select kl_internal.discard_cached_results()")
+        await conn.execute("select kl_internal.record_event(null, 'restore', '{}')")
 
 
 async def _renew_derived(conn: db.Connection, *, gains_shapes: bool) -> None:
@@ -207,9 +236,7 @@ async def _apply_migrations(conn: db.Connection, sql: SqlTree) -> tuple[str, ...
     ours = {PurePath(file).stem: file for file in migrations}
     ledger: dict[str, str] = {}
     if await db.fetch_value(conn, "select to_regclass('kl_internal.migrations') is not null"):
-        async with conn.transaction(force_rollback=True):  # so that this read keeps no lock
-            is_migrating = not ours.keys() <= (await _read_ledger(conn)).keys()
-        await _blockers.take_locks(conn, with_tables=is_migrating)
+        await _blockers.take_locks(conn, with_tables=await _is_migrating(conn, sql))
         ledger = await _read_ledger(conn)  # another installer may have finished meanwhile
         await _check_release(conn, sql, ledger)
     for name in sorted(ledger.keys() - ours.keys()):
@@ -231,6 +258,13 @@ async def _apply_migrations(conn: db.Connection, sql: SqlTree) -> tuple[str, ...
                 (name, checksum),
             )
     return tuple(name for name in ours if name not in ledger)
+
+
+async def _is_migrating(conn: db.Connection, sql: SqlTree) -> bool:
+    """Return whether an installed database lacks a migration."""
+    async with conn.transaction(force_rollback=True):  # so that this read keeps no lock
+        ledger = await _read_ledger(conn)
+    return any(PurePath(file).stem not in ledger for file in sql.migrations)
 
 
 async def _read_ledger(conn: db.Connection) -> dict[str, str]:

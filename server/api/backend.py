@@ -144,7 +144,7 @@ async def _lock(
             repeatable=repeatable,
         )
     except KilolockError as exc:
-        if exc.code != "environment_moved":
+        if exc.code not in ("environment_moved", "environment_elsewhere"):
             raise
         holder = {"ID": exc.message}  # Terraform shows only a lock's ID; it can then wait
     return json({"ID": info["ID"]} if holder is None else holder, status=423 if holder else 200)

@@ -17,16 +17,22 @@ from prometheus_client import (
 from prometheus_client.exposition import CONTENT_TYPE_LATEST
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
-from psycopg.conninfo import conninfo_to_dict
 from sanic import Blueprint, HTTPResponse, Request
 
 from pyengine import db
+from pyengine._database_names import database_name
 from pyengine.errors import KilolockError
 from pyengine.places import Places
 from server.auth import caller_of
+from server.monitor import Monitor
 from server.replica import following
 
 _BUCKETS: Final = (0.005, 0.02, 0.1, 0.5, 2, 10, 60)
+# As in kl.metrics, which has the samples of two more checks.
+_CHECK_STATUS: Final = (
+    "kilolock_check_status",
+    "Result of a check of kld doctor: 0 ok, 1 warning, 2 critical, 3 the check failed",
+)
 
 disable_created_metrics()  # type: ignore[no-untyped-call]  # they double the output, and are rarely used
 
@@ -71,6 +77,7 @@ def blueprint() -> Blueprint:
 async def metrics(request: Request) -> HTTPResponse:
     """Return the metrics in the Prometheus text format."""
     places: Places = request.app.ctx.places
+    monitor: Monitor = request.app.ctx.monitor
     unreachable = 0
 
     async def read(database: db.Database, caller: db.Caller) -> list[Sample]:
@@ -82,12 +89,17 @@ async def metrics(request: Request) -> HTTPResponse:
             if database is places.main:
                 raise
             unreachable += 1
-            return []
+            found, statuses = [], {"database": 1}  # a warning, as in kld doctor
+        else:
+            statuses = {"database": 0} | monitor.statuses(database)
+        found += [(*_CHECK_STATUS, {"check": name}, value) for name, value in statuses.items()]
         if database is places.main:
             return found
-        address = conninfo_to_dict(database.conninfo)
-        place = {"database": f"{address['host']}/{address['dbname']}"}
-        return [(name, text, labels or place, value) for name, text, labels, value in found]
+        place = {"database": database_name(database.conninfo)}
+        return [
+            (name, text, labels if "state" in labels else labels | place, value)
+            for name, text, labels, value in found
+        ]
 
     # Busy readers must not interrupt monitoring, so scrapes share one of Terraform's connections.
     async with request.app.ctx.scraping:

@@ -153,8 +153,8 @@ def serve(context: click.Context, /, *, insecure_open: bool, **flags: str | None
 def migrate(context: click.Context) -> None:
     """Install or upgrade the database schema.
 
-    The upgrade is one transaction, so an error leaves the database unchanged. To import states from
-    another backend, use `kl migrate from`.
+    The upgrade is one transaction, so an error leaves the database unchanged. The databases of
+    environments are upgraded with it. To import states from another backend, use `kl migrate from`.
     """
     outcome = asyncio.run(_migrate(settings_of(context)))
     names = ", ".join(outcome.applied) or "none"

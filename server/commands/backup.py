@@ -32,6 +32,13 @@ _UNPORTABLE_LINE: Final = re.compile(
     rb"|ALTER (FOREIGN )?TABLE ONLY \S+ ALTER COLUMN \S+ SET \([^\t]*\bpg_attver=[^\t]+\);\n"
 )
 
+_NEXT_STEPS: Final = """\
+kilolock: the states lack every apply since the backup. If there was one, before a server starts:
+  1. Stop all pipelines, and point KL_DATA_DIR or KL_DATABASE_URL to this database.
+  2. Run: kl lock -all -reason "restored from a backup"
+  3. Release the restored locks that it names, and run it again.
+  4. Follow "Catch up with the cloud" in docs/operate/backup.md."""
+
 _file = click.argument("file", type=click.Path(dir_okay=False, path_type=Path))
 
 
@@ -107,11 +114,15 @@ def restore(context: click.Context, file: Path) -> None:
     Without a database URL, an embedded database is created in the data directory. Nothing is ever
     overwritten. The restored states are checked for corruption. The cached results of plans are
     discarded, because the cloud may have changed since the backup.
+
+    No state is locked. To keep pipelines away from outdated states, run kl lock -all before a
+    server starts.
     """
     if not file.is_file():
         raise _failed(f"there is no file {file}")
     states, warnings = asyncio.run(_restore(settings_of(context), file))
     click.echo(f"kilolock: states restored: {states}, no corruption")
+    click.echo(_NEXT_STEPS)
     for warning in warnings:
         click.echo(f"kilolock: warning: {warning}", err=True)
 
@@ -133,6 +144,7 @@ async def _restore(settings: Settings, file: Path) -> tuple[int, tuple[str, ...]
         # This grants all privileges, and installs the functions of this release.
         migrate = install.migrate_embedded(server) if server else install.migrate(conninfo)
         warnings = (await migrate).warnings
+        await conn.execute("set kl.local = on")  # the other databases are not connected yet
         warnings += tuple(await restore_views(conn))
         return await _verify(conn), warnings
 

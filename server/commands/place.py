@@ -19,6 +19,7 @@ from pyengine.errors import KilolockError
 from pyengine.settings import check_url
 from server.commands.help import KldCommand, examples
 from server.commands.options import administrator, data_dir_option, settings_of
+from server.commands.server_roles import require_server_roles
 
 _CREDENTIALS: Final = ("user", "password", "passfile", "options", "application_name")
 _FIND: Final = """
@@ -143,6 +144,7 @@ async def _move_away(main: str, environment: str, url: str, *, replace: bool) ->
             )
         else:
             await _require_guest(there, environment, found.id)
+        await require_server_roles(here, there)
         options = address | {"options": f"-c kl.caller={found.caller}"}
         await _let_query(here, found.public_id, there, options)
         outcome = "was there already; it is connected again"

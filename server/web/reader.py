@@ -78,8 +78,8 @@ class Reader:
     ) -> list[Any]:
         """Run a query about other states. Only the main database's views include all databases.
 
-        If a database is unreachable, the query reads only this state's database. With `complete`,
-        it fails instead.
+        If a database is unreachable, the query reads only this state's database, and the page
+        gets a warning. With `complete`, it fails instead.
         """
         if self._is_placed:
             try:
@@ -90,8 +90,9 @@ class Reader:
                 )
             except KilolockError as exc:
                 # The outage of a third database must not take this state's pages down.
-                if complete or exc.code != "database_unavailable":
+                if complete or exc.code not in ("database_unavailable", "environment_elsewhere"):
                     raise
+                self._request.ctx.lacks_database = True
         return await self.rows(query, share, **values)
 
     async def row(self, query: str, **values: object) -> Any:  # noqa: ANN401 - any columns

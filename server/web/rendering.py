@@ -69,6 +69,7 @@ def render(
     values = {
         "drift_count": 0,
         "here": request.path + query,
+        "lacks_database": getattr(request.ctx, "lacks_database", False),
         "origin": base_url(request),
         "section": "",
         "single_sign_on": settings.auth == "database" and settings.public_url,

@@ -112,14 +112,20 @@ _SOURCE_LOCKS: Final = """
     order by gap.short_name
 """
 _SET_LOCAL: Final = "select set_config('kl.local', %(value)s, true)"
+# A state without such a change has one row of nulls. A state in another database has none.
 _CHANGES: Final = """
     select
         s.state_id, h.source, h.created_at,
         coalesce(h.added + h.changed + h.removed, 1) as objects
     from kl.states as s
-    cross join lateral kl.state_history(s.state, %(most)s) as h
-    where s.state_id = any (%(ids)s) and s.version_no > 1 and s.updated_at > %(since)s
-        and h.version_no > 1 and h.created_at > %(since)s
+    left join lateral (
+        select h.*
+        from kl.state_history(s.state, %(most)s) as h
+        where s.version_no > 1 and s.updated_at > %(since)s
+            and h.version_no > 1 and h.created_at > %(since)s
+        offset 0  -- so that the conditions on the state can save the call
+    ) as h on true
+    where s.state_id = any (%(ids)s)
 """
 
 
@@ -137,7 +143,9 @@ async def show_states(reader: Reader, arguments: Arguments) -> Page:
     changes: dict[object, list[Any]] = {}
     await reader.rows(_SET_LOCAL, value="on")  # kl.state_history reads this database only
     for change in await reader.rows(_CHANGES, ids=matches.page, most=_SHOWN_CHANGES, since=since):
-        changes.setdefault(change.state_id, []).append(change)
+        known = changes.setdefault(change.state_id, [])
+        if change.created_at:
+            known.append(change)
     await reader.rows(_SET_LOCAL, value="")
     return "states.html", {
         "holders": await list_holders(reader),

@@ -2,98 +2,98 @@
 -- postgres_fdw. Each environment there has a foreign server (env_...), whose sessions can read only
 -- that environment. The other database masks the secrets, and the main database checks the caller's
 -- permissions.
+--
+-- A missing database is never an empty one: while one is down or not connected, these views fail
+-- for a caller who may read its environment. The setting kl.local limits them to this database.
 
 -- Add the environments in other databases to all views of states. The installer calls this after it
--- has recreated the views. Returns a warning for each failure.
+-- has recreated the views. It contacts no other database: all have the same release, and so the
+-- same views. A database that is down now is therefore included again as soon as it is back.
 create or replace function kl_internal.connect_databases()
-returns setof text
+returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_server record;
-    v_view   record;
+    v_found record;
 begin
-    -- Drop the empty parent tables of the foreign tables, to create them again below. A restored
+    -- Drop the foreign tables with their empty parents, to create them again below. A restored
     -- backup has the parents, but not the foreign tables that inherit from them.
-    for v_view in
+    for v_found in
         select c.oid::regclass as name
         from pg_class as c
         where c.relnamespace = 'kl_internal'::regnamespace and starts_with(c.relname, 'env_')
     loop
-        execute format('drop table %s cascade', v_view.name);
+        execute format('drop table %s cascade', v_found.name);
     end loop;
-    for v_server in
-        select s.srvname as name, e.id, w.name || '/' || e.name as environment
-        from pg_foreign_server as s
-        left join (
-            kl_internal.environments as e
-            join kl_internal.workspaces as w on w.id = e.workspace_id
-        ) on e.public_id = s.srvname and e.database is not null
-        where starts_with(s.srvname, 'env_')
+    for v_found in
+        select server.srvname as name, placed.id
+        from pg_foreign_server as server
+        left join kl_internal.placed_environments as placed on placed.public_id = server.srvname
+        where starts_with(server.srvname, 'env_')
     loop
-        execute format('drop schema if exists %I cascade', 'kl_' || v_server.name);
-        if v_server.id is null then  -- the environment has moved back to this database
-            execute format('drop server %I cascade', v_server.name);
-            continue;
+        execute format('drop schema if exists %I cascade', 'kl_' || v_found.name);
+        if v_found.id is null then  -- the environment has moved back to this database
+            execute format('drop server %I cascade', v_found.name);
+        else
+            execute format('create schema %I', 'kl_' || v_found.name);
         end if;
-        execute format('create schema %I', 'kl_' || v_server.name);
-        begin
-            execute format(
-                'import foreign schema kl from server %I into %I', v_server.name,
-                'kl_' || v_server.name
-            );
-            for v_view in
-                select
-                    v.*, v_server.name || '_' || v.name as parent,
-                    -- Sort the combined changes newest first, as kl_internal.listed_changes does,
-                    -- so that a query for the latest changes can stop at its limit.
-                    case v.name
-                        when 'resource_changes' then 'order by created_at desc'
-                        when 'activity'
-                            then 'order by created_at desc, state_id desc, version_no desc'
-                    end as ordering
-                from kl_internal.state_views as v
-            loop
-                execute format(
-                    'create table kl_internal.%I (like kl.%I)', v_view.parent, v_view.name
-                );
-                execute format(
-                    'alter foreign table %I.%I inherit kl_internal.%I', 'kl_' || v_server.name,
-                    v_view.name, v_view.parent
-                );
-                execute format(
-                    -- The union is in a subquery: at the top level it would compute unused columns.
-                    -- The conditions keep only the remote rows that the caller may read. Their
-                    -- "case ... end is not null" keeps the planner from expecting too few rows.
-                    'create or replace view kl.%I with (security_barrier) as'
-                        ' select u.* from ((%s) union all'
-                        ' (select %s from kl_internal.%I as r'
-                        ' where exists (select from kl_internal.readable_elsewhere(%5$L))'
-                        ' and case when %7$s ^@ any ((select p.prefixes'
-                        ' from kl_internal.readable_elsewhere(%5$L) as p)::text[])'
-                        ' then true end is not null'
-                        ' and not kl_internal.is_local() %6$s)) as u %6$s',
-                    v_view.name, rtrim(pg_get_viewdef(v_view.id), ';'), v_view.columns,
-                    v_view.parent, v_server.id, v_view.ordering, v_view.state_name
-                );
-            end loop;
-        exception when others then
-            return next format(
-                'queries do not see environment %s: %s; fix the cause, then run: kld migrate',
-                v_server.environment, sqlerrm
-            );
-        end;
     end loop;
-    return query
-    select format(
-        'environment %s/%s is in another database (%s), and not connected; run: kld environment'
-            ' place %1$s/%2$s --database-url URL', w.name, e.name, e.database
-    )
-    from kl_internal.environments as e
-    join kl_internal.workspaces as w on w.id = e.workspace_id
-    where e.database is not null
-        and not exists (select from kl_internal.placed_environments as p where p.id = e.id);
+    for v_found in
+        select environment.id, environment.public_id
+        from kl_internal.environments as environment
+        where environment.database is not null
+    loop
+        perform kl_internal.extend_views(v_found.id, v_found.public_id);
+    end loop;
+end;
+$$;
+
+-- Give each view of states a branch for one environment. If it has no foreign server, the branch
+-- has no foreign table, and readable_elsewhere raises an error.
+create or replace function kl_internal.extend_views(p_environment_id uuid, p_server text)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_view record;
+begin
+    for v_view in
+        select
+            v.*, p_server || '_' || v.name as parent,
+            -- Sort the combined changes newest first, as kl_internal.listed_changes does, so that a
+            -- query for the latest changes can stop at its limit.
+            case v.name
+                when 'resource_changes' then 'order by created_at desc'
+                when 'activity' then 'order by created_at desc, state_id desc, version_no desc'
+            end as ordering
+        from kl_internal.state_views as v
+    loop
+        execute format('create table kl_internal.%I (like kl.%I)', v_view.parent, v_view.name);
+        if exists (select from pg_foreign_server as server where server.srvname = p_server) then
+            execute format(
+                'create foreign table %I.%I () inherits (kl_internal.%I) server %I'
+                    ' options (schema_name ''kl'', table_name %2$L)',
+                'kl_' || p_server, v_view.name, v_view.parent, p_server
+            );
+        end if;
+        execute format(
+            -- The union is in a subquery: at the top level it would compute unused columns.
+            -- The conditions keep only the remote rows that the caller may read. Their
+            -- "case ... end is not null" keeps the planner from expecting too few rows.
+            'create or replace view kl.%I with (security_barrier) as'
+                ' select u.* from ((%s) union all'
+                ' (select %s from kl_internal.%I as r'
+                ' where exists (select from kl_internal.readable_elsewhere(%5$L))'
+                ' and case when %7$s ^@ any ((select p.prefixes'
+                ' from kl_internal.readable_elsewhere(%5$L) as p)::text[])'
+                ' then true end is not null'
+                ' and not kl_internal.is_local() %6$s)) as u %6$s',
+            v_view.name, rtrim(pg_get_viewdef(v_view.id), ';'), v_view.columns, v_view.parent,
+            p_environment_id, v_view.ordering, v_view.state_name
+        );
+    end loop;
 end;
 $$;
 
@@ -104,6 +104,21 @@ select e.id, e.workspace_id, e.public_id, e.is_default, e.database
 from kl_internal.environments as e
 join pg_foreign_server as s on s.srvname = e.public_id
 where e.database is not null;
+
+-- The environments in other databases that have no foreign server, as after kld restore.
+create or replace view kl_internal.unconnected_environments as
+select
+    environment.id, environment.name, environment.database,
+    format(
+        'environment %s is in another database (%s), and not connected; run: kld environment'
+            ' place %1$s --database-url URL',
+        environment.name, environment.database
+    ) as problem
+from kl_internal.named_environments as environment
+where environment.database is not null
+    and not exists (
+        select from pg_foreign_server as server where server.srvname = environment.public_id
+    );
 
 -- Create a foreign server and a user mapping for kl_owner. p_options and p_login are JSON objects
 -- with the options of the server and of the mapping. Raises: KL001.
@@ -190,12 +205,15 @@ end;
 $$;
 
 -- The prefixes of the state names that the caller may read in an environment in another database.
--- There is no row if the caller may read none.
+-- There is no row if the caller may read none. Otherwise it raises KL310 if that database is not
+-- connected.
 create or replace function kl_internal.readable_elsewhere(p_environment_id uuid)
 returns table (prefixes text[])
-language sql stable rows 1 security definer
+language plpgsql stable rows 1 security definer
 set search_path = pg_catalog, pg_temp
 as $$
+begin
+    return query
     select p.prefixes
     from kl_internal.readable_places() as r
     join kl_internal.environments as e on e.id = p_environment_id and e.database is not null
@@ -205,4 +223,52 @@ as $$
         where starts_with(o.prefix, e.id::text)
     )) as p (prefixes)
     where p.prefixes <> '{}';
+    if found then
+        perform kl_internal.refuse_here(environment.problem, p_is_permanent => true)
+        from kl_internal.unconnected_environments as environment
+        where environment.id = p_environment_id;
+    end if;
+end;
+$$;
+
+-- Fail as the views do, in a function that lists all states without them. Raises: KL310.
+create or replace function kl_internal.require_connected()
+returns void
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    perform
+    from kl_internal.unconnected_environments as environment
+    cross join lateral kl_internal.readable_elsewhere(environment.id) as readable
+    where current_setting('kl.local', true) is distinct from 'on';
+end;
+$$;
+
+-- Try to query each connected environment, and return those that fail, with PostgreSQL's message.
+create or replace function kl_internal.unreachable_environments()
+returns table (name text, problem text)
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_server text;
+begin
+    for name, v_server in
+        select environment.name, environment.public_id
+        from kl_internal.placed_environments as placed
+        join kl_internal.named_environments as environment on environment.id = placed.id
+        order by environment.name
+    loop
+        begin
+            execute format('select from %I.states where state_name = %L', 'kl_' || v_server, '');
+        exception when others then
+            problem := format(
+                'lists and queries of all states fail, because they cannot read environment %s: %s',
+                name, sqlerrm
+            );
+            return next;
+        end;
+    end loop;
+end;
 $$;

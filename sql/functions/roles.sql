@@ -45,6 +45,7 @@ union all
 select format('grant kl_server to %I', s.login), false
 from session as s
 where not s.is_superuser and pg_has_role(s.login, to_regrole('kl_owner'), 'MEMBER') is not true
+    and pg_has_role(s.login, to_regrole('kl_server'), 'USAGE') is not true
 
 union all
 

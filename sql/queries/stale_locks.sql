@@ -10,4 +10,5 @@ select
     date_trunc('second', now() - l.acquired_at) as age
 from kl.state_locks as l
 where l.acquired_at < now() - interval '1 hour'
+    and l.reason is null  -- a lock of "kl lock" is meant to last
 order by l.acquired_at;

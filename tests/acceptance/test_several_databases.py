@@ -163,6 +163,9 @@ def test_each_database_has_a_backup_of_its_own(split: Split, tmp_path: Path) -> 
                 with restored.connect("postgres") as conn:
                     conn.execute("drop extension postgres_fdw cascade")
                     assert fetch_rows(conn, "select from kl.placed_databases()") == []
+                    with pytest.raises(psycopg.Error, match="not connected"):
+                        fetch_rows(conn, "select from kl.states")
+                    conn.execute("set kl.local = on")
                     assert len(fetch_rows(conn, "select from kl.states")) == 1
 
 
@@ -198,9 +201,11 @@ def test_one_database_is_down(split: Split) -> None:
         metrics = split.server.client.get("/metrics", headers=headers).text
         assert "kilolock_databases_unreachable 1.0" in metrics
         assert "cannot be checked from here" in run_kld(main, "doctor")
-        (warning,) = asyncio.run(install.migrate(main.conninfo("postgres"))).warnings
-        assert "acme/prod" in warning
-        assert status("list_states") == 200  # without them
+        warnings = asyncio.run(install.migrate(main.conninfo("postgres"))).warnings
+        assert "was left as it is" in warnings[0]
+        assert "acme/prod" in warnings[1]
+        assert status("list_states") == 503
     finally:
         split.away.cluster.execute(f"alter database {name} allow_connections true")
-    assert asyncio.run(install.migrate(main.conninfo("postgres"))).warnings == ()
+    listed = split.server.client.post("/v1/call/list_states", headers=headers).json()
+    assert f"{split.prefix}/app" in {found["name"] for found in listed}

@@ -14,6 +14,7 @@ _POLLS: Final = ("apply_run_status", "renew_refresh", "turn_holders")
 
 def stop_background_work() -> None:
     patch("server.readers.keep_filled", AsyncMock()).start()
+    patch("server.monitor.Monitor.run", AsyncMock()).start()
 
 
 def prepare_for_counts(request_log: str) -> None:

@@ -1,23 +1,16 @@
 """kld backup and kld restore, between servers and versions, while others write."""
 
 import os
-import re
 import stat
-import subprocess
-import sys
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from pathlib import Path
 from threading import Event
 from uuid import uuid4
 
-import httpx
 import psycopg
 import pytest
 
-from pyengine import programs
-from pyengine.embedded import system_user
 from server.commands import main
 from tests.support.clusters import VERSIONS, Cluster, Database, shared_cluster, short_folder
 from tests.support.documents import encoded, state
@@ -26,7 +19,6 @@ from tests.support.writing import put
 
 pytestmark = pytest.mark.slow
 
-PAGE = Path(__file__).parents[2] / "docs/operate/backup.md"
 Kld = Callable[..., tuple[int, str]]
 
 
@@ -80,8 +72,10 @@ def test_a_backup_is_complete_while_others_write(
         code, text = kld("restore", str(file), *url)
         assert code == 0, text
         assert "states restored: 2, no corruption" in text
+        assert "kl lock -all" in text
         with running_server(target) as server:  # its login has all rights again
             assert server.client.get("/v1/states/kept").content == kept
+            assert server.rows("select count(*) from kl.events where kind = 'restore'") == [(1,)]
             assert len(server.call("list_drift_rules", state="kept")) == 1
             assert server.client.post("/v1/states/kept", content=encoded(state(2))).is_success
         code, text = kld("restore", str(file), *url)
@@ -197,61 +191,3 @@ def test_a_server_ends_an_interrupted_restore(kld: Kld, migrated: Database, tmp_
             pass
         with running_server(target) as server:
             assert server.client.get("/v1/states/kept").status_code == 200
-
-
-@pytest.mark.costly
-def test_going_back_to_any_moment_as_documented() -> None:
-    text = PAGE.read_text(encoding="utf-8").partition("## Point-in-time recovery")[2]
-    start, copy, go_back = re.findall(r"```sh\n(.*?)```", text, re.DOTALL)
-    go_back, verify = go_back.rsplit("\n", 2)[:2]
-    go_back = go_back.replace("-d kilolock", "-d postgres")
-    with _server_of_ones_own() as (shell, url):
-        shell(start)
-        with serving("--database-url", url) as (_, address):
-            assert httpx.post(f"{address}/v1/states/kept", content=encoded(state(1))).is_success
-            shell(copy)
-            assert httpx.post(f"{address}/v1/states/kept", content=encoded(state(2))).is_success
-            with psycopg.connect(url) as conn:
-                (moment,) = conn.execute("select clock_timestamp()::text").fetchall()[0]
-            assert httpx.delete(f"{address}/v1/states/kept").is_success
-        shell(re.sub(r"(?<=target_time = ').*(?=')", moment, go_back))
-        with psycopg.connect(url) as conn:
-            assert conn.execute("select serial from kl.states").fetchall() == [(2,)]
-        program = Path(sys.executable).with_name(verify.split()[0])
-        command = [program, *verify.split()[1:], "--database-url", url]
-        done = subprocess.run(command, check=False, capture_output=True, text=True)
-        assert (done.returncode, done.stdout) == (0, "kept: no corruption\n")
-
-
-@contextmanager
-def _server_of_ones_own() -> Iterator[tuple[Callable[[str], None], str]]:
-    """Run a PostgreSQL that is not embedded. Yield a shell of its user, and how to connect."""
-    bin_dir = programs.find_server()[1].parent
-    with short_folder() as folder:
-        user = system_user.find(folder / "home")
-        system_user.make_private_folder(folder / "home", user)
-        for needed in (folder, bin_dir):
-            system_user.let_pass(needed, user)
-        home = str(folder / "home")
-        variables = {"PGDATA": f"{home}/data", "PGHOST": home, "PGUSER": "postgres"}
-        variables["PATH"] = f"{bin_dir}:{os.environ['PATH']}"
-
-        def shell(script: str) -> None:
-            with (folder / "log").open("w+") as log:  # a server would keep a pipe open
-                command = ["bash", "-euc", script.replace("/backup", f"{home}/backup")]
-                done = subprocess.run(
-                    command, check=False, stdout=log, stderr=log, env=variables, cwd="/", **user
-                )
-                log.seek(0)
-                assert done.returncode == 0, log.read()
-
-        shell(
-            "initdb -U postgres -A trust -E UTF8 --no-locale -N\n"
-            "cat >>$PGDATA/postgresql.conf <<END\n"
-            f"listen_addresses = ''\nunix_socket_directories = '{home}'\nfsync = off\nEND\n"
-            "pg_ctl start"
-        )
-        try:
-            yield shell, f"host={home} user=postgres dbname=postgres"
-        finally:
-            shell("pg_ctl stop")

@@ -1,5 +1,8 @@
 """Run `kld` to move an environment to another database."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
+
 from click.testing import CliRunner
 
 from server.commands import kld
@@ -22,6 +25,20 @@ def run_kld(database: Database, *words: str) -> str:
     env = {"KL_DATABASE_URL": database.conninfo("postgres")}
     result = CliRunner().invoke(kld, words, env=env)
     return result.output or str(result.exception)
+
+
+@contextmanager
+def outage(database: Database) -> Iterator[None]:
+    """Let a database refuse all connections inside the block."""
+    name = database.name
+    database.cluster.execute(
+        f"alter database {name} allow_connections false",
+        f"select pg_terminate_backend(pid, 60000) from pg_stat_activity where datname = '{name}'",
+    )
+    try:
+        yield
+    finally:
+        database.cluster.execute(f"alter database {name} allow_connections true")
 
 
 def fetch_rows(conn: Connection, query: str) -> list[tuple[object, ...]]:

@@ -56,6 +56,7 @@ REPEATABLE_WRITES: Final = frozenset(
     fill_cache record_checkout record_export record_finding record_switch
     import_provider_schemas mark_findings_announced sort_findings
     record_clean_plans record_readings
+    lock_all_manually lock_manually
     mark_failure_announced mark_mirror_failure record_failed_refresh
     needs_listing record_failed_listing record_listing unmanaged_news mark_unmanaged_announced
     """.split()  # noqa: SIM905

@@ -14,6 +14,8 @@ StateCall = Callable[..., Any]
 
 # The reason in kl.unsearched_states that stands for all states outside the token's limits.
 _HIDDEN: Final = "not visible to this caller"
+# The reason that stands for the states of a database that is down or not connected.
+_UNREACHABLE: Final = "in a database that cannot be reached"
 _UNSEARCHED_HIDDEN: Final = "a state hidden from you could not be searched"
 
 
@@ -22,9 +24,10 @@ def search_other_states(
 ) -> tuple[list[Link], list[Link]]:
     """Query the server for the objects that use or manage the objects at the `destroyed` addresses.
 
-    Return two lists: the links that were found, and the UNSEARCHED links for the states that the
-    server could not search. A link to a state that the token may not view has only the plan's own
-    address. `may_be_destroy` says that the plan may have been made with -destroy.
+    Return two lists: the links that were found, and the links for the states that the server could
+    not search. Those are UNKNOWN if a later search could succeed, and otherwise UNSEARCHED. A link
+    to a state that the token may not view has only the plan's own address. `may_be_destroy` says
+    that the plan may have been made with -destroy.
 
     For a slice, the first list also covers the same state, so the caller must leave out the objects
     of its own root module. The caller also decides what a KilolockError means.
@@ -58,6 +61,8 @@ def search_other_states(
             users += hidden_users
             if not is_complete:
                 unsearched.append(Link(Relation.UNSEARCHED, _UNSEARCHED_HIDDEN))
+        elif row["reason"] == _UNREACHABLE:
+            unsearched.append(Link(Relation.UNKNOWN, "a database cannot be reached"))
         elif row["state_name"]:
             unsearched.append(Link(Relation.UNSEARCHED, f"{row['state_name']} ({row['reason']})"))
         else:

@@ -67,7 +67,8 @@ begin
         -- trusted role has passed on the result of that check in the setting kl.caller.
         perform kl_internal.refuse_here(
             'the environment is read-only over this connection; to write, connect to the main '
-                'database or to a Kilolock server'
+                'database or to a Kilolock server',
+            p_is_permanent => true
         );
     end if;
     perform kl_internal.require_here(v_environment.database);
@@ -105,8 +106,11 @@ as $$
 declare
     v_state  text;
     v_holder text;
+    v_reason text;
 begin
-    select s.name, coalesce(nullif(r.info ->> 'Who', ''), r.principal) into v_state, v_holder
+    select
+        s.name, coalesce(nullif(r.info ->> 'Who', ''), r.principal), kl_internal.lock_reason(r.info)
+    into v_state, v_holder, v_reason
     from kl_internal.reservations as r
     join kl_internal.states as s on s.id = r.state_id
     where s.environment_id = p_environment_id and not r.waits
@@ -117,8 +121,11 @@ begin
         raise exception using
             errcode = 'KL303', detail = json_build_object('state', v_state),
             message = format(
-                '%s has locked state "%s"; nothing was moved. Wait until no run is active, or '
-                    'release a stale lock with: kl unlock', v_holder, v_state
+                '%s has locked state "%s"; nothing was moved. %s', v_holder, v_state,
+                coalesce(
+                    'It was taken with kl lock: ' || v_reason,
+                    'Wait until no run is active, or release a stale lock with: kl unlock'
+                )
             );
     end if;
 end;
@@ -133,21 +140,39 @@ set search_path = pg_catalog, pg_temp
 as $$
 begin
     if p_database is not null then
-        perform kl_internal.refuse_here(format(
-            'the environment is in another database: %s. After kld restore, connect it again with:'
-                ' kld environment place', p_database
-        ));
+        perform kl_internal.refuse_here(
+            coalesce(
+                (
+                    select min(environment.problem)
+                    from kl_internal.unconnected_environments as environment
+                    where environment.database = p_database
+                ),
+                format(
+                    'the environment is in another database (%s). A function in SQL covers only the'
+                        ' database that it runs in, and no call can combine the states of two',
+                    p_database
+                )
+            ),
+            p_is_permanent => true
+        );
     end if;
 end;
 $$;
 
--- Raise KL310, which means that this database cannot serve the request for an environment now.
-create or replace function kl_internal.refuse_here(p_message text)
+-- Raise KL310, which means that this database cannot serve the request for an environment.
+-- p_is_permanent: waiting does not help, although a server may find the environment elsewhere.
+-- Servers of earlier releases look there only after KL310, so that case has no code of its own.
+create or replace function kl_internal.refuse_here(
+    p_message      text,
+    p_is_permanent boolean default false
+)
 returns void
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
 begin
-    raise exception using errcode = 'KL310', detail = '{}', message = p_message;
+    raise exception using
+        errcode = 'KL310', message = p_message,
+        detail = case when p_is_permanent then '{"is_permanent": true}' else '{}' end;
 end;
 $$;

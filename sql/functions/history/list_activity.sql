@@ -36,6 +36,7 @@ declare
     v_keys   kl_internal.change_key[];
 begin
     perform kl_internal.require_permission('state:view');
+    perform kl_internal.require_connected();
     if (p_limit >= 0) is not true then
         raise exception using
             errcode = 'KL001', detail = '{}', message = 'the limit must be 0 or more';
@@ -252,8 +253,7 @@ end;
 $$;
 
 -- The latest matching changes of an environment in another database, from its foreign table
--- (connect_databases.sql). p_prefixes must have only prefixes that the caller may read. Like the
--- views, the function omits an environment that kld migrate has reported as not connected.
+-- (connect_databases.sql). p_prefixes must have only prefixes that the caller may read.
 create or replace function kl_internal.latest_elsewhere(
     p_search   kl_internal.activity_search,
     p_before   kl_internal.change_key,
@@ -266,11 +266,8 @@ set search_path = pg_catalog, pg_temp
 set enable_sort = off  -- the other database must sort, or it would describe all of its changes
 as $$
 declare
-    v_table constant regclass := to_regclass(format('%I.activity', 'kl_' || p_server));
+    v_table constant regclass := format('%I.activity', 'kl_' || p_server)::regclass;
 begin
-    if v_table is null then
-        return;
-    end if;
     -- postgres_fdw cannot send a comparison of rows.
     return query execute format(
         'select * from %s where state_name ^@ any ($1) and ($2 is null or author = $2)'

@@ -13,7 +13,8 @@ select
     array(
         select scope.address from kl_internal.held_scopes('{}', held.reads) as scope
     ) as reads,
-    held.waits, held.created_at as since, held.expires_at
+    held.waits, held.created_at as since, held.expires_at,
+    kl_internal.lock_reason(held.info) as reason
 from kl_internal.reservations as held
 join kl_internal.visible_states as state on state.id = held.state_id
 where held.expires_at is null or held.expires_at > clock_timestamp();
@@ -23,7 +24,7 @@ comment on view kl.holders is
 
 writes: addresses locked exclusively. reads: addresses locked shared. "*" is everything. waits: the
 request was rejected, and keeps its queue position until it expires. A Terraform lock does not
-expire.';
+expire. reason: why a user has locked the state with kl lock; null for any other lock.';
 
 create or replace function kl.holders_of(p_state text, p_addresses text[])
 returns table (address text, who text, writes boolean, since timestamptz, expires_at timestamptz)

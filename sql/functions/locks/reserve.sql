@@ -292,6 +292,7 @@ as $$
         '%s (%s, %s %s) %s %s (%s)',
         coalesce(nullif(p_conflict.info ->> 'Who', ''), 'an unknown client'),
         coalesce(
+            'kl lock: ' || kl_internal.lock_reason(p_conflict.info),
             substring(p_conflict.info ->> 'Info' from '^scoped kl apply .*'),
             nullif(p_conflict.info ->> 'Operation', ''), 'unknown operation'
         ),
@@ -315,14 +316,15 @@ $$;
 -- Return the LockInfo (Terraform's JSON description of a lock) that a rejected client sees.
 -- Terraform before 1.15 shows only the field ID, so a description of the conflict replaces the ID.
 -- An active Terraform lock on the requested state or slice (p_slice) keeps its real ID, because the
--- user can pass that to force-unlock.
+-- user can pass that to force-unlock. A manual lock does not, because the user must see its reason.
 create or replace function kl_internal.conflict_info(p_conflict kl_internal.conflict, p_slice text)
 returns json
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
     select case
-        when p_conflict.slice = p_slice and not p_conflict.waits then p_conflict.info
+        when p_conflict.slice = p_slice and not p_conflict.waits
+            and kl_internal.lock_reason(p_conflict.info) is null then p_conflict.info
         else kl_internal.lock_info(p_conflict.info, kl_internal.describe_conflict(p_conflict))
     end;
 $$;

@@ -30,7 +30,8 @@ select
     array(
         select scope.address from kl_internal.held_scopes(held.writes, '{}') as scope
     ) as addresses,
-    held.created_at as acquired_at, now() - held.created_at as age
+    held.created_at as acquired_at, now() - held.created_at as age,
+    kl_internal.lock_reason(held.info) as reason
 from kl_internal.reservations as held
 join kl_internal.visible_states as state on state.id = held.state_id
 where not held.waits and (held.slice is not null or held.writes <> '{}')
@@ -42,7 +43,8 @@ comment on view kl.state_locks is
 kind: "terraform", or "native" for a run that has a write reservation from kl.acquire_reservations
 or kl.acquire_native_lock. addresses: the addresses reserved for writing; "*" is everything.
 kl.holders also shows those reserved for reading.
-A Terraform lock lasts until it is released, so a high age suggests that it was forgotten.';
+A Terraform lock lasts until it is released, so a high age suggests that it was forgotten, unless
+it has a reason. Only the locks of kl lock have one.';
 
 -- Convert the path ranges of a reservation back to addresses, for display. A range without a lower
 -- bound shows as "*": it is the whole state, or the first range of the slice "rest". The filter

@@ -35,7 +35,8 @@ begin
     end if;
     -- If some environments are in other databases, read kl.incomplete_states itself. Its underlying
     -- views cover only this database.
-    if exists (select from kl_internal.placed_environments as placed) then
+    if exists (select from kl_internal.environments as placed where placed.database is not null)
+    then
         return query
         select
             gap.short_name, gap.cause, gap.objects, gap.detail, gap.attributes,

@@ -6,49 +6,12 @@ as $$
 begin
     perform kl_internal.require_permission('state:read', p_everywhere => true);
     return query
-    with problems (name, status, message, command) as (
-        select 'settings', p.* from kl_internal.setting_problems() as p
-        union all
-        select 'vacuum', p.* from kl_internal.vacuum_problems() as p
-        union all
-        select 'locks', p.* from kl_internal.lock_problems() as p
-        union all
-        select 'versions', p.* from kl_internal.version_problems() as p
-        union all
-        select 'tokens', p.* from kl_internal.token_problems() as p
-        union all
-        select 'backup', p.* from kl_internal.backup_problems() as p
-        union all
-        select 'places', p.* from kl_internal.place_problems() as p
-        union all
-        select 'outputs', p.* from kl_internal.output_problems() as p
-        union all
-        select 'coverage', p.* from kl_internal.coverage_problems() as p
-        union all
-        select 'mirrors', p.* from kl_internal.mirror_problems() as p
-        union all
-        select 'logging', p.* from kl_internal.logging_problems() as p
-        union all
-        select 'drift', p.* from kl_internal.drift_problems() as p
-    )
-    select c.name, coalesce(p.status, 'ok'), coalesce(p.message, c.message), p.command
-    from (
-        values
-            (1, 'settings', 'committed writes survive a crash'),
-            (2, 'vacuum', 'dead rows and old transactions are cleaned up'),
-            (3, 'locks', 'no lock is older than a day'),
-            (4, 'versions', 'current versions are complete; kl verify also checks past ones'),
-            (5, 'tokens', 'no long-lived token expires in the next two weeks'),
-            (6, 'backup', 'no backup is overdue'),
-            (7, 'places', 'all environments are connected'),
-            (8, 'outputs', 'no two slices write the same output'),
-            (9, 'coverage', 'queries see the current objects of all states'),
-            (10, 'mirrors', 'no mirror has stopped'),
-            (11, 'logging', 'PostgreSQL does not log the parameters of statements'),
-            (12, 'drift', 'no write has left the drift of a state outdated')
-    ) as c (no, name, message)
-    left join problems as p on p.name = c.name
-    order by c.no, p.status, p.message;
+    select
+        known.name, coalesce(problem.status, 'ok'), coalesce(problem.message, known.if_passed),
+        problem.command
+    from kl_internal.checks as known
+    left join lateral kl_internal.problems_of(known.name) as problem on true
+    order by known.no, problem.status, problem.message;
 end;
 $$;
 
@@ -59,6 +22,49 @@ passes.
 status: ok, warning or critical. command: a shell command for the next step. `kld doctor` shows
 these checks and others.
 Raises: KL101, KL102.';
+
+-- The checks, in the order of their results. pace: how often a server runs the check for its
+-- metrics (check_statuses.sql). The hourly ones read the objects of all states.
+create or replace view kl_internal.checks as
+select known.no, known.name, known.pace, known.if_passed
+from (
+    values
+        (1, 'settings', 'minute', 'committed writes survive a crash'),
+        (2, 'vacuum', 'minute', 'dead rows and old transactions are cleaned up'),
+        (3, 'locks', 'minute', 'no lock is older than a day'),
+        (4, 'versions', 'hour', 'current versions are complete; kl verify also checks past ones'),
+        (5, 'tokens', 'minute', 'no long-lived token expires in the next two weeks'),
+        (6, 'backup', 'scrape', 'no backup is overdue'),
+        (7, 'places', 'minute', 'all environments are connected'),
+        (8, 'outputs', 'hour', 'no two slices write the same output'),
+        (9, 'coverage', 'hour', 'queries see the current objects of all states'),
+        (10, 'mirrors', 'hour', 'no mirror has stopped'),
+        (11, 'logging', 'minute', 'PostgreSQL does not log the parameters of statements'),
+        (12, 'drift', 'minute', 'no write has left the drift of a state outdated')
+) as known (no, name, pace, if_passed);
+
+create or replace function kl_internal.problems_of(p_check text)
+returns table (status text, message text, command text)
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    case p_check
+        when 'settings' then return query select p.* from kl_internal.setting_problems() as p;
+        when 'vacuum' then return query select p.* from kl_internal.vacuum_problems() as p;
+        when 'locks' then return query select p.* from kl_internal.lock_problems() as p;
+        when 'versions' then return query select p.* from kl_internal.version_problems() as p;
+        when 'tokens' then return query select p.* from kl_internal.token_problems() as p;
+        when 'backup' then return query select p.* from kl_internal.backup_problems() as p;
+        when 'places' then return query select p.* from kl_internal.place_problems() as p;
+        when 'outputs' then return query select p.* from kl_internal.output_problems() as p;
+        when 'coverage' then return query select p.* from kl_internal.coverage_problems() as p;
+        when 'mirrors' then return query select p.* from kl_internal.mirror_problems() as p;
+        when 'logging' then return query select p.* from kl_internal.logging_problems() as p;
+        when 'drift' then return query select p.* from kl_internal.drift_problems() as p;
+    end case;
+end;
+$$;
 
 -- Each *_problems function returns the rows of one check of kl.health_checks, or none if it has
 -- nothing to report.
@@ -117,7 +123,8 @@ as $$
         and a.age > 2 * current_setting('autovacuum_freeze_max_age')::bigint;
 $$;
 
--- Report Terraform locks that are older than a day. Other reservations expire by themselves.
+-- Report Terraform locks that are older than a day. Other reservations expire by themselves. The
+-- locks of kl lock are meant to last, so they are reported with the status "ok".
 create or replace function kl_internal.lock_problems()
 returns table (status text, message text, command text)
 language sql stable
@@ -135,7 +142,22 @@ as $$
         )
     from kl_internal.reservations as r
     join kl_internal.states as s on s.id = r.state_id
-    where r.slice is not null and not r.waits and r.created_at < now() - interval '1 day';
+    where r.slice is not null and not r.waits and r.created_at < now() - interval '1 day'
+        and kl_internal.lock_reason(r.info) is null
+
+    union all
+
+    select
+        'ok', format(
+            'kl lock has locked %s: %s',
+            kl_internal.first_names(array_agg(kl_internal.short_name(s) order by s.name)),
+            kl_internal.lock_reason(r.info)
+        ),
+        null
+    from kl_internal.reservations as r
+    join kl_internal.states as s on s.id = r.state_id
+    where not r.waits and kl_internal.lock_reason(r.info) is not null
+    group by kl_internal.lock_reason(r.info);
 $$;
 
 -- Check each state's current version against the stored digests of its objects. Unlike kl verify,
@@ -249,14 +271,13 @@ set search_path = pg_catalog, pg_temp
 as $$
     select
         'critical',
-        format(
-            '%s/%s is in another database, and not connected (%s)', w.name, e.name, e.database
-        ),
-        format('kld environment place %s/%s --database-url URL', w.name, e.name)
-    from kl_internal.environments as e
-    join kl_internal.workspaces as w on w.id = e.workspace_id
-    where e.database is not null
-        and not exists (select from kl_internal.placed_environments as p where p.id = e.id);
+        format('%s is in another database, and not connected (%s)', e.name, e.database),
+        format('kld environment place %s --database-url URL', e.name)
+    from kl_internal.unconnected_environments as e
+
+    union all
+
+    select 'warning', e.problem, null from kl_internal.unreachable_environments() as e;
 $$;
 
 create or replace function kl_internal.backup_problems()
@@ -274,12 +295,15 @@ as $$
     union all
 
     select
-        'warning', coalesce('the last backup is from ' || b.last_at::date, 'no backup is recorded'),
-        'kld backup kilolock.dump'
+        -- With an archive, base backups may exist that no script records.
+        case when archive.is_on then 'ok' else 'warning' end,
+        case when archive.is_on then 'archive_mode is on, but ' else '' end
+            || coalesce('the last backup is from ' || b.last_at::date, 'no backup is recorded'),
+        case when not archive.is_on then 'kld backup kilolock.dump' end
     from kl_internal.last_backup_at() as b (last_at)
+    cross join (select current_setting('archive_mode') <> 'off') as archive (is_on)
     where coalesce(b.last_at, '-infinity') < now() - interval '8 days'
-        and exists (select from kl_internal.states as s where s.version_no > 0)
-        and current_setting('archive_mode') = 'off';
+        and exists (select from kl_internal.states as s where s.version_no > 0);
 $$;
 
 -- Report the settings that log the parameters of statements, which contain tokens, states and

@@ -33,21 +33,38 @@ begin
                 'kilolock_backup_timestamp_seconds',
                 'When the last backup was made; 0 if there is none',
                 (
-                    select coalesce(extract(epoch from kl_internal.last_backup_at()), 0)::float8
-                    -- Omit this metric if WAL is archived, or if there is no state to back up.
-                    where current_setting('archive_mode') = 'off'
+                    select coalesce(extract(epoch from backup.last_at), 0)::float8
+                    from kl_internal.last_backup_at() as backup (last_at)
+                    -- With a WAL archive, base backups may exist that no script records. Omit this
+                    -- metric then, and if there is no state to back up.
+                    where (current_setting('archive_mode') = 'off' or backup.last_at is not null)
                         and exists (select from kl_internal.states as s where s.version_no > 0)
                 )
             )
     ) as m (name, help, value)
     where m.value is not null;
 
+    -- The server adds the other checks, which it runs outside the scrape.
+    return query
+    select
+        'kilolock_check_status',
+        'Result of a check of kld doctor: 0 ok, 1 warning, 2 critical, 3 the check failed',
+        jsonb_build_object('check', result.name), result.status::float8
+    from (
+        select 'write', kl_internal.write_status()
+        union all
+        select known.name, kl_internal.status_of(known.name)
+        from kl_internal.checks as known
+        where known.pace = 'scrape'
+    ) as result (name, status);
+
     return query
     with states as (
         select
             s.id, s.version_no, s.created_at,
-            jsonb_build_object('state', kl_internal.short_name(s)) as labels
+            jsonb_build_object('state', environment.state_prefix || s.name) as labels
         from kl_internal.states as s
+        join kl_internal.named_environments as environment on environment.id = s.environment_id
         where s.deleted_at is null and s.version_no > 0
             and exists (
                 select
@@ -59,6 +76,7 @@ begin
     from states as s
     join kl_internal.state_versions as v on v.state_id = s.id and v.version_no = s.version_no
     left join lateral kl_internal.last_stored_refresh(s.id, '') as r on true
+    left join kl_internal.oldest_slice_refreshes as sliced on sliced.state_id = s.id
     cross join lateral (
         values
             ('kilolock_state_objects', 'Resource objects in a state', v.object_count::float8),
@@ -70,7 +88,7 @@ begin
             (
                 'kilolock_state_refreshed_timestamp_seconds',
                 'When a refresh of a state last succeeded',
-                extract(epoch from r.finished_at)::float8
+                extract(epoch from greatest(r.finished_at, sliced.succeeded_at))::float8
             ),
             (
                 'kilolock_state_mirrored_timestamp_seconds',
@@ -117,6 +135,7 @@ begin
             case
                 when r.waits then 'waiting'
                 when r.slice is null then 'native'
+                when kl_internal.lock_reason(r.info) is not null then 'manual'
                 else 'terraform'
             end as kind
         from kl_internal.reservations as r
@@ -127,7 +146,7 @@ begin
         values
             (
                 'kilolock_state_locks',
-                'Terraform locks, protocol runs and queued lock requests', l.held
+                'Terraform locks, manual locks, protocol runs and queued lock requests', l.held
             ),
             (
                 'kilolock_state_lock_timestamp_seconds', 'When the oldest lock was requested',

@@ -176,12 +176,6 @@ begin
             message = format('the query role may not read environment %s', p_environment);
     elsif v_environment.database is null then
         perform kl_internal.skip_unreachable_databases();
-    elsif to_regclass('kl_internal.' || v_environment.public_id || '_resources') is null then
-        raise exception using
-            errcode = 'KL002', detail = '{}',
-            message = format(
-                'queries do not see the database of environment %s; run: kld migrate', p_environment
-            );
     end if;
 
     perform set_config('kl.environment', v_environment.public_id, true);

@@ -18,6 +18,7 @@ declare
     v_sent      text;
     v_links     json;
     v_gaps      text[];
+    v_is_cut    boolean;  -- whether a database is missing
 begin
     if p_slice = '' then
         perform kl_internal.require_permission('state:view');
@@ -34,7 +35,7 @@ begin
     end if;
 
     v_sent := kl_internal.view_all_states();
-    perform kl_internal.skip_unreachable_databases();  -- it reads a view, as a slice may not
+    v_is_cut := kl_internal.skip_unreachable_databases();  -- it reads a view, as a slice may not
     select json_agg(link) into v_links
     from kl_internal.users_and_leftovers(p_state, v_addresses) as link;
     v_gaps := array(
@@ -67,6 +68,9 @@ begin
     if not v_gaps <@ v_visible then
         return query select null, 'unsearched';
     end if;
+    if v_is_cut and p_slice <> '' then  -- other callers learn that from kl.unsearched_states
+        return query select 'a database cannot be reached', 'unknown';
+    end if;
 end;
 $$;
 
@@ -77,6 +81,7 @@ p_addresses: instance addresses in p_state. relation: "uses" or "manages" as in 
 "left_behind" if the managing state or slice is in kl.departed_states. A row with the relation
 "unsearched" and no address says that some hidden state could not be searched. p_slice: for a token
 that is limited to this slice. Only its addresses then count, and all other states are searched.
+If a database is missing, a row then has the relation "unknown", and the cause in used_address.
 Raises: KL001, KL101, KL102, KL201, KL206, KL310.';
 
 -- Raise an error unless the caller may view a state, in whichever database it is.

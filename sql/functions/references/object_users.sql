@@ -69,11 +69,7 @@ begin
     if kl_internal.skip_unreachable_databases() or exists (
         select
         from kl_internal.environments as e
-        where e.is_guest or e.database is not null and to_regclass(
-            -- If this foreign table is missing, the environment's database is not connected:
-            -- connect_databases creates one for each environment that it connects.
-            format('kl_internal.%I', e.public_id || '_resource_identifiers')
-        ) is null
+        where e.is_guest
     ) then
         return query select null, 'in a database that cannot be reached';
     end if;
@@ -132,15 +128,18 @@ begin
 end;
 $$;
 
--- If the database of another environment is down, return true and turn on kl.local for the
--- transaction, which limits the views to this database.
+-- If the database of another environment is down or not connected, return true and turn on
+-- kl.local for the transaction, which limits the views to this database.
 create or replace function kl_internal.skip_unreachable_databases()
 returns boolean
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
 begin
-    if exists (select from kl_internal.placed_environments as e) then
+    if exists (select from kl_internal.unconnected_environments as environment) then
+        perform set_config('kl.local', 'on', true);
+        return true;
+    elsif exists (select from kl_internal.placed_environments as e) then
         -- This query returns nothing. It only makes the view connect to the other databases.
         execute 'select from kl.states as s where s.state_name = ''''';
     end if;

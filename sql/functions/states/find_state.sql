@@ -149,7 +149,14 @@ begin
         else e.public_id = v_parts[2] and w.public_id = v_parts[1]
     end;
     if not found and kl_internal.is_sent_here() then
-        perform kl_internal.refuse_here('the environment has just moved; try again');
+        -- If the environment has just moved instead, the server notices that (pyengine/places.py).
+        perform kl_internal.refuse_here(
+            format(
+                'the environment of state "%s" is not in this database, and no call can combine the'
+                    ' states of two', p_state
+            ),
+            p_is_permanent => true
+        );
     elsif not found then
         raise exception using
             errcode = 'KL206', detail = json_build_object('state', p_state),

@@ -72,6 +72,7 @@ set search_path = pg_catalog, pg_temp
 as $$
 begin
     perform kl_internal.require_permission('state:view');
+    perform kl_internal.require_connected();
     return query
     select
         kl_internal.short_name(s), s.id, s.version_no, v.object_count, s.deleted_at, (
@@ -93,5 +94,6 @@ $$;
 comment on function kl.list_deleted_states() is
 'List the deleted states that the caller may read, most recently deleted first.
 
-Restore a state with kl.undelete_state. States that kl prune has emptied are left out.
-Raises: KL101, KL102.';
+Restore a state with kl.undelete_state. States that kl prune has emptied are left out. In SQL,
+the list covers only this database; through a server, all databases.
+Raises: KL101, KL102, KL310.';

@@ -130,7 +130,8 @@ class StateClient:
         status = self.status()
         for lock in status.get("locks", ()):
             scope = name_part(lock["addresses"], lock["slice"])
-            self.reporter.notice(f"{lock['who']} locked {scope} {age(lock['age_seconds'])} ago")
+            line = f"{lock['who']} locked {scope} {age(lock['age_seconds'])} ago"
+            self.reporter.notice(f"{line}: {lock['reason']}" if lock.get("reason") else line)
         for other in status.get("waiting", ()):
             scope = name_part(other["addresses"], other["slice"])
             self.reporter.notice(

@@ -11,6 +11,7 @@ from typing import Any
 from pyengine._workflows.notices import as_warning
 from pyengine._workflows.planning.preparing.state_client import StateClient
 from pyengine._workflows.terraform.errors import read_errors
+from pyengine._workflows.text import cell
 from pyengine.errors import KilolockError
 from pyengine.wording import age
 
@@ -76,5 +77,7 @@ def _fetch_unfinished(state: StateClient) -> list[UnfinishedRun]:
 
 
 def _advise_unlock(state_name: str, run: UnfinishedRun) -> str:
+    if reason := run.get("reason"):
+        return f"It was taken with kl lock: {cell(reason)}"
     command = shlex.join(["kl", "unlock", state_name, run["lock_id"]])
     return f"If that run was killed, run: {command}"

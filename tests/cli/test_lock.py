@@ -1,0 +1,116 @@
+"""kl lock and kl unlock -all."""
+
+import pytest
+
+from tests.support.documents import lock_info, resource, state
+
+REASON = "maintenance until noon"
+
+
+@pytest.fixture
+def prod(service):
+    """A state with an object. No lock of another test remains."""
+    service.superuser.execute("delete from kl_internal.reservations")
+    backend = service.backend()
+    backend.post(state(1, resource("a"), resource("b"))).raise_for_status()
+    return backend
+
+
+def test_the_lock_stops_everybody_and_shows_its_reason(at, prod):
+    assert at("lock", prod.name, "-reason", REASON).lines == [f"{prod.name}: locked"]
+
+    refused = prod.lock(lock_info("run", "OperationTypePlan"))
+    assert refused.status_code == 423
+    assert REASON in refused.json()["ID"]  # older releases of Terraform show only this field
+    assert prod.post(state(2)).status_code == 423
+    assert REASON in at("state", "rm", "-state", prod.name, "terraform_data.a").err
+    assert REASON in at("status", prod.name).out.decode()
+    (event,) = [detail for kind, detail in prod.events() if kind == "lock"]
+    assert event["lock"]["Info"] == REASON
+
+    again = at("lock", prod.name, "-reason", "other")
+    assert again.exit_code == 0
+    assert REASON in again.lines[0]
+    assert at("unlock", prod.name).exit_code == 0
+    assert prod.lock(lock_info("run", "OperationTypePlan")).status_code == 200
+
+
+@pytest.mark.variant
+def test_an_old_lock_is_never_called_stale(here, prod):
+    server = prod.server
+    here("lock", prod.name, "-reason", REASON)
+    server.superuser.execute("update kl_internal.reservations set created_at = '2020-01-01'")
+
+    (check,) = [row for row in server.call("health_checks") if row["name"] == "locks"]
+    assert check["status"] == "ok"
+    assert REASON in check["message"]
+    page = server.client.get("/ui/held").text
+    assert REASON in page
+    assert "kl unlock" not in page
+    metrics = server.client.get("/metrics").text
+    assert f'kilolock_state_locks{{kind="manual",state="{prod.name}"}} 1' in metrics
+    assert 'kind="terraform"' not in metrics
+
+
+@pytest.mark.variant
+def test_all_names_the_states_that_runs_hold_and_leaves_their_locks(at, prod):
+    busy = prod.server.backend()
+    busy.post(state(1, resource("a"))).raise_for_status()
+    part = busy.slice("part", "terraform_data.a")
+    part.lock(lock_info("run")).raise_for_status()
+
+    done = at("lock", "-all", "-reason", REASON)
+    assert done.exit_code == 1
+    assert f"{prod.name}: locked" in done.lines
+    assert f"{busy.name}: not locked" in done.err
+    assert f"kl unlock {busy.name} run" in done.err
+
+    assert f"{prod.name}: unlocked" in at("unlock", "-all").lines
+    assert prod.server.rows("select lock_id from kl.state_locks") == [("run",)]
+
+
+@pytest.mark.variant
+def test_a_name_without_a_state_is_locked_with_a_warning(here, prod):
+    new = prod.server.backend()
+    done = here("lock", "a//b", new.name, "-reason", REASON)
+    assert done.exit_code == 1
+    assert "a//b: not locked: invalid state name" in done.err
+    assert f"warning: there is no state {new.name}" in done.err
+    assert new.lock(lock_info("first")).status_code == 423
+    assert here("unlock", "-all").lines == [f"{new.name}: unlocked"]
+
+
+@pytest.mark.variant
+def test_queued_requests_do_not_go_first(here, prod):
+    prod.lock(lock_info("running")).raise_for_status()
+    assert prod.lock(lock_info("queued", Who="bob")).status_code == 423
+    prod.unlock(lock_info("running")).raise_for_status()
+    assert here("lock", prod.name, "-reason", REASON).exit_code == 0
+    assert prod.lock(lock_info("queued", Who="bob")).status_code == 423
+
+
+@pytest.mark.variant
+def test_a_narrow_token_is_told_what_it_has_left_out(prod):
+    query = "select token from kl.create_token('t', '{state:read,state:write}', null, 'team/')"
+    ((token,),) = prod.server.rows(query)
+    with prod.server.database.rolled_back("kl_server") as conn:
+        conn.execute("select set_config('kl.token', %s, true)", (token,))
+        rows = conn.execute("select name, outcome from kl.lock_all_manually('why')").fetchall()
+    assert rows == [(None, "failed")]
+
+
+@pytest.mark.variant
+@pytest.mark.parametrize(
+    ("words", "exit_code"),
+    [
+        (("lock", "-reason", "why"), 2),
+        (("lock", "a", "-all", "-reason", "why"), 2),
+        (("lock", "a"), 2),
+        (("lock", "a", "-reason", " "), 1),
+        (("lock", "-all", "-reason", "two\nlines"), 1),
+        (("unlock", "a", "-all"), 2),
+    ],
+)
+def test_wrong_usage_locks_nothing(here, prod, words, exit_code):
+    assert here(*words).exit_code == exit_code
+    assert prod.server.rows("select from kl.state_locks") == []
