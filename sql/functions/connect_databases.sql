@@ -108,13 +108,14 @@ where e.database is not null;
 -- The environments in other databases that have no foreign server, as after kld restore.
 create or replace view kl_internal.unconnected_environments as
 select
-    environment.id, environment.name, environment.database,
+    environment.id, workspace.name || '/' || environment.name as name, environment.database,
     format(
-        'environment %s is in another database (%s), and not connected; run: kld environment'
-            ' place %1$s --database-url URL',
-        environment.name, environment.database
+        'environment %s/%s is in another database (%s), and not connected; run: kld environment'
+            ' place %1$s/%2$s --database-url URL',
+        workspace.name, environment.name, environment.database
     ) as problem
-from kl_internal.named_environments as environment
+from kl_internal.environments as environment
+join kl_internal.workspaces as workspace on workspace.id = environment.workspace_id
 where environment.database is not null
     and not exists (
         select from pg_foreign_server as server where server.srvname = environment.public_id
@@ -255,10 +256,11 @@ declare
     v_server text;
 begin
     for name, v_server in
-        select environment.name, environment.public_id
+        select workspace.name || '/' || environment.name, environment.public_id
         from kl_internal.placed_environments as placed
-        join kl_internal.named_environments as environment on environment.id = placed.id
-        order by environment.name
+        join kl_internal.environments as environment on environment.id = placed.id
+        join kl_internal.workspaces as workspace on workspace.id = environment.workspace_id
+        order by 1
     loop
         begin
             execute format('select from %I.states where state_name = %L', 'kl_' || v_server, '');

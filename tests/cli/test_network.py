@@ -162,7 +162,7 @@ def test_every_function_that_kl_calls_is_retried_or_known_to_be_unsafe(service):
         *("remove_provider_config", "remove_resources", "rollback_state", "scrub_state"),
         *("undelete_state", "unset_tag", "delete_missing_state", "record_apply_result"),
         *("begin_listing", "ignore_unmanaged", "remove_unmanaged_rule", "undo_change"),
-        "extend_slice",
+        *("extend_slice", "release_manual_locks"),
     }
     files = (path for name in ("cli", "pyengine") for path in (ROOT / name).rglob("*.py"))
     lists = ("retries.py", "_row_locks.py")  # they name functions, but call none

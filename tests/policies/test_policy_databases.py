@@ -99,5 +99,8 @@ def test_an_outage_affects_only_its_environment(server, newest_cluster):
         take_down(server, away)
         assert violating(server) == ["queue.a", "queue.b"]
         assert server.client.post("/v1/check", json=audit).status_code == 503
-        administer(server, "migrate")  # the views now omit that database
-        assert "queries do not see" in server.client.post("/v1/check", json=audit).text
+        administer(server, "migrate")
+        assert server.client.post("/v1/check", json=audit).status_code == 503
+        server.superuser.execute("drop extension postgres_fdw cascade")  # as after a restore
+        assert violating(server) == ["queue.a", "queue.b"]
+        assert "not connected" in server.client.post("/v1/check", json=audit).text

@@ -139,23 +139,27 @@ language plpgsql stable
 set search_path = pg_catalog, pg_temp
 as $$
 begin
-    if p_database is not null then
-        perform kl_internal.refuse_here(
-            coalesce(
-                (
-                    select min(environment.problem)
-                    from kl_internal.unconnected_environments as environment
-                    where environment.database = p_database
-                ),
-                format(
-                    'the environment is in another database (%s). A function in SQL covers only the'
-                        ' database that it runs in, and no call can combine the states of two',
-                    p_database
-                )
-            ),
-            p_is_permanent => true
-        );
+    if p_database is null then
+        return;
     end if;
+    perform kl_internal.refuse_here(environment.problem, p_is_permanent => true)
+    from kl_internal.unconnected_environments as environment
+    where environment.database = p_database;
+    if current_setting('kl.local', true) = 'on' then  -- as after skip_unreachable_databases
+        perform kl_internal.refuse_here(format(
+            'the environment is in another database (%s), which is left out while a database cannot'
+                ' be reached, or while kl.local is on',
+            p_database
+        ));
+    end if;
+    perform kl_internal.refuse_here(
+        format(
+            'the environment is in another database (%s). A function in SQL covers only the'
+                ' database that it runs in, and no call can combine the states of two',
+            p_database
+        ),
+        p_is_permanent => true
+    );
 end;
 $$;
 
