@@ -59,12 +59,16 @@ begin
     ) as result (name, status);
 
     return query
-    with states as (
+    with environments as materialized (  -- or they would be read again for each state
+        select environment.id, environment.state_prefix
+        from kl_internal.named_environments as environment
+    ),
+    states as (
         select
             s.id, s.version_no, s.created_at,
             jsonb_build_object('state', environment.state_prefix || s.name) as labels
         from kl_internal.states as s
-        join kl_internal.named_environments as environment on environment.id = s.environment_id
+        join environments as environment on environment.id = s.environment_id
         where s.deleted_at is null and s.version_no > 0
             and exists (
                 select
