@@ -69,15 +69,18 @@ def is_stale(team):
 
 
 @pytest.mark.quick
-def test_the_last_ended_refresh_of_the_whole_state_decides_the_coverage(team):
+def test_the_last_ended_refresh_of_each_slice_decides_the_coverage(team):
     team.backend.slice("a", A)
     refresh(team, "a")
     refresh(team, dry_run=True)
     assert coverage(team) == "never refreshed"
 
     refresh(team)
-    fail(team, slice="a")
     fail(team, dry_run=True)
+    assert coverage(team) == "covered"
+    fail(team, slice="a")
+    assert coverage(team) == "failed"
+    refresh(team, "a")
     assert coverage(team) == "covered"
 
     fail(team, "superseded")
@@ -105,16 +108,18 @@ def test_a_killed_refresh_is_not_running(team):
     assert not is_stale(team)
 
 
-def test_refreshes_of_slices_do_not_hide_that_of_the_state(team):
+def test_refreshes_of_one_slice_do_not_hide_that_of_the_state(team):
     team.backend.slice("a", A)
     team.backend.slice("b", B)
     whole = refresh(team)
-    for name in "abab":
-        refresh(team, name)
-
-    assert team.call("last_refreshes")[0]["slices"] == ["a", "b"]
+    refresh(team, "a")
+    of_a = refresh(team, "a")
     assert team.call("state_status")["last_refresh"]["id"] == whole
     assert select(team, "last_refresh_version_no", "freshness") == [(2,)]
+
+    refresh(team, "b")
+    assert team.call("last_refreshes")[0]["slices"] == ["a", "b"]
+    assert team.call("state_status")["last_refresh"]["id"] == of_a
 
 
 def test_a_success_ends_only_its_own_series_of_failures(team):
