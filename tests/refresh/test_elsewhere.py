@@ -117,8 +117,8 @@ def test_slices(at: Refreshing) -> None:
         "select kl.state_status(%(name)s) #>> '{last_refresh,to_version_no}' as status,"
         " f.last_refresh_version_no from kl.freshness as f where f.state_name = %(name)s"
     )
-    assert at.rows(is_due)
-    assert at.rows(last) == [{"status": None, "last_refresh_version_no": None}]
+    assert not at.rows(is_due)
+    assert at.rows(last) == [{"status": "2", "last_refresh_version_no": 2}]
     assert _kept(at.refresh()) == {"widget_thing.a": True}
     assert not at.rows(is_due)
     at.refresh(slice="one")
