@@ -71,6 +71,8 @@ class LockedBlocks:
             has_known_inputs = edit is None or (
                 edit.reason in _UNEDITED and not self._may_roll_back(node, edit)
             )
+            if cause.reason is Reason.VOLATILE and self._needs_probe(receipts, node, edit):
+                has_known_inputs = False
             if has_known_inputs or is_unaffected or can_follow:
                 self.left_out[node] = cause
         return {node: cause for node, cause in causes.items() if node not in self.left_out}
@@ -102,6 +104,17 @@ class LockedBlocks:
             return []
         outputs = filter(is_root_output, self._root.dependents.reach(scope, through_resources=True))
         return sorted(node.name for node in outputs if node not in kept and self._would_wait(node))
+
+    def _needs_probe(self, receipts: Receipts, node: Node, edit: PlanCause | None) -> bool:
+        """Return whether the receipt of a volatile dependent of a locked block may hide an edit.
+
+        That edit can be a rollback, or can arrive through a data source.
+        """
+        if node.kind != "resource" or node in self._blocks or not self._request.refreshes:
+            return False
+        reads = receipts.fingerprints.of(node).reads
+        may_roll_back = edit is not None and edit.reason is Reason.STATE
+        return may_roll_back or any(dependency.kind == "data" for dependency, _ in reads)
 
     def _may_roll_back(self, node: Node, cause: PlanCause) -> bool:
         """Return whether a block may have a receipt only because an edit restores old inputs.

@@ -272,15 +272,23 @@ class ChangedScope:
                 return True
 
         self.reservation = reservation = self._find_reservation(receipts, last, chosen)
-        # An always planned block may be in a probe only to show that it is unedited (locked.py).
-        optional = receipts.always_planned if last.options.is_probe else ()
-        if self._locking.must_wait(last, reservation, optional):
+        if self._locking.must_wait(last, reservation, self._find_optional(receipts, last)):
             self._prepare_to_wait()
             return True
         if last.options.is_probe:
             self._choose_instances(receipts, last)
             return True
         return self._request.will_apply and not self._narrow(last, chosen, reservation)
+
+    def _find_optional(self, receipts: Receipts, last: Round) -> set[Node]:
+        """Return the blocks that a probe may have only to show that some are unedited.
+
+        Those are the always planned blocks, and their dependencies outside the scope (locked.py).
+        """
+        if not (last.options.is_probe and self.outline.applying):
+            return set()
+        probed = self.causes.keys() & receipts.always_planned.keys()
+        return probed | self.root.configuration.closure(probed, order=True).difference(self.causes)
 
     def _prepare_to_wait(self) -> None:
         """Let a probe wait for the lock, so that a refresh is not repeated under it."""
@@ -472,9 +480,12 @@ class ChangedScope:
             self._add(self._locked.without_waiting(dependents), PRECAUTION)
 
     def _add(self, nodes: Iterable[Node], cause: PlanCause) -> None:
-        """Add the nodes that can have a receipt to the scope."""
-        blocks = self._receipts.digests if self._receipts else {}
-        self.causes.add({node: cause for node in nodes if node in blocks})
+        """Add the nodes that can have a receipt, or are volatile, to the scope."""
+        if receipts := self._receipts:
+            blocks = (
+                each for each in nodes if each in receipts.digests or each in receipts.volatile
+            )
+            self.causes.add(dict.fromkeys(blocks, cause))
 
     def _read_outline(self) -> Outline:
         return msgspec.convert(self.root.state.read_outline(), Outline)
