@@ -8,7 +8,7 @@ import shlex
 
 import pytest
 
-from tests.support.branches import APPLY, SKIP, STOP
+from tests.support.branches import APPLY, PAUSE, SKIP, STOP, Team
 from tests.support.parents import Company, prompting
 from tests.support.scoped_plans import kl
 
@@ -139,3 +139,28 @@ def test_there_is_no_second_plan_without_a_refresh(roles):
     assert done.exit_code == 1
     assert "could undo that" in done.err
     assert not roles.live()["grants"][GRANT]
+
+
+SEATS = f"""
+R "group" {{
+  for_each = {{ red = "old-red", blue = "old-blue", green = "old-green" }}
+  input    = each.value
+}}
+R "seat" {{
+  for_each         = {{ eve = "red", joe = "red" }}
+  triggers_replace = T.group[each.value].id
+  {PAUSE}
+}}
+"""
+
+
+def test_a_child_that_changes_its_parent_locks_both(folder, backend):
+    team = Team(folder, backend, SEATS)
+    ann, bob, carol = (team.clone(actor) for actor in ("ann", "bob", "carol"))
+    ann.commit("main.tf", 'eve = "red"', 'eve = "blue"')
+    for engineer, group in ((bob, "red"), (carol, "green")):
+        engineer.commit("main.tf", f"old-{group}", f"new-{group}")
+        engineer.kl(SAVE)
+    with ann.applying():
+        carol.kl("apply plan.log")
+        assert 'holds terraform_data.group["red"] (read)' in bob.kl("apply plan.log", 1)

@@ -301,6 +301,11 @@ class PriorState:
         """Return the addresses of a block's objects before the refresh."""
         return {object_address(node, key) for key in self._stored.get(node, {})}
 
+    def stored_objects(self, node: Node) -> Iterator[tuple[str, dict[str, Any]]]:
+        """Yield the address and the attributes of each object of a block before the refresh."""
+        for key, instance in self._stored.get(node, {}).items():
+            yield object_address(node, key), _VALUES.decode(instance.attributes)
+
     def stored_values(self, address: str) -> dict[str, Any] | None:
         """Return the attributes of an object before the refresh, or None if it is not stored."""
         node, key = node_and_key(address, "")

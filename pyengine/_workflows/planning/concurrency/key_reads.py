@@ -1,17 +1,25 @@
-"""Reduce the read locks of an apply with `-changed` to the keys that its objects read."""
+"""Reduce the read locks of an apply with `-changed` to the keys that its objects read.
+
+The keys are those of the new configuration. An object that leaves one parent for another also
+changes the former, so that one is locked too (sql/functions/plans/changed_children.sql).
+"""
 
 from collections import Counter
+from collections.abc import Iterator
 from dataclasses import replace
+from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of, show
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.loops import Loops
 from pyengine._workflows.configuration.units import is_keyed, unit_of
-from pyengine._workflows.planning.concurrency.locking import Reservation
+from pyengine._workflows.planning.concurrency.locking import Reservation, has_plain_key
 from pyengine._workflows.planning.concurrency.module_reads import innermost_keyed_module
 from pyengine._workflows.planning.keys.closure import KeyClosure
 from pyengine._workflows.planning.rounds.one_round import Round
 from pyengine._workflows.terraform.plan import Plan
+
+_IDENTIFIERS: Final = ("id", "arn", "name")
 
 
 def narrow_to_keys(
@@ -32,6 +40,7 @@ def narrow_to_keys(
     )
     needs.reasons |= find_swept_units(keys.loops, last.plan)
 
+    dropped = _find_dropped_strings(last.plan)
     narrowed: dict[Node, set[str]] = {}
     reasons: dict[Node, str] = {}
     for node, unit in units.items():
@@ -43,7 +52,12 @@ def narrow_to_keys(
             reasons[inner] = "it has count or for_each inside another such module"
         elif unit in needs.instances:
             inner_address = show(node).removeprefix(show(unit))
-            narrowed[node] = {instance + inner_address for instance in needs.instances[unit]}
+            read = {instance + inner_address for instance in needs.instances[unit]}
+            former_parents = _find_named(last.plan, node, dropped)
+            if all(map(has_plain_key, former_parents)):
+                narrowed[node] = read | former_parents
+            else:
+                reasons[node] = "an object leaves an instance whose key needs escaping"
     return replace(
         reservation,
         read_instances=reservation.read_instances | narrowed,
@@ -67,3 +81,31 @@ def find_swept_units(loops: Loops, plan: Plan) -> dict[Node, str]:
         if is_swept and loops.repetition(reader) and (unit := loops.describe(reader).loops_over):
             found[unit] = f"all instances of {show(node)}, which loops over it, change"
     return found
+
+
+def _find_dropped_strings(plan: Plan) -> set[str]:
+    """Return the strings that an updated or replaced object holds only before its change."""
+    dropped: set[str] = set()
+    for change in plan.managed:
+        if change.actions != ("create",) and not change.is_removal:
+            dropped |= set(_list_strings(change.before)).difference(_list_strings(change.after))
+    return dropped - {""}
+
+
+def _list_strings(value: object) -> Iterator[str]:
+    if isinstance(value, str):
+        yield value
+    elif isinstance(value, dict | list):
+        for element in value.values() if isinstance(value, dict) else value:
+            yield from _list_strings(element)
+
+
+def _find_named(plan: Plan, node: Node, strings: set[str]) -> set[str]:
+    """Return the instances of a resource whose ID, ARN or name is among some strings."""
+    if not strings or node.kind != "resource":
+        return set()
+    return {
+        address
+        for address, values in plan.state.stored_objects(node)
+        if not strings.isdisjoint(_list_strings([values.get(name) for name in _IDENTIFIERS]))
+    }
