@@ -95,7 +95,6 @@ def cloud():
 
 
 def has_computed_path(seed):
-    """Such a path makes every plan refresh all repositories."""
     return seed % 2 == 0
 
 
@@ -170,7 +169,7 @@ def test_each_plan_equals_that_of_terraform(folder, backend, cloud, seed):
         assert changes_in(main.terraform, "plan.log") == full_changes(main.terraform), notices
         main.kl(APPLY_SAVED)
     print(f"{narrow} of {len(EDITS)} plans were narrow")
-    assert has_computed_path(seed) or narrow >= len(EDITS) // 2
+    assert narrow >= len(EDITS) // 2
 
 
 @pytest.mark.parametrize("seed", SEEDS)
