@@ -844,18 +844,20 @@ create table kl_internal.renames (
 -- waits: the request was refused and counts as waiting until it expires.
 -- expires_at: null for Terraform's locks, which last until somebody frees them.
 create table kl_internal.reservations (
-    state_id    uuid not null,
-    holder      text not null,
-    slice       text,
-    info        json not null,
-    principal   text not null,
-    writes      kl_internal.paths not null,
-    reads       kl_internal.paths not null,
-    waits       boolean not null default false,
-    created_at  timestamptz not null default clock_timestamp(),
-    expires_at  timestamptz,
+    state_id        uuid not null,
+    holder          text not null,
+    slice           text,
+    info            json not null,
+    principal       text not null,
+    writes          kl_internal.paths not null,
+    reads           kl_internal.paths not null,
+    waits           boolean not null default false,
+    created_at      timestamptz not null default clock_timestamp(),
+    expires_at      timestamptz,
     -- The turns that the holder has, or waits for. They conflict only with other turns.
-    turns       kl_internal.paths not null default '{}'::kl_internal.paths,
+    turns           kl_internal.paths not null default '{}'::kl_internal.paths,
+    -- The request is queued, and only turns have blocked it.
+    waits_for_turn  boolean not null default false,
     constraint reservations_pkey primary key (state_id, holder),
     constraint reservations_state_id_fkey foreign key (state_id) references kl_internal.states(id)
         on delete cascade
@@ -1036,6 +1038,9 @@ create table kl_internal.slices (
     dependents_no      bigint,
     -- The turns that an apply of the slice's plan needs. Null: the client has not said.
     turns              kl_internal.paths,
+    -- The blocks that refer to one that the plan updates: {BLOCK: [UPDATED BLOCK]}. See
+    -- functions/plans/changed_children.sql.
+    referrers          jsonb,
     constraint slices_pkey primary key (state_id, name),
     constraint slices_state_id_fkey foreign key (state_id) references kl_internal.states(id) on
         delete cascade
