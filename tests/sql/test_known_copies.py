@@ -107,10 +107,24 @@ def test_a_rotated_value_of_a_release_is_masked(shown, argument, name, values):
     assert attributes["metadata"] == {"revision": 2, "notes": MASK, "values": values}
 
 
+@pytest.mark.variant
+@pytest.mark.parametrize(
+    ("kind", "argument", "copy"),
+    [
+        ("helm_release", "values", "resources"),
+        ("kubectl_manifest", "yaml_body", "yaml_body_parsed"),
+    ],
+)
+def test_a_rendered_copy_is_masked(shown, kind, argument, copy):
+    attributes = {argument: "pin: first", copy: "data: {pin: rotated}"}
+    assert shown(thing(kind, attributes, mark(argument)))[copy] == MASK
+
+
 def test_a_path_can_name_a_secret(shown):
     def attributes(secret):
         keys = [
             {"name": "", "path": "shop/db/password", "value": secret},
+            {"name": "", "path": "shop/secrets/stripe", "value": secret},
             {"name": "", "path": "shop/db/host", "value": "db.internal"},
             {"name": "DB_PASS", "path": "shop/db", "value": secret},
         ]

@@ -27,14 +27,15 @@ as $$
         "helm_release": [
             {
                 "inputs": ["$.values", "$.set", "$.set_list"],
-                "copies": ["manifest", "metadata.notes", "metadata.values"]
+                "copies": ["manifest", "metadata.notes", "metadata.values", "resources"]
             },
-            {"inputs": ["$.set_sensitive"], "copies": ["manifest", "metadata.notes"]},
+            {"inputs": ["$.set_sensitive"], "copies": ["manifest", "metadata.notes", "resources"]},
             {
                 "inputs": ["$.set_sensitive[*] ? (@.name like_regex \"[^\\\\w.-]\")"],
                 "copies": ["metadata.values"]
             }
-        ]
+        ],
+        "kubectl_manifest": [{"inputs": ["$.yaml_body"], "copies": ["yaml_body_parsed"]}]
     }'::jsonb;
 $$;
 

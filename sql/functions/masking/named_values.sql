@@ -239,8 +239,9 @@ as $$
         field.key,
         case
             -- A path counts only if it names a secret, so that it never outranks another name.
-            when field.key in ('value', 'Value') and kl_internal.has_secret_path(p_object)
-                then p_object ->> 'path'
+            when field.key in ('value', 'Value') and p_object ? 'path'
+                and kl_internal.secret_step(p_object) is not null
+                then kl_internal.secret_step(p_object)
             -- A field "value" takes its name from a sibling such as "name", or else from its
             -- parent, as in {"DB_PASS": {"value": "x"}}.
             when field.key in ('value', 'Value') then coalesce(
@@ -260,15 +261,19 @@ as $$
     );
 $$;
 
--- Whether the field "path" of a JSON object makes its field "value" a secret, as in a key of
--- Consul. Inlined.
-create or replace function kl_internal.has_secret_path(p_object jsonb)
-returns boolean
+-- The step of a JSON object's field "path" that makes its field "value" a secret, or null. For a
+-- key of Consul at shop/password/db, that is "password".
+create or replace function kl_internal.secret_step(p_object jsonb)
+returns text
 language sql immutable parallel safe
+set search_path = pg_catalog, pg_temp
 as $$
-    select case when jsonb_typeof(p_object -> 'path') = 'string'
-        then kl_internal.secrecy(p_object ->> 'path', null) >= kl_internal.level('secret')
-    end;
+    select step.name
+    from string_to_table(p_object ->> 'path', '/') as step (name)
+    where jsonb_typeof(p_object -> 'path') = 'string'
+        and kl_internal.secrecy(step.name, null) >= kl_internal.level('secret')
+    order by kl_internal.secrecy(step.name, null) desc
+    limit 1;
 $$;
 
 -- Mask the secrets inside a string whose own name does not suggest one. In JSON, only the secret

@@ -136,8 +136,9 @@ begin
                 -- Take the name of a parameter or an environment variable from a sibling field, as
                 -- in {"name": "DB_PASS", "value": "x"}.
                 case
-                    when field.key = 'value' and kl_internal.has_secret_path(p_clear)
-                        then p_clear ->> 'path'
+                    when field.key = 'value' and p_clear ? 'path'
+                        and kl_internal.secret_step(p_clear) is not null
+                        then kl_internal.secret_step(p_clear)
                     when field.key in ('value', 'plaintext_value') then coalesce(
                         p_clear ->> 'name', p_clear ->> 'secret_name', p_clear ->> 'key', p_name
                     )
