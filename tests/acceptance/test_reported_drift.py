@@ -64,7 +64,7 @@ def test_an_overwritten_secret_is_drift_until_an_apply_writes_it(terraform, back
     terraform.apply()
     for name in ("app", "placeholder"):
         vault.api.post(f"/v1/secret/data/{name}", json={"data": {"a": "b"}}).raise_for_status()
-    assert drift(terraform, backend) == {"vault_kv_secret_v2.app": 'metadata.version "1" -> "2"'}
+    assert 'metadata.version "1" -> "2"' in drift(terraform, backend)["vault_kv_secret_v2.app"]
     terraform.apply(SECRETS.replace("VALUE", "second"))
     assert drift(terraform, backend) == {}
 

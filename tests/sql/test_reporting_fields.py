@@ -105,11 +105,25 @@ def test_the_second_version_of_the_provider_has_a_list(backend):
 @pytest.mark.variant
 def test_only_the_listed_keys_of_a_map_count(backend):
     def secret(**changed):
-        metadata = {"version": "1", "created_time": "noon", "deletion_time": ""}
+        metadata = {"version": "1", "created_time": "noon", "custom_metadata": "a"}
         return aws("vault_kv_secret_v2.app", metadata=metadata | changed)
 
     team = Team(backend)
     team.apply(secret())
     describe(team, "vault_kv_secret_v2", type=["map", "string"])
-    team.refresh(secret(version="2", created_time="night", deletion_time="dawn"))
-    assert team.findings() == ['metadata.deletion_time "" -> "dawn"', 'metadata.version "1" -> "2"']
+    team.refresh(secret(version="2", custom_metadata="b"))
+    assert team.findings() == ['metadata.version "1" -> "2"']
+    team.refresh(secret(created_time="night"))
+    assert team.findings() == ['metadata.created_time "noon" -> "night"']
+
+
+@pytest.mark.variant
+def test_the_upgrade_of_the_provider_is_no_drift(backend):
+    team = Team(backend)
+    team.apply(release(as_list=True))
+    describe(team, "helm_release", nested_type={"nesting": "SINGLE", "attributes": _NESTED})
+    for _ in range(2):
+        assert "changed" not in team.refresh(release()).values()
+        assert team.findings() == []
+    team.refresh(release(live="debug", revision=2))
+    assert team.findings() == [UPGRADED]

@@ -60,7 +60,9 @@ declare
     v_is_over  constant boolean := p_part.is_delegated or v_kind is null
         or v_kind = 'computed' and v_last.kind <> 'computed';
 begin
-    if v_is_over then
+    if v_schema <> p_schema and kl_internal.is_reshaped_report(v_type, p_part) then
+        return v_last.id is not null;
+    elsif v_is_over then
         perform kl_internal.end_findings(
             p_origin, array(select finding.id from unnest(v_watched) as finding)
         );

@@ -19,6 +19,8 @@ from (values
     ('helm_release', 'metadata', 'chart', 'chart', 'it names the deployed chart'),
     ('vault_kv_secret_v2', 'metadata', 'version', 'data_json data_json_wo_version',
         'each write of the secret raises it'),
+    ('vault_kv_secret_v2', 'metadata', 'created_time', 'data_json data_json_wo_version',
+        'a secret that is deleted and written again can get the same version'),
     ('vault_kv_secret_v2', 'metadata', 'deletion_time', 'data_json data_json_wo_version',
         'a deletion of the current version sets it'),
     ('vault_kv_secret_v2', 'metadata', 'destroyed', 'data_json data_json_wo_version',
@@ -66,6 +68,23 @@ begin
     end loop;
     return p_schema;
 end;
+$$;
+
+-- Whether a provider's upgrade has turned an attribute with reporting fields from a list into an
+-- object, as version 3 of the Helm provider does. That is no drift, and the values cannot be
+-- compared.
+create or replace function kl_internal.is_reshaped_report(p_type text, p_part kl_internal.part)
+returns boolean
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select jsonb_typeof(p_part.stored -> p_part.argument) = 'array'
+        and jsonb_typeof(p_part.live -> p_part.argument) = 'object'
+        and exists (
+            select
+            from kl.reporting_fields as known
+            where known.type = p_type and known.attribute = p_part.argument
+        );
 $$;
 
 -- Return p_pattern, a regular expression for the ignored paths of the object at p_address, extended
