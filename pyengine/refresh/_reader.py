@@ -32,6 +32,11 @@ _PAGE: Final = 100
 # The failures that an empty provider configuration can explain.
 _CAUSED_BY_GUESS: Final = ("provider_failed", "provider_unconfigured", WRONG_ACCOUNT)
 
+_RESTORED: Final = (
+    "an earlier refresh removed this object, but it exists, so it returns to the state; if the"
+    " configuration no longer has it, Terraform plans to destroy it"
+)
+
 
 class _FailedError(Exception):
     """Stops a refresh at the first failure, with -fail-fast."""
@@ -84,8 +89,8 @@ class Reader:
         self.unconfirmed: list[int] = []
         self.skipped: list[int] = []
         self.upgraded: list[int] = []
-        self.returned: list[int] = []
         self.unread: set[int] = set()  # objects that failed, or were not reached yet
+        self.returned: dict[int, Message] = {}  # each with the warning for its restoration
 
     async def read_all(self) -> None:
         """Read the objects of all providers, with at most `concurrency` providers at a time."""
@@ -191,7 +196,7 @@ class Reader:
                 self._warn(required, stored, warning)
             if current.is_gone:
                 self._note_gone(required, provider, stored)
-        self._note_read(stored, current)
+        self._note_read(required, stored, current)
 
     async def _take_from_plan(
         self, required: RequiredProvider, block: ProviderBlock, reads: Mapping[int, PlannedRead]
@@ -211,13 +216,13 @@ class Reader:
                 current = current_from_plan(stored, reads[stored.id])
                 if current.is_gone and stored.id not in self._lost:
                     self.gone.append(stored.id)
-                self._note_read(stored, current)
+                self._note_read(required, stored, current)
             elif stored.id in self._lost:
                 self._fail(required, stored, ProviderError("provider_failed", "not read"))
             else:
                 reason = "another client wrote the object while Terraform was reading it"
                 self._skip(required, stored, reason, "written_meanwhile")
-                self._note_read(stored, CurrentObject(()))
+                self._note_read(required, stored, CurrentObject(()))
 
     def _note_provider(
         self, required: RequiredProvider, found: FoundProvider, notices: Mapping[str, str]
@@ -226,13 +231,17 @@ class Reader:
         for code, notice in notices.items():
             self._warn(required, None, Diagnostic("warning", notice), code)
 
-    def _note_read(self, stored: StoredObject, current: CurrentObject) -> None:
+    def _note_read(
+        self, required: RequiredProvider, stored: StoredObject, current: CurrentObject
+    ) -> None:
         if current.is_upgraded:
             self.upgraded.append(stored.id)
         if current.resource is not None:
             self.changed.append(current.resource)
         if stored.id in self._lost and not current.is_gone:
-            self.returned.append(stored.id)
+            self.returned[stored.id] = Message(
+                required.provider, str(stored), "restored", _RESTORED
+            )
         self.unread.discard(stored.id)
         self._count(stored)
 

@@ -171,6 +171,11 @@ class _Refresh:
             await asyncio.sleep(0.5)
         result.to_version_no, result.to_serial = written.version_no, written.serial
         result.changes = written.changes
+        # Only an object that the server has restored is among the changes.
+        changed = set(map(str, written.changes))
+        result.warnings += [
+            each for each in self._reader.returned.values() if each.address in changed
+        ]
         result.resources_superseded = written.superseded
 
     def _summarize_failures(self) -> str:
@@ -186,7 +191,7 @@ class _Refresh:
     async def _write(self) -> _Written:
         result = self._result
         # A server without Feature.LOST_OBJECTS lists no such object, and refuses the argument.
-        returned = {"returned": self._reader.returned} if self._reader.returned else {}
+        returned = {"returned": list(self._reader.returned)} if self._reader.returned else {}
         [written] = await self._session.call(
             list[_Written],
             "commit_refresh",

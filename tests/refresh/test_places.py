@@ -26,7 +26,11 @@ def test_a_removed_object_is_read_until_it_returns(at):
     assert [warning.code for warning in result.warnings] == ["deletion_unchecked"]
 
     at.provider()
-    assert changes(at.refresh()) == {"widget_thing.flaky": "settled"}
+    result = at.refresh()
+    assert changes(result) == {"widget_thing.flaky": "settled"}
+    assert [(each.code, each.address) for each in result.warnings] == [
+        ("restored", "widget_thing.flaky")
+    ]
     assert at.instances().keys() == {"flaky", "witness"}
 
 

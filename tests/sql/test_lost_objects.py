@@ -62,6 +62,21 @@ def test_an_object_with_its_unique_id_returns_even_after_an_apply(backend):
     assert team.lost_ids() == []
 
 
+@pytest.mark.variant
+@pytest.mark.parametrize("client", ["kl", "terraform"])
+def test_an_object_stays_out_after_a_move_that_has_missed_it(backend, client):
+    team = Outage(backend, uid=unique()).lose()
+    if client == "kl":
+        moves = [{"address": "widget_thing.witness", "to": "widget_thing.moved"}]
+        team.call("move_resources", moves=moves, apply=True)
+    else:
+        backend.lock(lock_info("mv", "state-mv")).raise_for_status()
+        backend.post(state(5000, thing("moved")), "mv").raise_for_status()
+        backend.unlock(lock_info("mv")).raise_for_status()
+    team.find_again()
+    assert team.names() == {"moved"}
+
+
 def test_a_namesake_stays_out(backend):
     team = Outage(backend, uid=unique()).lose()
     assert team.find_again({"uid": unique()}) == {}

@@ -12,7 +12,8 @@
 --     no unique ID, after an apply                              stays removed
 --
 -- The apply matters because it may have dropped the object's block or key. The name is then free
--- for anyone to use.
+-- for anyone to use. Nothing is restored after a state rm or state mv either: it has missed the
+-- lost object, whose block or module may now be gone, or have another name.
 
 -- The objects in p_paths that refreshes up to p_version_no have removed, whose finding is open, and
 -- whose address has been vacant since. A mirror has kl_internal.removed_imports instead, because
@@ -71,6 +72,7 @@ begin
         where staged.xact = pg_current_xact_id()
             and kl_internal.object_path(staged.address, staged.deposed) = v_lost.path;
         if not p_has_failed
+            and not kl_internal.has_later_repair(v_lost)
             and kl_internal.is_lost_object(v_lost, coalesce(v_body, v_lost.body))
             and kl_internal.fits_its_resource(v_lost)
             and not kl_internal.has_other_manager(v_lost)
@@ -113,6 +115,20 @@ as $$
     cross join kl_internal.block_of(p_lost.state_id, p_lost.block) as block
     cross join kl_internal.version_of(p_lost.state_id, p_lost.closed_no) as removal
     cross join (select kl_internal.projected(p_body) -> 'attributes') as live (attributes);
+$$;
+
+-- Whether objects were removed from the state, or moved, by hand after the removal of a lost one.
+create or replace function kl_internal.has_later_repair(p_lost kl_internal.objects)
+returns boolean
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select exists (
+        select
+        from kl_internal.state_versions as later
+        where later.state_id = p_lost.state_id and later.version_no > p_lost.closed_no
+            and (later.source in ('remove', 'move') or later.operation in ('state-rm', 'state-mv'))
+    );
 $$;
 
 -- Whether the other instances of a lost object's resource still have its provider. OpenTofu cannot
