@@ -96,3 +96,20 @@ def test_kl_refresh_counts_for_a_confirmed_address(estate, source):
     estate.kl("plan -changed")
     estate.kl(APPLY)
     assert estate.reads == set()
+
+
+@pytest.mark.costly
+def test_an_early_plan_of_a_move_vouches_for_no_later_edit(estate):
+    estate.create(REPOS + FROM_FILE)
+    cloud, write = estate.cloud, estate.terraform.write
+    cloud.objects |= {f"/other{path}": dict(value) for path, value in cloud.objects.items()}
+    write(f"{cloud.url}/other", "uri.txt")
+    assert "No changes" in estate.kl("plan -changed -refresh").out
+
+    write(cloud.url, "uri.txt")
+    estate.edit(r1="new")
+    estate.kl(APPLY)
+    estate.kl("refresh")
+    write(f"{cloud.url}/other", "uri.txt")
+    estate.kl("plan -changed")
+    assert "1 to change" in estate.kl("plan -changed -refresh").out

@@ -8,9 +8,12 @@ Confirmed settings have marks, in two steps like the receipts of blocks. The fir
 the settings, and the attributes of resources that they read. The second also has the values of
 their data sources, and is checked after a round.
 
+Only the latest settings stay confirmed. Otherwise an early plan of a move would vouch for the new
+address, while colleagues go on to change and refresh the objects at the old one. Colleagues often
+differ in their environment, such as AWS_PROFILE, so each environment has marks of its own.
+
 A plan that finds drift to repair confirms nothing: the state may describe the objects at the old
-address, and the plan may never be applied. It also deletes the marks of the provider's other
-settings, because after its apply, a return to those is a move, too.
+address, and the plan may never be applied. It still ends the confirmation of the other settings.
 """
 
 from collections import defaultdict
@@ -78,6 +81,7 @@ class ProviderSettings:
         for address, provider in self._providers.items():
             is_new = address in self._unconfirmed
             if is_new and provider_of(provider.blocks[0]) in moved:
+                # No lookup has this digest, so the mark only deletes the others.
                 unusable = with_values(provider.digest, [b"unconfirmed"]).hex()
                 marks.append(
                     {"address": address, "digest": unusable, "reads": [], "replaces": True}
@@ -92,13 +96,13 @@ class ProviderSettings:
     @cached_property
     def _providers(self) -> dict[str, _Provider]:
         """Return the providers of real objects, by the address under which their marks are kept."""
-        groups = defaultdict(list)
+        groups, environment = defaultdict(list), self._receipts.environment
         for node in self._receipts.digests:
             if node.kind == "resource" and node.type != "terraform_data":
                 names = (
                     name for item in self._configuration.items(node) for name in item.providers
                 )
-                groups[f"provider:{node.module}:{','.join(names)}"].append(node)
+                groups[f"provider:{node.module}:{','.join(names)}:{environment}"].append(node)
 
         fingerprints, providers = self._receipts.fingerprints, {}
         for address, blocks in groups.items():
@@ -113,4 +117,4 @@ def _describe_marks(
     """Yield a provider's marks, in the form that kl.record_receipts takes."""
     reads = [f"{show(node)} {name}" for node, name in provider.reads if node.kind != "data"]
     for digest in filter(None, (provider.digest, provider.hash_with_data(state))):
-        yield {"address": address, "digest": digest.hex(), "reads": reads}
+        yield {"address": address, "digest": digest.hex(), "reads": reads, "replaces": True}

@@ -47,7 +47,7 @@ from pyengine.provider.lockfile import read_lock_file
 _Owner = TypeVar("_Owner", Node, str)
 
 # This is part of every digest. Raise it when the meaning of a receipt changes, to void old ones.
-_RULES_VERSION: Final = 5
+_RULES_VERSION: Final = 6
 _BATCH: Final = 20_000  # digests or addresses in one request
 # Variables through which providers get defaults that show in plans, or choose their service.
 _ENVIRONMENT: Final = re.compile(
@@ -82,6 +82,8 @@ class Receipts:
             root.settings.always_plan,
             locked_providers(root.directory),
         )
+        # A short hash of the binary's release, the slice and the environment variables.
+        self.environment = with_values(b"", [repr(surroundings.common).encode()]).hex()[:8]
         self.fingerprints = Fingerprints(
             root.configuration, root.statements, variables, surroundings
         )
