@@ -13,6 +13,8 @@ resource "vault_token" "job" {
   no_parent = true
   ttl       = "1h"
 }
+"""
+POLICY = """
 resource "vault_policy" "unrelated" {
   name   = "unrelated"
   policy = "# grants nothing"
@@ -20,13 +22,18 @@ resource "vault_policy" "unrelated" {
 """
 
 
-def test_a_token_that_is_gone_is_replaced_without_an_edit(terraform, backend, vault):
+@pytest.mark.parametrize(
+    "more",
+    [POLICY, pytest.param('resource "terraform_data" "a" {}', marks=pytest.mark.costly)],
+    ids=["beside a policy", "the only object"],
+)
+def test_a_token_that_is_gone_is_replaced_without_an_edit(terraform, backend, vault, more):
     def accessor():
         (token,) = (each for each in backend.get().json()["resources"] if each["name"] == "job")
         return {"accessor": token["instances"][0]["attributes"]["id"]}
 
     vault.configure(terraform)
-    terraform.write(TOKEN)
+    terraform.write(TOKEN + more)
     terraform("init")
     terraform.apply()
     run(terraform, APPLY)

@@ -128,3 +128,12 @@ def test_only_the_arguments_of_a_block_change_its_object(team, argument, evidenc
     stored, live = (json.dumps({"name": "shop", "etag": etag}) for etag in "12")
     read = {"type": "github_repository", "stored": stored, "live": live, "arguments": [argument]}
     assert team.call("place_evidence", reads=[read]) == [{"evidence": evidence, "objects": 1}]
+
+
+@pytest.mark.variant
+@pytest.mark.parametrize(("argument", "evidence"), [("name", "elsewhere"), ("arn", "other")])
+def test_an_own_arn_in_another_region_is_elsewhere(team, argument, evidence):
+    arns = (f"arn:aws:logs:{region}:111111111111:x" for region in ("eu-west-1", "us-east-1"))
+    stored, live = (json.dumps({"arn": arn}) for arn in arns)
+    read = {"type": "aws_thing", "stored": stored, "live": live, "arguments": [argument]}
+    assert team.call("place_evidence", reads=[read]) == [{"evidence": evidence, "objects": 1}]

@@ -20,7 +20,7 @@ _READ_THE_CLOCK: Final = (
     "vault_pki_secret_backend_sign",
 )
 # The provider renews such a credential when it reads it, or finds that it has expired.
-_EXPIRE: Final = (
+EXPIRE: Final = (
     "vault_*_auth_backend_login",
     "vault_approle_auth_backend_role_secret_id",
     "vault_terraform_cloud_secret_creds",
@@ -64,7 +64,7 @@ _READ_OTHER_INPUTS: Final = (
 )
 ALWAYS_PLANNED: Final = (
     *_READ_THE_CLOCK,
-    *_EXPIRE,
+    *EXPIRE,
     *_READ_FILES,
     *RUN_PROGRAMS,
     *_READ_OTHER_INPUTS,

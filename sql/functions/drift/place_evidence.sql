@@ -30,8 +30,14 @@ begin
         select kl_internal.projected(read.stored::json), kl_internal.projected(read.live::json)
         offset 0  -- parsed once
     ) as parsed (stored, live)
-    cross join lateral kl_internal.evidence_of(
-        read.type, parsed.stored, parsed.live, read.arguments
+    cross join lateral (
+        select case
+            -- An ARN that the block sets refers to another object (refuse_other_account.sql).
+            when 'arn' <> all (read.arguments)
+                and kl_internal.arn_places_differ(parsed.stored ->> 'arn', parsed.live ->> 'arn')
+                then 'elsewhere'
+            else kl_internal.evidence_of(read.type, parsed.stored, parsed.live, read.arguments)
+        end
     ) as judged (evidence)
     group by judged.evidence
     order by judged.evidence;
@@ -45,8 +51,9 @@ p_reads: [{"type", "stored", "live", "arguments"}], with the attributes before a
 as strings of JSON. live is null if the object is gone. arguments: the names that its resource block
 sets, or null for all. evidence: "same" or "other" for an object with an identifier, which is the
 region and account of its ARN, or else its unique ID; "unchanged" or "changed", by those arguments,
-for an object without one; or "gone". p_slice: the slice that the caller''s token covers. Nothing is
-stored.
+for an object without one; or "gone". Instead of "other", an object whose own ARN names another
+region or account is "elsewhere", which outweighs all other evidence.
+p_slice: the slice that the caller''s token covers. Nothing is stored.
 Raises: KL001, KL101, KL102, KL201, KL206.';
 
 -- The evidence of one read. p_live: null if the object is gone. p_arguments: if given, only these

@@ -13,11 +13,13 @@ provider configuration is "lost" here if its reads speak against the place (`_pr
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
+from fnmatch import fnmatchcase
 from itertools import chain
 from typing import Final
 
 from pyengine._features import Feature, if_supported
 from pyengine._workflows.configuration.addresses import Node, node_of, show
+from pyengine._workflows.configuration.always_planned import EXPIRE
 from pyengine._workflows.configuration.block_arguments import configured_arguments
 from pyengine._workflows.configuration.cut import Scope, cut
 from pyengine._workflows.configuration.items import FallbackError
@@ -88,7 +90,10 @@ def _reads_by_provider(plan: Plan) -> dict[str, Reads]:
     """Return the reads of each provider configuration that has an account."""
     found: dict[str, Reads] = defaultdict(dict)
     for key, read in plan.state.reads(_forgotten(plan)).items():
-        found[read.provider][key] = read
+        # A credential that has expired says nothing about the account.
+        may_expire = any(fnmatchcase(key[0].type, pattern) for pattern in EXPIRE)
+        if read.live is not None or not may_expire:
+            found[read.provider][key] = read
     return {provider: own for provider, own in found.items() if _has_account(provider)}
 
 
@@ -100,6 +105,8 @@ def _proves_place(root: RootModule, plan: Plan, reads: Reads) -> bool | None:
     if all(read.live is None for read in reads.values()):
         return False
     evidence = _count_evidence(root, plan, reads)
+    if evidence and evidence["elsewhere"]:  # a global object is the same in every region
+        return False
     if evidence is None or evidence["same"]:
         return True
     if evidence["unchanged"] and not evidence["other"]:
