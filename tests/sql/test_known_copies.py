@@ -143,6 +143,14 @@ def test_the_data_of_a_secret_is_masked(shown):
 
 
 @pytest.mark.variant
+@pytest.mark.variant
+def test_a_copy_of_a_secrets_password_is_masked(shown):
+    def attributes(value):
+        return {"body": {"kind": "Secret", "stringData": {"password": value}, "note": value}}
+
+    assert shown(thing("acme_object", attributes("correct-horse-battery"))) == attributes(MASK)
+
+
 def test_a_secret_is_found_in_json_and_yaml(shown):
     plain = {
         "settings": {"kind": "ConfigMap", "data": {"a": "eA=="}},

@@ -126,14 +126,9 @@ begin
         shown := '"(sensitive value)"';
         secrets := array(select kl_internal.hidden_values(p_value, shown));
     elsif v_kind = 'object' then
-        if p_value ->> 'kind' = 'Secret' then
-            v_part := kl_internal.mask_secret_data(p_value);
-            shown := v_part.shown;
-            secrets := v_part.secrets;
-        end if;
         v_is_map := kl_internal.is_map_of_secrets(p_value, p_name);
         for v_field in
-            select * from kl_internal.named_fields(shown, p_name, v_is_map)
+            select * from kl_internal.named_fields(p_value, p_name, v_is_map)
         loop
             v_part := kl_internal.mask_named_part(
                 v_field.value, coalesce(nullif(v_field.name, p_naming_field), ''),
@@ -149,6 +144,12 @@ begin
         end loop;
         if v_fields <> '{}' then
             shown := shown || ('{' || array_to_string(v_fields, ',') || '}')::jsonb;
+        end if;
+        -- This comes last, so that the loop has seen the values under names such as "password".
+        if p_value ->> 'kind' = 'Secret' then
+            v_part := kl_internal.mask_secret_data(shown);
+            shown := v_part.shown;
+            secrets := secrets || v_part.secrets;
         end if;
     elsif v_kind = 'array' then
         for v_no in 0 .. jsonb_array_length(p_value) - 1 loop
