@@ -180,11 +180,15 @@ class Provider:
                 f"the provider deferred the read (reason {reason}: {names.get(reason, 'UNKNOWN')})",
                 {"call": "ReadResource", "reason": reason},
             )
-        new_state = _value("ReadResource", response.new_state, may_be_null=True)
+        # This type reports a deletion by omitting the value. From any other, that is silence.
+        is_gone = type_name == "kubernetes_manifest" and not response.HasField("new_state")
+        new_state = (
+            None if is_gone else _value("ReadResource", response.new_state, may_be_null=True)
+        )
         data = response.new_identity.identity_data
         new_identity = DynamicValue(data.msgpack, data.json)
         return ReadResponse(
-            new_state=None if new_state.is_null else new_state,
+            new_state=None if new_state is None or new_state.is_null else new_state,
             private=response.private,
             identity=None if new_identity.is_unset or new_identity.is_null else new_identity,
             sensitive_paths=tuple(map(_read_path, response.sensitive_paths)),

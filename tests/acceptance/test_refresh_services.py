@@ -200,3 +200,22 @@ resource "vault_token_auth_backend_role" "app" {
     terraform.write(text.replace("first", "second"))
     done = kl(terraform).attempt("refresh")
     assert "terraform_data.second is known only after an apply" in done.out
+
+
+@pytest.mark.costly
+def test_a_manifest_that_was_deleted_by_hand_is_drift(terraform, kubernetes):
+    kubernetes.configure(terraform)
+    terraform.write("""
+resource "kubernetes_manifest" "map" {
+  for_each = toset(["kept", "deleted"])
+  manifest = {
+    apiVersion = "v1"
+    kind       = "ConfigMap"
+    metadata   = { name = each.key, namespace = "default" }
+  }
+}""")
+    terraform("init")
+    terraform.apply()
+    kubernetes.api.delete("/api/v1/namespaces/default/configmaps/deleted").raise_for_status()
+    kl(terraform)("refresh")
+    assert _drift(terraform) == {'kubernetes_manifest.map["deleted"]': "deleted"}
