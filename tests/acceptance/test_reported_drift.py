@@ -68,6 +68,11 @@ def test_an_overwritten_secret_is_drift_until_an_apply_writes_it(terraform, back
     terraform.apply(SECRETS.replace("VALUE", "second"))
     assert drift(terraform, backend) == {}
 
+    vault.api.post("/v1/secret/data/app", json={"data": {"a": "b"}}).raise_for_status()
+    assert drift(terraform, backend).keys() == {"vault_kv_secret_v2.app"}
+    kl(terraform)("apply", "-auto-approve", "-replace=vault_kv_secret_v2.app")
+    assert drift(terraform, backend) == {}
+
 
 def test_an_upgrade_of_a_release_is_drift_until_it_is_adopted(terraform, backend, kubernetes):
     chart = terraform.folder / "chart"

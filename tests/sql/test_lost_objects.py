@@ -77,6 +77,15 @@ def test_an_object_stays_out_after_a_move_that_has_missed_it(backend, client):
     assert team.names() == {"moved"}
 
 
+@pytest.mark.variant
+@pytest.mark.parametrize("has_uid", [False, True])
+def test_only_an_object_with_a_unique_id_returns_to_a_dropped_block(backend, has_uid):
+    team = Outage(backend, **{"uid": unique()} if has_uid else {}).lose()
+    del team.blocks[LOST]
+    team.find_again()
+    assert ("lost" in team.names()) == has_uid
+
+
 def test_a_namesake_stays_out(backend):
     team = Outage(backend, uid=unique()).lose()
     assert team.find_again({"uid": unique()}) == {}

@@ -75,10 +75,18 @@ def test_an_exchange_does_not_hide_an_intruder(team):
         holder("eve", group_id="g-2", member_id="eve"),
         holder("eve", group_id="g-1", alias="eve"),
         holder("eve", name="admins", member_id="eve"),
+        holder("eve", database="admins", member_id="eve"),
         holder("eve", depends_on="acme_group.other"),
         holder("eve", kind="data.acme_membership"),
     ],
-    ids=["another group", "another argument", "a namesake", "no dependent", "a data source"],
+    ids=[
+        "another group",
+        "another argument",
+        "a namesake",
+        "another type",
+        "no dependent",
+        "a data source",
+    ],
 )
 def test_a_lookalike_is_no_holder(team, lookalike):
     team.apply(group(), lookalike)

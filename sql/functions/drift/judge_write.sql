@@ -167,8 +167,8 @@ begin
                     then judged.is_rewritten
                 when finding.argument <> '' then coalesce(
                     kl_internal.ends_reported_drift(
-                        finding, written.previous_id, written.id, judged.is_rewritten,
-                        written.values, written.schema
+                        finding, written.previous_id, written.id, p_version.run_id,
+                        judged.is_rewritten, written.values, written.schema
                     ),
                     judged.is_rewritten and not kl_internal.is_only_stored(
                         finding, written.id, written.values, written.schema, written.shared

@@ -43,12 +43,15 @@ $$;
 
 -- Return the IDs of the lost objects to restore, and delete the others from staged_objects.
 -- p_found: the lost objects that their providers have found. They are staged if they have changed.
+-- p_blocks: the resource blocks of the root module, or null. A dropped block needs no apply to give
+-- up its name, so an object without a unique ID returns only to an existing block.
 -- p_has_failed: the refresh writes no version. It then restores nothing, and must not end the
 -- findings, without which no later refresh would read these objects.
 create or replace function kl_internal.choose_returned(
     p_run        kl_internal.refresh_runs,
     p_paths      kl_internal.paths,
     p_found      bigint[],
+    p_blocks     jsonb,
     p_has_failed boolean
 )
 returns bigint[]
@@ -74,6 +77,14 @@ begin
         if not p_has_failed
             and not kl_internal.has_later_repair(v_lost)
             and kl_internal.is_lost_object(v_lost, coalesce(v_body, v_lost.body))
+            and (
+                (p_blocks ? kl_internal.without_keys(v_lost.address)) is not false
+                or exists (
+                    select
+                    from kl_internal.object_identity(p_run.state_id, v_lost.id) as identity
+                    where identity.unique_id is not null
+                )
+            )
             and kl_internal.fits_its_resource(v_lost)
             and not kl_internal.has_other_manager(v_lost)
         then

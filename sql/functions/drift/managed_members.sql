@@ -7,8 +7,10 @@
 --     postgresql_role.roles                   role, grant_role
 --     consul_acl_token.policies               token_id, policy
 --
--- The holder's argument must also contain the first four letters of the list's name. That test only
--- adds caution: a group's alias "sudo" must not excuse a policy "sudo" that was added by hand.
+-- The holder's argument must also contain the first four letters of the list's name, and the one
+-- that names the object must contain a word of its type. These tests only add caution: a group's
+-- alias "sudo" must not excuse a policy "sudo" that was added by hand, and a grant on the database
+-- "shop" says nothing of the role "shop".
 -- A list that the object's own block sets has no holders.
 
 -- Return the parts of the argument p_argument whose change holders explain: an added member has a
@@ -109,6 +111,9 @@ declare
     v_state_id  constant uuid := p_object.state_id;
     v_id        constant jsonb := nullif(p_object.live -> 'id', '""');
     v_name      constant jsonb := nullif(p_object.live -> 'name', '""');
+    -- The words of the object's type, without the provider's name.
+    v_words     constant text[]
+        := (string_to_array(kl_internal.type_of(v_state_id, p_object.live_id), '_'))[2:];
     v_block     constant text := (
         select kl_internal.config_path(live.address)
         from kl_internal.object_of(v_state_id, p_object.live_id) as live
@@ -162,6 +167,7 @@ begin
             -- The dependent's own ID and name may equal the object's by convention.
             where link.key not in (holding.key, 'id', 'name') and link.value in (v_id, v_name)
                 and jsonb_typeof(link.value) = 'string'
+                and string_to_array(link.key, '_') && v_words
         )
         and not kl_internal.is_computed(kl_internal.member_schema(
             kl_internal.type_block(v_state_id, dependent.type, dependent.provider), holding.key

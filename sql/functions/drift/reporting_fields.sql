@@ -117,11 +117,15 @@ $$;
 -- has then adopted the value. Without an update, Terraform has only stored what it has read, which
 -- ends the finding only if that is the value before the drift.
 --
+-- A replacement with the same arguments looks like that, too, unless its run has recorded its plan.
+--
+-- p_run_id: that of the write.
 -- p_is_rewritten: the result of kl_internal.is_rewritten, which describes the other parameters.
 create or replace function kl_internal.ends_reported_drift(
     p_finding      kl_internal.drift,
     p_read_id      bigint,
     p_written_id   bigint,
+    p_run_id       text,
     p_is_rewritten boolean,
     p_values       jsonb,
     p_schema       jsonb
@@ -157,6 +161,13 @@ begin
     end if;
     return p_is_rewritten and (
         kl_internal.value_change(v_read, v_written, p_schema) is not distinct from 'changed'
+        or exists (
+            select
+            from kl_internal.run_objects as planned
+            where planned.state_id = p_finding.state_id
+                and planned.path_digest = kl_internal.text_digest(p_finding.path)
+                and planned.run_id = kl_internal.uuid_or_null(p_run_id)
+        )
         or kl_internal.value_change(
             kl_internal.intended_value(p_finding, p_values),
             kl_internal.finding_value(p_finding, p_written_id, p_values), p_schema

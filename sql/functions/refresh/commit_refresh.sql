@@ -57,7 +57,9 @@ declare
 begin
     -- Step 1: choose the objects to restore, replace or remove.
     if p_returned <> '{}' then
-        p_returned := kl_internal.choose_returned(v_run, v_paths, p_returned, p_failed > 0);
+        p_returned := kl_internal.choose_returned(
+            v_run, v_paths, p_returned, p_blocks, p_failed > 0
+        );
     end if;
     perform kl_internal.refuse_other_account(v_run);
     v_found := kl_internal.choose_refreshed(
