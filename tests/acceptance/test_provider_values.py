@@ -113,3 +113,14 @@ def test_an_early_plan_of_a_move_vouches_for_no_later_edit(estate):
     write(f"{cloud.url}/other", "uri.txt")
     estate.kl("plan -changed")
     assert "1 to change" in estate.kl("plan -changed -refresh").out
+
+
+@pytest.mark.costly
+def test_an_apply_confirms_settings_beside_an_object_that_always_drifts(estate):
+    estate.create(REPOS + FROM_FILE)
+    estate.terraform.write(f"{estate.cloud.url}/", "uri.txt")
+    for topic in ("first", "second"):
+        estate.cloud.objects["/repos/r5"]["topic"] = "reset"
+        estate.edit(r1=topic)
+        estate.kl(APPLY)
+    assert estate.reads <= repos("r1", "r5")

@@ -13,11 +13,13 @@ address, while colleagues go on to change and refresh the objects at the old one
 differ in their environment, such as AWS_PROFILE, so each environment has marks of its own.
 
 A plan that finds drift to repair confirms nothing: the state may describe the objects at the old
-address, and the plan may never be applied. It still ends the confirmation of the other settings.
+address, and the plan may never be applied. It only ends the confirmation of the other settings, and
+its successful apply confirms the new ones. Otherwise one object that always drifts would make every
+plan read all the others.
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
@@ -26,6 +28,8 @@ from pyengine._workflows.configuration.addresses import Node, show
 from pyengine._workflows.configuration.fingerprints import with_values
 from pyengine._workflows.configuration.graph import Configuration, Edge
 from pyengine._workflows.planning.caching.receipts import Receipts
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.preparing.state_client import bookkeeping
 from pyengine._workflows.terraform.prior_state import PriorState
 
 
@@ -51,6 +55,8 @@ class ProviderSettings:
         self._configuration, self._receipts = configuration, receipts
         # The addresses of the providers whose settings this command has found unconfirmed.
         self._unconfirmed: set[str] = set()
+        # The marks that the apply of the recorded plan stores, with `confirm_after_apply`.
+        self.awaiting_apply: list[dict[str, Any]] = []
 
     @property
     def unconfirmed_blocks(self) -> set[Node]:
@@ -78,6 +84,7 @@ class ProviderSettings:
         provider_of = self._configuration.providers.of
         moved = {provider_of(node) for node in drifted if node in self._configuration}
         marks: list[dict[str, Any]] = []
+        self.awaiting_apply = []
         for address, provider in self._providers.items():
             is_new = address in self._unconfirmed
             if is_new and provider_of(provider.blocks[0]) in moved:
@@ -86,6 +93,8 @@ class ProviderSettings:
                 marks.append(
                     {"address": address, "digest": unusable, "reads": [], "replaces": True}
                 )
+                if refreshed.issuperset(provider.blocks):
+                    self.awaiting_apply += _describe_marks(address, provider, state)
             elif not is_new or refreshed.issuperset(provider.blocks):
                 marks += _describe_marks(address, provider, state)
         self._receipts.store(marks, version_no, refreshed=False)
@@ -109,6 +118,14 @@ class ProviderSettings:
             digest = with_values(fingerprints.settings(blocks[0]), [address.encode()])
             providers[address] = _Provider(digest, fingerprints.settings_reads(blocks[0]), blocks)
         return providers
+
+
+def confirm_after_apply(root: RootModule, marks: Sequence[dict[str, Any]]) -> None:
+    """Store the marks of `ProviderSettings.awaiting_apply`."""
+    if marks:
+        with bookkeeping(root.reporter, "confirm the settings of the providers"):
+            version_no = root.state.read_version_no()
+            root.state.call("record_receipts", version_no=version_no, receipts=marks)
 
 
 def _describe_marks(

@@ -16,7 +16,7 @@ planned objects and their dependents have the same changes as in `terraform plan
 
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
@@ -448,6 +448,11 @@ class ChangedScope:
         self._settings.check()
         self._settings.check_data(last.plan.state)
         return not self._settings.unconfirmed_blocks
+
+    @property
+    def settings_to_confirm(self) -> list[dict[str, Any]]:
+        """Return the marks of provider settings that only the plan's apply may store."""
+        return self._settings.awaiting_apply if self._receipts else []
 
     def has_state_changed(self) -> bool:
         """Return whether the state was written since the last round."""
