@@ -5,7 +5,8 @@
 -- prod, Terraform suggests -migrate-state, and uploads staging's document. That upload is refused.
 --
 -- A state is in use if it has managed objects and own writes. A copy of the state is left to
--- refuse_old_copy.sql, which defines both terms, so a state can move to another name and back.
+-- refuse_old_copy.sql, which defines both terms, so a state can move to another name and back. That
+-- holds even if every object has changed there, because the other state began as a copy.
 
 -- Check a document that a migration uploads to a whole state. Raises: KL302.
 create or replace function kl_internal.refuse_other_state(
@@ -22,6 +23,7 @@ declare
     v_is_live boolean;
 begin
     if kl_internal.is_copy(p_state_id, p_lineage, p_digests)
+        or kl_internal.has_moved_to(p_state_id, p_lineage)
         or (kl_internal.last_own_write(p_state_id, kl_internal.all_paths())).version_no is null
         or not v_current.encrypted and not exists (
             select
@@ -46,6 +48,27 @@ begin
                 'terraform state push -force';
     end if;
 end;
+$$;
+
+-- Whether the state has left Kilolock under its name, and a state of this database with p_lineage
+-- has begun as its migration.
+create or replace function kl_internal.has_moved_to(p_state_id uuid, p_lineage text)
+returns boolean
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select exists (
+        select
+        from kl_internal.states as other
+        cross join lateral kl_internal.version_of(other.id, 1) as first
+        where other.deleted_at is null and first.lineage = p_lineage
+            and first.operation = 'migration destination state'
+            and first.created_at > kl_internal.last_departure(p_state_id, '')
+            and kl_internal.is_copy(p_state_id, p_lineage, array(
+                select object.digest
+                from kl_internal.objects_at(other.id, 1, kl_internal.all_paths()) as object
+            ))
+    );
 $$;
 
 -- Whether p_lineage is the current lineage of an undeleted state, visible to the caller or not.
