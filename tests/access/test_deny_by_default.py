@@ -44,7 +44,7 @@ SLICE = {
     "record_inventory", "changes_since_review", "current_version_id", "record_apply_result",
     "overlapping_changes", "plan_conflicts", "same_objects", "drift_origins", "secret_outputs",
     "drift_news", "reverted_drift", "record_checkout", "last_runs", "clean_commits",
-    "moved_away", "hidden_object_users", "later_runs", "turn_holders",
+    "moved_away", "hidden_object_users", "later_runs", "turn_holders", "place_evidence",
 }  # fmt: skip
 PUBLIC = ("/healthz", "/readyz", "/versionz", "/v1/openapi.json", "/v1/token", "/ui/sign-in")
 BY_TYPE = {
@@ -89,7 +89,7 @@ def walk_functions(guarded, token, slice_name):
         }
         if name == "raw_state":
             body = {"version": {"version_id": version["version_id"]}}
-        if name == "record_state_reads":
+        if name in ("record_state_reads", "place_evidence"):
             body["reads"] = []
         if name in ("changes_since_review", "overlapping_changes"):
             body["objects"] = [{"address": f"terraform_data.{THEIRS}"}]

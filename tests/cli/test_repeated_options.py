@@ -18,6 +18,7 @@ SCALARS = {
     "kl diff": "-from -to",
     "kl drift": "-n -reason",
     "kl history": "-n",
+    "kl lock": "-reason",
     "kl login": "-rule",
     "kl migrate": "-endpoint",
     "kl mirror": "-endpoint -webhook",
