@@ -50,11 +50,12 @@ def delete(
     if users:
         print_notice(f"warning: resources of {name} are used by: {', '.join(users)}")
 
-    if not yes:
-        raise click.UsageError(f"this deletes state {name}; add -yes to confirm", ctx)
-    call(ctx, "delete_state", state=name)
+    if yes:
+        call(ctx, "delete_state", state=name)  # its own error explains more than the warning
     if problem:
         print_notice(f"warning: could not list the states that depend on {name}: {problem}")
+    if not yes:
+        raise click.UsageError(f"this deletes state {name}; add -yes to confirm", ctx)
     if format_of(ctx) == "json":
         print_json({"state": name, "deleted": True, "readers": readers, "users": users})
     else:

@@ -196,10 +196,14 @@ async def _wait_for_replica(conn: db.Connection, primary: db.Database, seconds: 
 
 async def _begin(conn: db.Connection, scope: _Scope) -> list[str]:
     """Prepare the two views. Return notices about the states that they lack."""
-    ((names, hidden_count),) = await db.call_rows(
+    ((names, hidden_count, lacks_database),) = await db.call_rows(
         conn, "begin_check", environment=scope.environment, visible=scope.visible
     )
     notices = []
+    if lacks_database:
+        notices.append(
+            "a database cannot be reached, so policies see only the environments of this one"
+        )
     if names or hidden_count:
         notices.append(
             f"policies cannot read encrypted states: {_list_states(names, hidden_count)}"

@@ -37,7 +37,8 @@ kilolock: the states lack every apply since the backup. If there was one, before
   1. Stop all pipelines, and point KL_DATA_DIR or KL_DATABASE_URL to this database.
   2. Run: kl lock -all -reason "restored from a backup"
   3. Release the restored locks that it names, and run it again.
-  4. Follow "Catch up with the cloud" in docs/operate/backup.md."""
+  4. Follow "Catch up with the cloud" in docs/operate/backup.md.
+With several databases, follow "Disaster recovery" in docs/operate/scaling.md instead."""
 
 _file = click.argument("file", type=click.Path(dir_okay=False, path_type=Path))
 

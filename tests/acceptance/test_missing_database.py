@@ -247,3 +247,13 @@ def test_commands_for_one_state_work_during_an_outage(two, folder):
     with outage(two.away):
         results = {words.strip(): client.attempt(*words.split()) for words in commands.split(";")}
     assert {words: done.err for words, done in results.items() if done.exit_code} == {}
+
+
+def test_a_policy_check_and_a_deletion_say_what_they_could_not_see(two, folder):
+    terraform = folder(two.near)
+    terraform.write("select state_name, address from inventory where false", "none.sql")
+    client = _kl_without_retries(terraform)
+    with outage(two.away):
+        checked = client.attempt("check", "-policy", "none.sql")
+        assert "a database cannot be reached" in checked.out + checked.err
+        assert "could not list the states that depend" in client.attempt("delete", "near").err
