@@ -223,10 +223,13 @@ def test_the_document_of_another_state_replaces_what_is_not_in_use(moved, stagin
 
 
 @variant
-def test_a_state_moves_back_although_its_only_object_has_changed(service, moved):
+@pytest.mark.parametrize("is_used_again", [False, True])
+def test_a_state_moves_back_although_its_only_object_has_changed(service, moved, is_used_again):
     apply(moved, MAIL)
     leave(moved)
     renamed = service.backend()
     write(renamed, MIGRATION, state(1, MAIL, lineage=str(uuid4()))).raise_for_status()
     apply(renamed, resource("mail", instance({"id": "mail", "size": 2})))
-    assert not is_refused(moved, renamed.get().json())
+    if is_used_again:
+        apply(moved, LATE)
+    assert is_refused(moved, renamed.get().json()) == is_used_again

@@ -50,8 +50,8 @@ begin
 end;
 $$;
 
--- Whether the state has left Kilolock under its name, and a state of this database with p_lineage
--- has begun as its migration.
+-- Whether the state has left after its last own write, and a state of this database with p_lineage
+-- has begun as that migration.
 create or replace function kl_internal.has_moved_to(p_state_id uuid, p_lineage text)
 returns boolean
 language sql stable
@@ -59,11 +59,13 @@ set search_path = pg_catalog, pg_temp
 as $$
     select exists (
         select
-        from kl_internal.states as other
+        from kl_internal.last_departure(p_state_id, '') as departure (left_at)
+        cross join kl_internal.last_own_write(p_state_id, kl_internal.all_paths()) as written
+        cross join kl_internal.states as other
         cross join lateral kl_internal.version_of(other.id, 1) as first
         where other.deleted_at is null and first.lineage = p_lineage
             and first.operation = 'migration destination state'
-            and first.created_at > kl_internal.last_departure(p_state_id, '')
+            and written.created_at < departure.left_at and departure.left_at < first.created_at
             and kl_internal.is_copy(p_state_id, p_lineage, array(
                 select object.digest
                 from kl_internal.objects_at(other.id, 1, kl_internal.all_paths()) as object
