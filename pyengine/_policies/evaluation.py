@@ -196,11 +196,12 @@ async def _wait_for_replica(conn: db.Connection, primary: db.Database, seconds: 
 
 async def _begin(conn: db.Connection, scope: _Scope) -> list[str]:
     """Prepare the two views. Return notices about the states that they lack."""
-    ((names, hidden_count, lacks_database),) = await db.call_rows(
+    ((names, hidden_count),) = await db.call_rows(
         conn, "begin_check", environment=scope.environment, visible=scope.visible
     )
     notices = []
-    if lacks_database:
+    # kl.begin_check turns this setting on if another database is missing.
+    if await db.fetch_value(conn, "select current_setting('kl.local', true)") == "on":
         notices.append(
             "a database cannot be reached, so policies see only the environments of this one"
         )

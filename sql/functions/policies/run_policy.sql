@@ -158,7 +158,7 @@ slice may run policies only on a plan (p_has_plan).
 Raises: KL101, KL102, KL206.';
 
 create or replace function kl.begin_check(p_environment text, p_visible text[])
-returns table (encrypted_states text[], hidden_count bigint, lacks_database boolean)
+returns table (encrypted_states text[], hidden_count bigint)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 -- Replan the queries on every call. The setting kl.local, which makes the views skip other
@@ -168,7 +168,6 @@ as $$
 declare
     v_environment constant kl_internal.named_environments :=
         kl_internal.named_environment(p_environment);
-    v_is_partial  boolean := false;
 begin
     -- Fail if the views cannot show the environment's states, because every policy would then pass.
     if not kl_internal.may('state:view', v_environment.id, '') then
@@ -176,7 +175,7 @@ begin
             errcode = 'KL102', detail = '{}',
             message = format('the query role may not read environment %s', p_environment);
     elsif v_environment.database is null then
-        v_is_partial := kl_internal.skip_unreachable_databases();
+        perform kl_internal.skip_unreachable_databases();
     end if;
 
     perform set_config('kl.environment', v_environment.public_id, true);
@@ -196,7 +195,7 @@ begin
     return query
     select
         coalesce(array_agg(s.short_name order by s.short_name) filter (where v.is_visible), '{}'),
-        count(*) filter (where not v.is_visible), v_is_partial
+        count(*) filter (where not v.is_visible)
     from kl.incomplete_states as s
     cross join lateral (select s.state_name ^@ any (p_visible)) as v (is_visible)
     where s.env_public_id = v_environment.public_id and s.affects_present and s.cause = 'encrypted';
@@ -209,5 +208,4 @@ comment on function kl.begin_check(text, text[]) is
 
 The effect lasts until the transaction ends. Returns the encrypted states, which no policy can read.
 A state whose name starts with none of the prefixes in p_visible is only counted, in hidden_count.
-lacks_database: another database is missing, so all views show only this one.
 Raises: KL002, KL102, KL206.';
