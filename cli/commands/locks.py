@@ -36,8 +36,8 @@ Outcome = dict[str, Any]
 def lock(ctx: click.Context, names: tuple[str, ...], reason: str, *, all_states: bool) -> int:
     """Lock whole states until kl unlock releases them.
 
-    The lock stops every plan, apply, refresh and repair, including yours. To plan anyway, use
-    -lock=false. A name that has no state yet is locked, too.
+    The lock stops every plan, apply and repair, including yours, and no refresh can change an
+    object. To plan anyway, use -lock=false. A name that has no state yet is locked, too.
 
     Exits with status 1 if a state could not be locked, for example because a run holds its lock.
     The other states stay locked, and you can repeat the command.

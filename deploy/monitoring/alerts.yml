@@ -27,8 +27,9 @@ groups:
           summary: "The check {{ $labels.check }} has found a critical problem"
           description: "kld doctor describes it, and names the next step."
 
+      # coverage warns of any provider without a schema, which many installations have for good.
       - alert: KilolockCheckWarning
-        expr: count by (check, database) (kilolock_check_status == 1)
+        expr: count by (check, database) (kilolock_check_status{check!="coverage"} == 1)
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -56,7 +57,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The last backup is older than 8 days, or there is none"
-          description: "Look at the job that runs kld backup, or that takes base backups."
+          description: "Look at the job that runs kld backup, or that records other backups with kl.record_backup."
 
       - alert: KilolockErrors
         expr: sum by (route) (rate(kilolock_request_seconds_count{code=~"5.."}[5m])) > 0

@@ -64,7 +64,7 @@ def test_a_database_that_cannot_write_fires_an_alert(newest_cluster, tmp_path):
 
 @pytest.mark.variant
 def test_each_status_has_its_alert_and_a_manual_lock_has_none(tmp_path):
-    checks = {"clock": 0, "tokens": 1, "backup": 2, "versions": 3}
+    checks = {"clock": 0, "coverage": 1, "tokens": 1, "backup": 2, "versions": 3}
     samples = {f'kilolock_check_status{{check="{name}"}}': value for name, value in checks.items()}
     lock = 'kilolock_state_lock_timestamp_seconds{{state="prod",kind="{}"}}'
     expected = [

@@ -51,7 +51,10 @@ as $$
 begin
     perform kl.check_health();
     return 0;
-exception when others then
-    return 2;
+exception
+    when sqlstate 'KL309' then  -- an older server, as in a rolling upgrade
+        return 1;
+    when others then
+        return 2;
 end;
 $$;
