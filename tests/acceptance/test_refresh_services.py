@@ -203,7 +203,7 @@ resource "vault_token_auth_backend_role" "app" {
 
 
 @pytest.mark.costly
-def test_a_manifest_that_was_deleted_by_hand_is_drift(terraform, kubernetes):
+def test_a_manifest_that_was_deleted_by_hand_is_drift(terraform, backend, kubernetes):
     kubernetes.configure(terraform)
     terraform.write("""
 resource "kubernetes_manifest" "map" {
@@ -219,3 +219,4 @@ resource "kubernetes_manifest" "map" {
     kubernetes.api.delete("/api/v1/namespaces/default/configmaps/deleted").raise_for_status()
     kl(terraform)("refresh")
     assert _drift(terraform) == {'kubernetes_manifest.map["deleted"]': "deleted"}
+    assert '"index_key":"deleted"' in backend.get().text.replace(" ", "")

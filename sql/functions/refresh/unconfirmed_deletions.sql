@@ -1,7 +1,8 @@
 -- The rule: a deletion needs a witness. With the wrong account or region, a provider reports every
 -- object as gone. So a gone object leaves the state only if the same refresh has found a "witness":
 -- an existing object of the same type, under the same provider address and in the same permanent
--- slice.
+-- slice. A kubernetes_manifest has no witness: its provider reports a deletion only by silence,
+-- and without a unique ID, a namesake in the wrong cluster would confirm that.
 --
 -- Example: one of two queues is gone, and so is the only bucket. The queue leaves the state. The
 -- bucket stays. Both are listed as drift of the kind "deleted".
@@ -27,6 +28,7 @@ as $$
     checked as (
         select
             object.id, object.closed_no,
+            gone.id is not null and block.type = 'kubernetes_manifest' as is_silent,
             bool_and(gone.id is not null) over (
                 partition by block.type, coalesce(object.provider, block.provider),
                     (select min(slice.name) from slices as slice where slice.paths @> object.path)
@@ -42,7 +44,7 @@ as $$
     select coalesce(array_agg(checked.id), '{}')
     from checked
     where checked.closed_no is null
-        and (checked.all_gone or checked.id in (select unnest(p_doubtful)));
+        and (checked.all_gone or checked.is_silent or checked.id in (select unnest(p_doubtful)));
 $$;
 
 -- The permanent slices of a state. Each has its own provider blocks, so the same provider address
