@@ -2,8 +2,8 @@
 
 A *scan* is one use of a view or a function in a FROM clause. Its conditions may require constant
 values of `type` and `state_name`. A *path* leads from a document, such as `properties`, to a value.
-Nothing is traced through subqueries, aliases or functions. sql/functions/notices decides what the
-result means.
+A path is followed through one alias, and through no function. sql/functions/notices decides what
+the result means.
 """
 
 import re
@@ -16,7 +16,7 @@ from msgspec import Struct
 from pglast import ast
 from pglast.enums import A_Expr_Kind, BoolExprType, JoinType
 
-from pyengine._statements.paths import Path, Step, find_paths
+from pyengine._statements.paths import Path, Step, find_aliased_paths, find_paths
 from pyengine._statements.tree import (
     TYPED_PREFIX,
     Placed,
@@ -139,7 +139,7 @@ def find_named_paths(nodes: Sequence[Placed], scans: Sequence[Scan]) -> list[Nam
                 origins = [Scan(suppliers[0].source, types, suppliers[0].states)]
         else:
             continue
-        for path in find_paths(node, parents):
+        for path in find_paths(node, parents) + find_aliased_paths(node, parents, nodes):
             types = _union([origin.types for origin in origins])
             is_needed_in_each = (
                 len(origins) == 1 and path.is_compared and not path.is_optional

@@ -1,13 +1,20 @@
 """Read the paths that JSON operators and functions take from a document of a parsed query."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple, TypeAlias
 
 import msgspec
 from pglast import ast
 
-from pyengine._statements.tree import array_elements, constant_of, function_name, operator_of, walk
+from pyengine._statements.tree import (
+    Placed,
+    array_elements,
+    constant_of,
+    function_name,
+    operator_of,
+    walk,
+)
 
 # A key, or an index into a list.
 Step: TypeAlias = str | int
@@ -64,6 +71,30 @@ def find_paths(
             )
         ]
     return [path for path in paths if 0 < len(path.steps) <= _MOST_STEPS]
+
+
+def find_aliased_paths(
+    document: ast.Node, parents: tuple[Any, ...], nodes: Sequence[Placed]
+) -> list[Path]:
+    """Return the paths that continue from an attribute which a subquery selects under an alias.
+
+    In `(select properties -> 'manifest' as body ...) where body ->> 'kind' = ...`, that is
+    manifest.kind. An alias that the statement defines twice is not followed.
+    """
+    steps, target = _steps_taken(document, parents[-1]), parents[-2]
+    if not (steps and isinstance(target, ast.ResTarget) and target.name):
+        return []
+    namesakes = [
+        node for node, _ in nodes if isinstance(node, ast.ResTarget) and node.name == target.name
+    ]
+    if len(namesakes) > 1:
+        return []
+    paths = []
+    for node, above in nodes:
+        names = node.fields if isinstance(node, ast.ColumnRef) else None
+        if names and getattr(names[-1], "sval", None) == target.name and node is not document:
+            paths += [path for path in find_paths(node, above, steps) if path.steps != steps]
+    return paths
 
 
 def _is_json(type_name: Any) -> bool:  # noqa: ANN401

@@ -86,6 +86,21 @@ def test_a_query_gets_the_right_path(server, condition, advice):
 
 @pytest.mark.variant
 @pytest.mark.usefixtures("stored")
+@pytest.mark.parametrize(
+    "query",
+    [
+        "with m as (select properties -> 'manifest' as body from inventory) select from m where {}",
+        "select from inventory, lateral (select properties -> 'manifest' as body) as m where {}",
+    ],
+)
+def test_a_path_is_followed_through_an_alias(server, query):
+    (found,) = warnings_of(server, query.format("m.body ->> 'kind' = 'a'"))
+    assert found.endswith("properties #>> '{manifest,value,kind}'")
+    assert warnings_of(server, query.format("body #>> '{value,kind}' = 'a'")) == []
+
+
+@pytest.mark.variant
+@pytest.mark.usefixtures("stored")
 def test_a_typed_view_has_it_in_a_warning_and_in_the_comment_of_the_column(server):
     renew(server.database, "kubernetes_manifest")
     (found,) = warnings_of(server, "select manifest ->> 'kind' from types.kubernetes_manifest")
