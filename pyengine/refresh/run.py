@@ -39,6 +39,7 @@ class _Written(Struct):
     serial: int | None
     changes: list[Change]
     superseded: int
+    restored: list[int] = []  # Feature.LOST_OBJECTS
 
 
 async def refresh(
@@ -171,11 +172,7 @@ class _Refresh:
             await asyncio.sleep(0.5)
         result.to_version_no, result.to_serial = written.version_no, written.serial
         result.changes = written.changes
-        # Only an object that the server has restored is among the changes.
-        changed = set(map(str, written.changes))
-        result.warnings += [
-            each for each in self._reader.returned.values() if each.address in changed
-        ]
+        result.warnings += [self._reader.returned[number] for number in written.restored]
         result.resources_superseded = written.superseded
 
     def _summarize_failures(self) -> str:

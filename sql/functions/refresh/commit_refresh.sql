@@ -37,7 +37,13 @@ create or replace function kl.commit_refresh(
     p_unread           bigint[] default null,
     p_returned         bigint[] default '{}'
 )
-returns table (version_no bigint, serial numeric, changes json, superseded bigint)
+returns table (
+    version_no bigint,
+    serial     numeric,
+    changes    json,
+    superseded bigint,
+    restored   bigint[]
+)
 language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
@@ -109,6 +115,7 @@ begin
         perform kl_internal.clear_drift_failure(v_origin);
     end if;
     superseded := v_found.superseded;
+    restored := p_returned;
     perform kl_internal.end_refresh(
         v_run, v_paths, v_found, version_no, p_checked, p_failed, json_array_length(changes),
         p_skipped, p_error, p_providers, case when not p_dry_run then p_blocks is not null end
@@ -147,7 +154,8 @@ p_doubtful: gone objects that stay even if another object of their type was foun
 of kind "changed" stays as it is. p_skipped: objects for which the refresh got no result, but which
 do not count as failed. p_returned: the objects of the column "lost" that their providers have
 found. Each is restored if it has its old unique ID or, lacking one, if no apply has run since its
-removal, and if no other address manages it. Report the other lost objects in no array.
+removal, and if no other address manages it. The column restored lists those. Report the other lost
+objects in no array.
 
 This raises KL001 with the reason "wrong_place" in two cases. Then call kl.finish_refresh. First, if
 the attribute "arn" of a staged object names another AWS account or region than before, unless the
