@@ -36,6 +36,16 @@ def test_the_lock_stops_everybody_and_shows_its_reason(at, prod):
 
 
 @pytest.mark.variant
+def test_the_slices_of_a_locked_state_stay_as_they_are(here, prod):
+    prod.slice("part", "terraform_data.a")
+    here("lock", prod.name, "-reason", REASON)
+    for words in (("create", "-name", "other", "terraform_data.b"), ("delete", "part")):
+        refused = here("slice", *words, "-state", prod.name)
+        assert refused.exit_code == 1
+        assert REASON in refused.err
+
+
+@pytest.mark.variant
 def test_an_old_lock_is_never_called_stale(here, prod):
     server = prod.server
     here("lock", prod.name, "-reason", REASON)

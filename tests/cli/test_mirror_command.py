@@ -157,6 +157,16 @@ def test_a_state_that_cannot_be_updated_fails_every_run(mirror, cause):
     assert mirror.names() == ["app"]
 
 
+def test_a_mirror_goes_on_after_a_manual_lock(mirror):
+    mirror.save("app.tfstate", HISTORY[0])
+    mirror.run("source")
+    mirror.command("lock", mirror.backend("app").name, "-reason", "restored from a backup")
+    mirror.command("unlock", mirror.backend("app").name)
+    mirror.save("app.tfstate", HISTORY[1])
+    mirror.run("source")
+    assert mirror.stored("app") == HISTORY[:2]
+
+
 @pytest.mark.parametrize("move", ["import", "switch", "plan", "exclusion"])
 def test_a_stopped_mirror_shows_until_the_move(mirror, move):
     def signs():

@@ -55,7 +55,7 @@ end;
 $$;
 
 -- Whether a root module has run against a state. Terraform leaves a lock event, and kl leaves a row
--- in kl_internal.inventories. The lock of an import does not count.
+-- in kl_internal.inventories. The locks of an import and of kl lock do not count.
 create or replace function kl_internal.was_planned(p_state_id uuid)
 returns boolean
 language plpgsql stable
@@ -71,6 +71,7 @@ begin
         -- This is the condition of the index events_planned_idx.
         where event.state_id = p_state_id and event.kind = 'lock'
             and event.detail #>> '{lock,ID}' is distinct from kl_internal.import_lock_id()
+            and kl_internal.lock_reason((event.detail -> 'lock')::json) is null
     );
 end;
 $$;

@@ -141,6 +141,7 @@ $$;
 --
 -- Raises: KL303 while an apply has locked "rest". That apply has read the old set of objects, so
 -- its next save would fail, and a later one would drop the objects that "rest" has gained.
+-- The same under a manual lock, which stops every change of the state.
 create or replace function kl_internal.change_rest(p_state kl_internal.states)
 returns void
 language plpgsql volatile
@@ -150,7 +151,8 @@ declare
     v_writers constant kl_internal.conflict[] := array(
         select conflict
         from kl_internal.find_conflicts(p_state.id, '', '{}', kl_internal.all_paths()) as conflict
-        where conflict.slice = 'rest' and not conflict.waits
+        where (conflict.slice = 'rest' or kl_internal.lock_reason(conflict.info) is not null)
+            and not conflict.waits
         limit 1
     );
 begin
