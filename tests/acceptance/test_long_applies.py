@@ -113,6 +113,7 @@ def test_a_precaution_never_causes_the_fallback(terraform, backend):
         resource "tls_private_key" "workload" { algorithm = "ED25519" }
         """,
     )
+    run(terraform, "plan -changed -refresh")  # this confirms the provider's settings
     run(terraform, "refresh")
     assert is_native(run(terraform, "plan -changed -out=saved").err)
     (planned,) = backend.server.call("list_slices", state=backend.name)

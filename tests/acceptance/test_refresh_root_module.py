@@ -294,8 +294,9 @@ module "m" {
 
     # Elsewhere the record applies, and b is no news although its other change is still open.
     found["a"]["size"] = found["b"]["size"] = 3
-    install_stub(at.mirror, {"schema": schema, "reads_by_id": reads}, version="1.0.1")
-    assert [change.kind for change in at.refresh().changes] == ["ignored", "ignored"]
+    elsewhere = Refreshing(backend.server.database, at.mirror.with_name("other"), backend.name)
+    install_stub(elsewhere.mirror, {"schema": schema, "reads_by_id": reads})
+    assert [change.kind for change in elsewhere.refresh().changes] == ["ignored", "ignored"]
     assert "widget_thing.b" in at.drift()
 
     terraform.write(SETTINGS + text.replace("size, # secret", ""))

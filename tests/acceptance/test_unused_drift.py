@@ -88,4 +88,5 @@ def test_a_plan_that_adopts_a_manual_change_does_not_hide_its_revert(estate):
     estate.edit(r1="old")
     estate.kl(APPLY)
     assert estate.topic("r1") == "old"
-    assert estate.reads == repos("r1")
+    # One changed object does not show that the server is the right one, so kl reads two more.
+    assert estate.reads == repos("r1", "r0", "r10")
