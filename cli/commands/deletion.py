@@ -44,6 +44,8 @@ def delete(
         if _has_hidden_readers(ctx, name):
             print_notice(f"warning: a state that you may not view reads the outputs of {name}")
     except (KilolockError, click.ClickException) as exc:  # a token may write without viewing
+        if isinstance(exc, KilolockError) and exc.code == "invalid_configuration":
+            raise  # the deletion would fail, too
         problem = exc.message
     if readers:
         print_notice(f"warning: the outputs of {name} are read by: {', '.join(readers)}")
