@@ -156,11 +156,16 @@ def test_a_point_in_time_recovery(installation):
     postgresql.shell(enable)
     with _backup_is_taken(installation):
         postgresql.shell(base_backup)
+        ((too_early,),) = postgresql.as_superuser("select clock_timestamp()::text")
+        postgresql.as_superuser("create schema marker")
         ((moment,),) = postgresql.as_superuser("select clock_timestamp()::text")
     postgresql.as_superuser("select pg_switch_wal()")
-    *recover, verify = re.sub(r"(?<=target_time = ').*(?=')", moment, recover).splitlines()
-    postgresql.shell("\n".join(recover))
-    assert installation.run(verify) == "app: no corruption\n"
+    markers = "select oid from pg_namespace where nspname = 'marker'"
+    for target, count in ((too_early, 0), (moment, 1)):
+        *commands, verify = re.sub(r"(?<=target_time = ').*(?=')", target, recover).splitlines()
+        postgresql.shell("\n".join(commands))
+        assert installation.run(verify) == "app: no corruption\n"
+        assert len(postgresql.as_superuser(markers)) == count
     assert postgresql.as_superuser("select count(*) from kl.events where kind = 'backup'") == [(1,)]
     _lock_and_catch_up(installation)
 
