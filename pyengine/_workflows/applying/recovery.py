@@ -142,7 +142,8 @@ def _unknown_run(root: RootModule, document: bytes) -> KilolockError:
     if missing:
         advice = (
             "The state lacks these objects, or has others at their addresses:"
-            f" {', '.join(missing)}. Import them with the IDs in the file, and only then delete it"
+            f" {', '.join(missing)}. Import them with the IDs in the file, after kl state rm for an"
+            " address that is taken. Only then delete the file"
         )
     return KilolockError(
         "apply_run_not_found",
