@@ -246,6 +246,8 @@ def test_recover_lists_the_objects_of_a_run_that_the_restore_has_lost(terraform,
     assert "addresses: terraform_data.job. Import" in refused.err
 
     (terraform.folder / "errored.tfstate").unlink()
-    client("recover")
+    ended = client.attempt("recover")
+    assert ended.exit_code == 0
+    assert "the state may lack objects" in ended.err
     terraform("import", "terraform_data.job", "any")
     client.apply()

@@ -56,6 +56,11 @@ def _finish_runs(root: RootModule) -> None:
         root.reporter.notice("nothing to recover in this directory")
 
     for apply_id, status in statuses.items():
+        if not _is_recorded(root, apply_id):
+            root.reporter.notice(
+                f"warning: the server has no record of the run {apply_id}. If its database was"
+                " restored, the state may lack objects that the run has created, so check a plan"
+            )
         error = None if status == "committed" else "the apply was cut off; ended by kl recover"
         apply_run.finish(root, apply_id, status or "failed", error)
     for run in unfinished:
