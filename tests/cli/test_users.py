@@ -55,6 +55,7 @@ def test_delete_names_readers_and_users(at, name):
     unconfirmed = at("delete", name)
     assert unconfirmed.exit_code == 2
     assert unconfirmed.err.splitlines()[:2] == warnings
+    assert "add -yes to confirm" in unconfirmed.err.splitlines()[2]
     done = at("delete", name, "-yes", "-json")
     assert done.err.splitlines() == warnings
     result = json.loads(done.out)
