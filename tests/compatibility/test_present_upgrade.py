@@ -25,8 +25,10 @@ _QUERIES = (
     "select * from kl.list_findings(null, true)",
     "select * from kl.list_drift('drifted')",
     # The help of the metric for locks has gained a kind of lock.
-    "select name, replace(help, 'manual locks, ', ''), labels, value from kl.metrics()"
-    " where starts_with(name, 'kilolock_state_')",
+    (
+        "select name, replace(help, 'manual locks, ', ''), labels, value from kl.metrics()"
+        " where starts_with(name, 'kilolock_state_')"
+    ),
     "select name, status from kl.health_checks() where name = 'versions'",
     "select state_name, kl.is_failure_announced(state_name) from kl.states",
     "select state_name, kl.state_status(state_name) -> 'last_refresh' from kl.states",
