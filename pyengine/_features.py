@@ -86,6 +86,7 @@ class Feature(Enum):
     TURNS = "0.16", "kl.parent_arguments and kl.request_turns"
     LOST_OBJECTS = "0.16", "the columns lost and version of kl.required_providers"
     PLACE_EVIDENCE = "0.16", "kl.place_evidence"
+    CONFIRMED_SETTINGS = "0.16.1", "kl.confirm_settings and kl.confirmed_settings"
 
     def __init__(self, release: str, meaning: str, listed_as: str = "") -> None:
         self.release = release

@@ -1,7 +1,8 @@
 """Seeded comparisons with plain Terraform, after changes that a plan without a refresh cannot see.
 
 An edit adopts a manual change, or gives the provider another address. Plans that nobody applies and
-nightly refreshes of the default branch come in between, and some edits are abandoned.
+nightly refreshes of the default branch come in between, and some edits are abandoned. In a
+*cutover*, the new address is planned early, and plain Terraform then changes an object at the old.
 """
 
 import copy
@@ -33,7 +34,7 @@ UNHASHED = '{ for k in fileset("literal", "*") : k => file("${yamldecode("comput
 ADDRESSES = ['${file("uri.txt")}', "${data.local_file.uri.content}"]
 LOOKUP = 'data "local_file" "uri" { filename = join(".", ["uri", "txt"]) }\n'
 UNAPPLIED = ["plan -changed", "plan -changed", "plan -changed -out=unapplied.log"]
-EVENTS = ["adopt", "adopt", "adopt", "move", "move", "move", "edit"]
+EVENTS = ["adopt", "adopt", "adopt", "move", "move", "move", "cutover", "edit"]
 
 
 class World:
@@ -65,11 +66,26 @@ class World:
             other.objects = copy.deepcopy(used.objects)
             other.objects[f"/{path}"]["topic"] = token
             self.main.terraform.write(other.url, "uri.txt")
+        elif event == "cutover":
+            self.cut_over(used, other, path, token)
         else:
             self.main.terraform.write(token, path)
         if event == "adopt":
             used.objects[f"/{path}"]["topic"] = token
         self.main.shell(f"commit {token}")
+
+    def cut_over(self, used, other, path, token):
+        terraform = self.main.terraform
+        other.objects = copy.deepcopy(used.objects)
+        terraform.write(other.url, "uri.txt")
+        self.kl("plan -changed -refresh")
+
+        terraform.write(used.url, "uri.txt")
+        terraform.write(token, path)
+        terraform("apply", "-auto-approve")
+        self.main.shell(f"commit before-{token}")
+        self.kl("refresh")
+        terraform.write(other.url, "uri.txt")
 
     def refresh_the_default_branch(self):
         self.main.shell("git checkout -q HEAD~1")

@@ -19,6 +19,11 @@ FROM_RESOURCE = """
 resource "terraform_data" "api" { input = file("uri.txt") }
 -- provider_override.tf --
 provider "restapi" { uri = terraform_data.api.input }"""
+WITH_TOKEN = """
+-- provider_override.tf --
+provider "restapi" { headers = { X-Token = file("token.txt") } }"""
+# With this argument, the provider stores a manual change in the format of jsonencode().
+ADOPTING = REPOS.replace("  path ", '  ignore_changes_to = ["etag"]\n  path ')
 COMPUTED = REPOS.replace('file("repos.json")', 'file(jsondecode("\\"repos.json\\""))')
 
 
@@ -98,21 +103,77 @@ def test_kl_refresh_counts_for_a_confirmed_address(estate, source):
     assert estate.reads == set()
 
 
-@pytest.mark.costly
-def test_an_early_plan_of_a_move_vouches_for_no_later_edit(estate):
-    estate.create(REPOS + FROM_FILE)
+def prepare_a_move(estate):
+    """Copy all objects to another address, plan there, and return to the old one."""
     cloud, write = estate.cloud, estate.terraform.write
     cloud.objects |= {f"/other{path}": dict(value) for path, value in cloud.objects.items()}
     write(f"{cloud.url}/other", "uri.txt")
     assert "No changes" in estate.kl("plan -changed -refresh").out
-
     write(cloud.url, "uri.txt")
-    estate.edit(r1="new")
-    estate.kl(APPLY)
+
+
+def move_after_a_night(estate):
     estate.kl("refresh")
-    write(f"{cloud.url}/other", "uri.txt")
-    estate.kl("plan -changed")
+    estate.terraform.write(f"{estate.cloud.url}/other", "uri.txt")
+    assert "No changes" in estate.kl("plan -changed").out
+
+
+@pytest.mark.parametrize(
+    ("source", "way"),
+    [
+        pytest.param(FROM_FILE, "terraform", id="file-terraform"),
+        pytest.param(FROM_FILE, "kl", marks=pytest.mark.costly, id="file-kl"),
+        pytest.param(FROM_FILE, "by hand", marks=pytest.mark.costly, id="file-by hand"),
+        pytest.param(FROM_DATA, "terraform", marks=pytest.mark.costly, id="data source-terraform"),
+    ],
+)
+@pytest.mark.parametrize("size", [2, pytest.param(20, marks=pytest.mark.costly)])
+def test_an_early_plan_of_a_move_vouches_for_no_later_edit(estate, source, way, size):
+    estate.topics = dict.fromkeys(KEYS[:size], "old")
+    estate.create(ADOPTING + source, "local")
+    prepare_a_move(estate)
+    estate.edit(r1="by hand")
+    if way == "terraform":
+        estate.terraform.apply()
+    elif way == "kl":
+        estate.kl(APPLY)
+    else:
+        estate.change_by_hand("r1")
+
+    move_after_a_night(estate)
     assert "1 to change" in estate.kl("plan -changed -refresh").out
+    assert len(estate.reads) <= 3  # the other two check the account
+
+    # That plan was not applied, so it has confirmed nothing.
+    estate.terraform.write(estate.cloud.url, "uri.txt")
+    move_after_a_night(estate)
+    assert "1 to change" in estate.kl("plan -changed -refresh").out
+
+
+@pytest.mark.costly
+def test_an_object_of_another_apply_is_read_once(estate):
+    estate.create(REPOS + FROM_FILE)
+    estate.edit(r1="new")
+    estate.terraform.apply()
+    estate.kl("refresh")
+    estate.kl("plan -changed")
+    estate.kl("plan -changed -refresh")
+    assert estate.reads == repos("r1")
+    estate.kl("plan -changed -refresh")
+    assert estate.reads == set()
+
+
+@pytest.mark.costly
+def test_colleagues_with_their_own_tokens_keep_their_confirmations(estate):
+    estate.terraform.write("ann", "token.txt")
+    estate.create(REPOS + WITH_TOKEN)
+    estate.terraform.write("bob", "token.txt")
+    estate.kl("plan -changed -refresh")
+    assert estate.reads == repos(*KEYS)
+
+    estate.terraform.write("ann", "token.txt")
+    estate.kl("plan -changed -refresh")
+    assert estate.reads == set()
 
 
 @pytest.mark.costly

@@ -151,12 +151,3 @@ def test_drift_ends_the_readings_of_a_block_with_other_inputs(receipts):
     receipts.record(BLOCK | {"digest": "edited", "has_drift": True}, refreshed=True)
     assert receipts.counting() == set()
     assert receipts.call("unmatched_receipts", digests=["edited"], refresh=True) == []
-
-
-def test_a_receipt_can_replace_the_earlier_ones_of_its_address(receipts):
-    receipts.record(BLOCK, ROOT, BLOCK | {"digest": "second"}, refreshed=True)
-    assert receipts.counting() == {"block", "root"}
-    receipts.record(BLOCK | {"digest": "third", "replaces": True}, refreshed=True)
-    assert receipts.counting() == {"root"}
-    unmatched = receipts.call("unmatched_receipts", digests=["second", "third"])
-    assert unmatched == [{"no": 1, "reason": "input"}]

@@ -28,7 +28,6 @@ from pyengine._workflows.applying.terraform_output import run_reading, withheld_
 from pyengine._workflows.applying.turns import Turns, request_turns
 from pyengine._workflows.applying.withheld_outputs import WithheldOutputs
 from pyengine._workflows.invocation import FAILED, STOPPED, Failure
-from pyengine._workflows.planning.caching.provider_settings import confirm_after_apply
 from pyengine._workflows.planning.guards.verdict import Verdict
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.preparing.runs import ERRORED, Run
@@ -215,7 +214,8 @@ def _conclude(
         if not error:
             state_reads.record(root, manifest.reads)
             inventory.record(root, manifest.inventory)
-            confirm_after_apply(root, manifest.settings_to_confirm)
+            if manifest.confirmation:
+                manifest.confirmation.store(root, apply_id)
             _compute_outputs(root, apply_id, outputs, manifest, flags)
         outputs.report()
 

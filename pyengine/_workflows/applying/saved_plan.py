@@ -13,7 +13,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 from msgspec import Raw, Struct
@@ -29,6 +29,7 @@ from pyengine._workflows.configuration.addresses import (
 from pyengine._workflows.configuration.block_texts import hash_texts
 from pyengine._workflows.configuration.fingerprints import Fingerprints, Surroundings, with_values
 from pyengine._workflows.configuration.variables import Variables
+from pyengine._workflows.planning.caching.provider_settings import Confirmation
 from pyengine._workflows.planning.changed.strategy import ChangedScope
 from pyengine._workflows.planning.entry import Planned
 from pyengine._workflows.planning.preparing.root_module import RootModule
@@ -110,8 +111,8 @@ class Manifest(Struct, frozen=True):
     block_texts: dict[str, str] | None = None
     # For each block that refers to updated blocks, those blocks. Its objects may be their children.
     referrers: dict[str, list[str]] = {}
-    # What a successful apply confirms (planning/caching/provider_settings.py).
-    settings_to_confirm: list[dict[str, Any]] = []
+    # The provider settings that a successful apply confirms.
+    confirmation: Confirmation | None = None
 
 
 def describe(
@@ -148,9 +149,7 @@ def describe(
         ),
         hidden=list(last.options.hidden) if last.options.skips_reverts else [],
         referrers=_find_referrers(root, last.plan) if last.cut else {},
-        settings_to_confirm=(
-            strategy.settings_to_confirm if isinstance(strategy, ChangedScope) else []
-        ),
+        confirmation=strategy.settings_to_confirm if isinstance(strategy, ChangedScope) else None,
     )
 
 

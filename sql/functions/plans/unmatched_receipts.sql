@@ -92,11 +92,6 @@ as $$
 declare
     v_state_id uuid := (kl_internal.find_state(p_state, 'state:write')).id;
     v_key      bytea;
-    v_replaced constant text[] := array(
-        select g.address
-        from json_to_recordset(p_receipts) as g (address text, replaces boolean)
-        where g.replaces
-    );
 begin
     perform kl_internal.require_release();
     insert into kl_internal.receipt_keys as k (state_id) values (v_state_id)
@@ -166,11 +161,6 @@ begin
     end if;
 
     delete from kl_internal.receipts as r where r.state_id = v_state_id and r.expires_at <= now();
-    if v_replaced <> '{}' then
-        delete from kl_internal.receipts as r
-        where r.state_id = v_state_id and r.address = any (v_replaced)
-            and r.expires_at < now() + interval '7 days';  -- which spares those of this call
-    end if;
     -- Keep the newest 16 receipts of each address. Rank them in one pass: if the planner's
     -- statistics do not include this state yet, a lookup for each address would read all its
     -- receipts each time.
@@ -194,16 +184,14 @@ comment on function kl.record_receipts(text, bigint, json, boolean) is
 'Store receipts: records that Terraform planned certain blocks at a version of the state, and found
 no changes.
 
-p_receipts: [{"address", "digest", "reads", "has_drift", "replaces"}]. digest is a hash of the
-block''s inputs.
+p_receipts: [{"address", "digest", "reads", "has_drift"}]. digest is a hash of the block''s inputs.
 An element of reads is "ADDRESS ATTRIBUTE" for one attribute that the block reads, "ADDRESS *" for
 all attributes, or "ADDRESS " for the block''s own objects. An address with an instance key means
 only that instance of a resource, or of an outermost module. p_refreshed: the plan refreshed the
 blocks.
 has_drift: that refresh found other values than the stored ones, so the receipt counts only for
-plans that refresh. replaces: delete the earlier receipts of the address. Returns false, and stores
-nothing, if the state has a newer version. A receipt lasts 7 days, and an address keeps its newest
-16.
+plans that refresh. Returns false, and stores nothing, if the state has a newer version. A receipt
+lasts 7 days, and an address keeps its newest 16.
 Raises: KL001, KL101, KL102, KL201, KL206, KL309.';
 
 create or replace function kl.drop_receipts(p_state text, p_addresses text[])

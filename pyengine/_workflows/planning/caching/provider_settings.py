@@ -4,33 +4,73 @@ A receipt of a plan without a refresh counts for a later apply if `kl refresh` h
 objects. But it may have read them at another address, or in another account. So only a plan with a
 refresh *confirms* a provider's settings, and until then, each such plan reads all its objects.
 
-Confirmed settings have marks, in two steps like the receipts of blocks. The first has the text of
-the settings, and the attributes of resources that they read. The second also has the values of
-their data sources, and is checked after a round.
+Settings have marks, in two steps like the receipts of blocks. The first has the text of the
+settings, and the attributes of resources that they read. The second also has the values of their
+data sources, and is checked after a round.
 
-Only the latest settings stay confirmed. Otherwise an early plan of a move would vouch for the new
-address, while colleagues go on to change and refresh the objects at the old one. Colleagues often
-differ in their environment, such as AWS_PROFILE, so each environment has marks of its own.
+A confirmation holds for one version of the state (sql/functions/plans/confirm_settings.sql), since
+colleagues may go on to change the objects at another address. The next plan reads the objects that
+have changed, and confirms the settings again.
 
-A plan that finds drift to repair confirms nothing: the state may describe the objects at the old
-address, and the plan may never be applied. It only ends the confirmation of the other settings, and
-its successful apply confirms the new ones. Otherwise one object that always drifts would make every
-plan read all the others.
+A plan that finds such a difference confirms nothing, because it may never be applied. Its
+successful apply does. Otherwise one object that always drifts would make every plan read all the
+others.
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
 
-from pyengine._workflows.configuration.addresses import Node, show
+from msgspec import Struct
+
+from pyengine._features import Feature, if_supported
+from pyengine._workflows.configuration.addresses import Node, node_of, show
 from pyengine._workflows.configuration.fingerprints import with_values
-from pyengine._workflows.configuration.graph import Configuration, Edge
+from pyengine._workflows.configuration.graph import Edge
+from pyengine._workflows.planning.caching.reasons import PlanCause, Reason
 from pyengine._workflows.planning.caching.receipts import Receipts
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.preparing.state_client import bookkeeping
 from pyengine._workflows.terraform.prior_state import PriorState
+
+
+class Confirmation(Struct, frozen=True):
+    """The marks that a plan or its apply confirms, with the version that was planned."""
+
+    digests: list[str]
+    version_no: int
+
+    def store(self, root: RootModule, apply_id: str | None = None) -> None:
+        """Confirm the marks, also for the writes of the plan's apply if there was one."""
+        if not self.digests:
+            return
+        with (
+            bookkeeping(root.reporter, "confirm the settings of the providers"),
+            if_supported(Feature.CONFIRMED_SETTINGS),
+        ):
+            root.state.call(
+                "confirm_settings",
+                digests=self.digests,
+                version_no=self.version_no,
+                apply_id=apply_id,
+            )
+
+
+@dataclass(frozen=True)
+class Refreshed:
+    """What a plan with a refresh has read, and what it has found."""
+
+    # The version before the plan.
+    version_no: int
+    # The blocks of which it has read all objects.
+    blocks: set[Node]
+    # The addresses of all objects that it has read, and of those that have not drifted.
+    instances: set[str]
+    undrifted: set[str]
+    # The blocks with drift that it would repair.
+    repaired: Collection[Node]
 
 
 @dataclass(frozen=True)
@@ -51,66 +91,113 @@ class _Provider:
 class ProviderSettings:
     """The marks of one root module's providers."""
 
-    def __init__(self, configuration: Configuration, receipts: Receipts) -> None:
-        self._configuration, self._receipts = configuration, receipts
+    def __init__(self, root: RootModule, receipts: Receipts) -> None:
+        self._root, self._receipts = root, receipts
         # The addresses of the providers whose settings this command has found unconfirmed.
         self._unconfirmed: set[str] = set()
-        # The marks that the apply of the recorded plan stores, with `confirm_after_apply`.
-        self.awaiting_apply: list[dict[str, Any]] = []
+        # For each other provider, its objects that have changed since the confirmation.
+        self._changed: dict[str, set[str]] = defaultdict(set)
+        # Those two are complete up to this version.
+        self._checked_no = 0
+        # An older server knows no versions, so a stored mark counts as confirmed at once.
+        self._has_versions = True
+        # What the apply of the recorded plan confirms.
+        self.after_apply: Confirmation | None = None
 
     @property
     def unconfirmed_blocks(self) -> set[Node]:
         """Return the blocks of the providers that a check has found unconfirmed."""
         return {node for address in self._unconfirmed for node in self._providers[address].blocks}
 
-    def check(self) -> None:
-        """Look up the first marks."""
+    @property
+    def changed_objects(self) -> set[str]:
+        """Return the objects that a check has found to be newer than their confirmation."""
+        return set().union(*self._changed.values())
+
+    @property
+    def causes(self) -> dict[Node, PlanCause]:
+        """Return the blocks that a plan with a refresh must include, after the checks so far."""
+        blocks = self.unconfirmed_blocks.union(map(node_of, self.changed_objects))
+        return dict.fromkeys(blocks, PlanCause(Reason.SETTINGS))
+
+    def check(self, version_no: int) -> None:
+        """Look up the first marks. The state is at `version_no`, or at a later version."""
         self._look_up({address: each.digest for address, each in self._providers.items()})
+        self._checked_no = version_no
 
     def check_data(self, state: PriorState) -> None:
         """Look up the second marks, with the values that data sources have in a plan."""
         digests = {address: each.hash_with_data(state) for address, each in self._providers.items()}
         self._look_up({address: digest for address, digest in digests.items() if digest})
 
-    def record(
-        self, state: PriorState, refreshed: set[Node], drifted: Collection[Node], version_no: int
-    ) -> None:
-        """Confirm or renew settings after a plan with a refresh.
+    def record(self, state: PriorState, refreshed: Refreshed, version_no: int) -> None:
+        """Renew the marks after a plan with a refresh, and confirm those that it has earned.
 
-        It has read all objects of the `refreshed` blocks, and must repair the `drifted` ones.
+        `version_no` is the current version, and `state` has the values of the data sources.
         """
         self.check_data(state)
         # The drift may be in another module, or in a block that has no receipts.
-        provider_of = self._configuration.providers.of
-        moved = {provider_of(node) for node in drifted if node in self._configuration}
-        marks: list[dict[str, Any]] = []
-        self.awaiting_apply = []
+        configuration = self._root.configuration
+        provider_of = configuration.providers.of
+        repaired = {provider_of(node) for node in refreshed.repaired if node in configuration}
+
+        renewed: list[dict[str, Any]] = []
+        now: list[str] = []
+        after_apply: list[str] = []
         for address, provider in self._providers.items():
             is_new = address in self._unconfirmed
-            if is_new and provider_of(provider.blocks[0]) in moved:
-                # No lookup has this digest, so the mark only deletes the others.
-                unusable = with_values(provider.digest, [b"unconfirmed"]).hex()
-                marks.append(
-                    {"address": address, "digest": unusable, "reads": [], "replaces": True}
-                )
-                if refreshed.issuperset(provider.blocks):
-                    self.awaiting_apply += _describe_marks(address, provider, state)
-            elif not is_new or refreshed.issuperset(provider.blocks):
-                marks += _describe_marks(address, provider, state)
-        self._receipts.store(marks, version_no, refreshed=False)
+            if is_new:
+                has_read = refreshed.blocks.issuperset(provider.blocks)
+                agrees = has_read and provider_of(provider.blocks[0]) not in repaired
+            else:
+                has_read = self._changed[address] <= refreshed.instances
+                agrees = self._changed[address] <= refreshed.undrifted
+
+            marks = list(_describe_marks(address, provider, state))
+            if self._has_versions or agrees or not is_new:
+                renewed += marks
+            if has_read:
+                after_apply += [mark["digest"] for mark in marks]
+            if agrees and (is_new or self._changed[address]):
+                now += [mark["digest"] for mark in marks]
+
+        self._receipts.store(renewed, version_no, refreshed=False)
+        if self._has_versions:
+            seen_no = min(refreshed.version_no, self._checked_no)
+            Confirmation(now, seen_no).store(self._root)
+            self.after_apply = Confirmation(after_apply, seen_no)
 
     def _look_up(self, digests: dict[str, bytes]) -> None:
+        if not digests:
+            return
+        with if_supported(Feature.CONFIRMED_SETTINGS):
+            self._unconfirmed |= digests.keys() - self._find_confirmed(digests)
+            return
+        self._has_versions = False
         self._unconfirmed |= digests.keys() - self._receipts.find_marked(digests)
+
+    def _find_confirmed(self, digests: dict[str, bytes]) -> set[str]:
+        """Return the confirmed providers, and note their objects that have changed since."""
+        addresses, confirmed = list(digests), set()
+        asked = [digest.hex() for digest in digests.values()]
+        for row in self._root.state.call("confirmed_settings", digests=asked):
+            found = [addresses[number - 1] for number in row["numbers"]]
+            confirmed.update(found)
+            owners = {node: each for each in found for node in self._providers[each].blocks}
+            for instance in row["changed"]:
+                if owner := owners.get(node_of(instance)):
+                    self._changed[owner].add(instance)
+        return confirmed
 
     @cached_property
     def _providers(self) -> dict[str, _Provider]:
         """Return the providers of real objects, by the address under which their marks are kept."""
+        # Colleagues often differ in their environment, and an address keeps only 16 receipts.
         groups, environment = defaultdict(list), self._receipts.environment
         for node in self._receipts.digests:
             if node.kind == "resource" and node.type != "terraform_data":
-                names = (
-                    name for item in self._configuration.items(node) for name in item.providers
-                )
+                items = self._root.configuration.items(node)
+                names = (name for item in items for name in item.providers)
                 groups[f"provider:{node.module}:{','.join(names)}:{environment}"].append(node)
 
         fingerprints, providers = self._receipts.fingerprints, {}
@@ -120,18 +207,10 @@ class ProviderSettings:
         return providers
 
 
-def confirm_after_apply(root: RootModule, marks: Sequence[dict[str, Any]]) -> None:
-    """Store the marks of `ProviderSettings.awaiting_apply`."""
-    if marks:
-        with bookkeeping(root.reporter, "confirm the settings of the providers"):
-            version_no = root.state.read_version_no()
-            root.state.call("record_receipts", version_no=version_no, receipts=marks)
-
-
 def _describe_marks(
     address: str, provider: _Provider, state: PriorState
 ) -> Iterator[dict[str, Any]]:
     """Yield a provider's marks, in the form that kl.record_receipts takes."""
     reads = [f"{show(node)} {name}" for node, name in provider.reads if node.kind != "data"]
     for digest in filter(None, (provider.digest, provider.hash_with_data(state))):
-        yield {"address": address, "digest": digest.hex(), "reads": reads, "replaces": True}
+        yield {"address": address, "digest": digest.hex(), "reads": reads}

@@ -17,6 +17,7 @@ from pyengine._workflows.configuration.addresses import Node, is_root_output, no
 from pyengine._workflows.configuration.cut import Cut
 from pyengine._workflows.configuration.remote_states import remote_states
 from pyengine._workflows.configuration.units import is_keyed, no_instance, unit_instance, unit_of
+from pyengine._workflows.planning.caching.provider_settings import ProviderSettings
 from pyengine._workflows.planning.caching.reasons import Reason
 from pyengine._workflows.planning.caching.receipts import Receipts
 from pyengine._workflows.planning.changed.causes import Causes
@@ -54,12 +55,9 @@ class InstanceChoice:
         probe: Round,
         causes: Causes,
         reviewed: Collection[str],
-        unconfirmed: Collection[Node],
+        settings: ProviderSettings,
     ) -> None:
-        """Choose. `causes` has the scope, and `reviewed` the addresses that a review names.
-
-        `unconfirmed` has the blocks whose provider no plan has refreshed with its settings.
-        """
+        """Choose. `causes` has the scope, and `reviewed` the addresses that a review names."""
         assert probe.cut is not None
         self._root, self._receipts, self._causes = root, receipts, causes
         self._unit_of = partial(unit_of, root.configuration)
@@ -90,9 +88,9 @@ class InstanceChoice:
         self._blocks = [node for node in planned if self._unit_of(node) in self.chosen]
 
         self._exclude_edited()
-        self._exclude(map(self._unit_of, unconfirmed), Reason.SETTINGS.value)
+        self._exclude(map(self._unit_of, settings.unconfirmed_blocks), Reason.SETTINGS.value)
         self._exclude_special()
-        self._add_targets(reviewed)
+        self._add_targets(reviewed, settings.changed_objects)
         self._add_dependencies(probe.plan.managed)
         self._exclude_for_outputs()
         self._add_reads_of_unchanged()
@@ -149,9 +147,9 @@ class InstanceChoice:
             if self.chosen.pop(unit, None) is not None:
                 self.whole[unit] = reason
 
-    def _add_targets(self, reviewed: Collection[str]) -> None:
+    def _add_targets(self, reviewed: Collection[str], unconfirmed: set[str]) -> None:
         """Add the instances that change, that a review names, or that must be read."""
-        unread = self._readings.unread(self._blocks)
+        unread = unconfirmed.union(self._readings.unread(self._blocks))
         # A stored instance that the probe lacks is a revert that -skip-reverts has left out.
         readable = self.probe.plan.instances.intersection(unread)
         wanted = {address for address in readable if unit_instance(address) not in self._locked}

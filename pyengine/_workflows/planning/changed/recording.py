@@ -13,7 +13,7 @@ from pyengine._workflows.configuration.addresses import Node, addresses, node_of
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.caching.drift import find_drift
 from pyengine._workflows.planning.caching.entries.probe import Entries
-from pyengine._workflows.planning.caching.provider_settings import ProviderSettings
+from pyengine._workflows.planning.caching.provider_settings import ProviderSettings, Refreshed
 from pyengine._workflows.planning.caching.receipts import Receipts
 from pyengine._workflows.planning.changed.affected import find_affected
 from pyengine._workflows.planning.changed.instances import InstanceChoice
@@ -139,9 +139,6 @@ class Recorder:
             return
 
         readings.mark(planned, planned, outline.version_no)
-        whole = {node for node in self._planned(last) if not (choice and choice.is_partial(node))}
-        drifted = set(map(node_of, pending))
-        self.settings.record(widest.plan.state, whole - frozen, drifted, outline.version_no)
         state = last.plan.state
         drift = find_drift(state)
         doubtful = frozen | {node_of(address) for address in pending if "[" not in address}
@@ -153,6 +150,16 @@ class Recorder:
 
         unchanged = last.plan.instances - {change.address for change in last.plan.changes}
         readings.record(filter(is_confirmed, unchanged), seen_no)
+
+        whole = {node for node in self._planned(last) if not (choice and choice.is_partial(node))}
+        refreshed = Refreshed(
+            version_no=seen_no,
+            blocks=whole - frozen,
+            instances={each for each in last.plan.instances if node_of(each) not in frozen},
+            undrifted=set(filter(is_confirmed, last.plan.instances)),
+            repaired=set(map(node_of, pending)),
+        )
+        self.settings.record(widest.plan.state, refreshed, outline.version_no)
 
     def _require_refresh_of_drift(self, last: Round, choice: InstanceChoice | None) -> set[str]:
         """Make the next plan refresh the drift that a change depends on, and return its addresses.

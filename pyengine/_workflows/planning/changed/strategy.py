@@ -16,7 +16,7 @@ planned objects and their dependents have the same changes as in `terraform plan
 
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
@@ -26,7 +26,7 @@ from pyengine._workflows.configuration.cut import Cut, Scope, cut
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.caching.entries.probe import Entries
-from pyengine._workflows.planning.caching.provider_settings import ProviderSettings
+from pyengine._workflows.planning.caching.provider_settings import Confirmation, ProviderSettings
 from pyengine._workflows.planning.caching.reasons import PlanCause, Reason
 from pyengine._workflows.planning.caching.receipts import Receipts, find_full_plan_reason
 from pyengine._workflows.planning.changed import downstream, report
@@ -113,7 +113,7 @@ class ChangedScope:
             fingerprints = self._receipts.fingerprints
             self.keys = KeyClosure(root, table, fingerprints, for_locks=True)
             self._refreshed_keys = KeyClosure(root, table, fingerprints, for_locks=False)
-            self._settings = ProviderSettings(root.configuration, self._receipts)
+            self._settings = ProviderSettings(root, self._receipts)
             self._recorder = Recorder(
                 root, variables, self._receipts, self._settings, self._unused, self.refreshes
             )
@@ -154,9 +154,8 @@ class ChangedScope:
     def _find_missing(self, receipts: Receipts) -> dict[Node, PlanCause]:
         """Return the blocks that have no usable receipt, whatever their data sources return."""
         if self.refreshes:
-            self._settings.check()
-        unconfirmed = dict.fromkeys(self._settings.unconfirmed_blocks, PlanCause(Reason.SETTINGS))
-        return unconfirmed | Readings(self.root, receipts).find_missing(self.outline)
+            self._settings.check(self.outline.version_no)
+        return self._settings.causes | Readings(self.root, receipts).find_missing(self.outline)
 
     def _probe_if_worthwhile(self, receipts: Receipts) -> None:
         """Find the changes first, if a refresh of the scope would be costly or meet a lock."""
@@ -312,7 +311,7 @@ class ChangedScope:
             probe,
             self.causes,
             self._request.reviewed,
-            self._settings.unconfirmed_blocks,
+            self._settings,
         )
         self._probing.choose(choice)
 
@@ -374,8 +373,7 @@ class ChangedScope:
             required.add(dict.fromkeys(with_new_data, PlanCause(Reason.DATA)))
             if self.refreshes:
                 self._settings.check_data(last.plan.state)
-            unconfirmed = self._settings.unconfirmed_blocks
-            required.add(dict.fromkeys(unconfirmed, PlanCause(Reason.SETTINGS)))
+            required.add(self._settings.causes)
         return self._locked.filter(receipts, required)
 
     def omitted(self, last: Round) -> set[Node]:
@@ -445,14 +443,14 @@ class ChangedScope:
         """Return whether a plan with a refresh has used the current settings of all providers."""
         if self._receipts is None:
             return False
-        self._settings.check()
+        self._settings.check(self.outline.version_no)
         self._settings.check_data(last.plan.state)
-        return not self._settings.unconfirmed_blocks
+        return not self._settings.causes
 
     @property
-    def settings_to_confirm(self) -> list[dict[str, Any]]:
-        """Return the marks of provider settings that only the plan's apply may store."""
-        return self._settings.awaiting_apply if self._receipts else []
+    def settings_to_confirm(self) -> Confirmation | None:
+        """Return the provider settings that the plan's apply confirms."""
+        return self._settings.after_apply if self._receipts else None
 
     def has_state_changed(self) -> bool:
         """Return whether the state was written since the last round."""
