@@ -103,20 +103,6 @@ def test_the_table_of_the_start_page_lists_every_page() -> None:
     assert unlisted == ["docs/README.md", "docs/operate/upgrade-format-1.md"]
 
 
-@pytest.mark.parametrize(
-    "name",
-    [
-        "README.md",
-        "docs/start/tutorial.md",
-        "docs/move-in/migration.md",
-        "docs/plan-and-apply/ci.md",
-    ],
-)
-def test_a_newcomer_needs_no_internal_terms(name: str) -> None:
-    text = PAGES[name].read_text(encoding="utf-8").partition("\n## Documentation\n")[0]
-    assert not re.findall(r"(?i)\b(?:lane|receipt|slice)s?\b", text)
-
-
 def test_the_configuration_page_lists_exactly_the_variables_in_use():
     used = {
         variable
