@@ -77,6 +77,7 @@ def test_query(reader: Reader, server: Server) -> None:
         free.bind(("127.0.0.1", 0))
         reader.here["--sql-port 5433"] = f"--sql-port {free.getsockname()[1]}"
     reader.read("docs/query/query-warnings.md")
+    reader.read("docs/query/query-rules.md")
     reader.read("docs/query/sql-queries.md")
 
 
@@ -112,6 +113,7 @@ def test_command_line(reader: Reader, server: Server) -> None:
         "docs/operate/history-and-repairs.md",
         {"release-a-lock": lambda: server.backend("prod").lock(LOCK)},
     )
+    reader.read("docs/reference/commands.md")
 
 
 @pytest.mark.slow
