@@ -1,4 +1,4 @@
-"""The functions of schema kl, by task, for docs/reference/views-and-functions.md.
+"""The functions of schema kl, by task, for the reference pages that sql.py writes.
 
 A function's task follows from the directory of its file in sql/functions.
 """
@@ -14,7 +14,7 @@ from psycopg.rows import class_row
 
 from pyengine.install import tree
 
-# The directories of each task, in the order of the page.
+# The directories of each task, in the order of the pages.
 TASKS = {
     "Find states and resources": ("states", "core"),
     "Explore history and dependencies": ("history",),

@@ -1,4 +1,4 @@
-"""Write the reference of views and functions from the comments in sql/ (`make docs`)."""
+"""Write the two reference pages of views and functions from the comments in sql/ (`make docs`)."""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -10,27 +10,36 @@ from docs.generators.functions import Function, group_by_task, read_functions, s
 from server.web.view_list import VIEWS, group_views
 from tests.support.clusters import Database, running_cluster
 
-PAGE = Path(__file__).parents[1] / "reference/views-and-functions.md"
+_REFERENCE = Path(__file__).parents[1] / "reference"
+ANALYSTS_PAGE = _REFERENCE / "views-and-functions.md"
+SERVER_PAGE = _REFERENCE / "server-functions.md"
 BEGIN = "<!-- The rest of this page is written by `make docs`, from the comments in sql/. -->\n"
 
 
-def page_with_objects(database: Database) -> str:
-    """Return docs/reference/views-and-functions.md with the list as it should be."""
-    before, mark, _ = PAGE.read_text(encoding="utf-8").partition(BEGIN)
-    assert mark, "docs/reference/views-and-functions.md has lost the comment before the list"
+def pages(database: Database) -> dict[Path, str]:
+    """Return the text that each of the two pages should have."""
     with database.connect("postgres") as conn:
         views = conn.cursor(row_factory=namedtuple_row).execute(VIEWS).fetchall()
         functions = read_functions(conn)
     for_analysts = [function for function in functions if function.is_for_analysts]
-    others = [function for function in functions if not function.is_for_analysts]
+    for_server = [function for function in functions if not function.is_for_analysts]
     main, *other_groups = group_views(views).items()
-    sections = [
+    analysts_sections = [
         *_explain_views(*main),
         *(_list_views(*group) for group in other_groups),
         *_explain_functions("All functions for analysts", for_analysts),
-        *_list_functions("All functions for the server and the command line", others),
     ]
-    return before + mark + "\n" + "\n".join(sections)
+    return {
+        ANALYSTS_PAGE: _after_introduction(ANALYSTS_PAGE, analysts_sections),
+        SERVER_PAGE: _after_introduction(SERVER_PAGE, _list_functions(for_server)),
+    }
+
+
+def _after_introduction(page: Path, sections: list[str]) -> str:
+    """Return a page's introduction, which is not generated, followed by the sections."""
+    introduction, mark, _ = page.read_text(encoding="utf-8").partition(BEGIN)
+    assert mark, f"docs/reference/{page.name} has lost the comment before the list"
+    return introduction + mark + "\n" + "\n".join(sections)
 
 
 def _explain_views(title: str, views: list[Any]) -> list[str]:
@@ -63,11 +72,11 @@ def _explain_functions(title: str, functions: list[Function]) -> list[str]:
     return [f"## {title}\n", "\n".join([*index, ""]), *sections]
 
 
-def _list_functions(title: str, functions: list[Function]) -> list[str]:
+def _list_functions(functions: list[Function]) -> list[str]:
     """Return a section for each task, with the first paragraph of each function's comment."""
-    sections = [f"## {title}\n"]
+    sections = []
     for task, members in group_by_task(functions).items():
-        sections.append(f"### Server: {task[0].lower()}{task[1:]}\n")
+        sections.append(f"## {task}\n")
         for function in members:
             summary = function.comment.split("\n\n", 1)[0]
             sections.append(_describe(function, summary))
@@ -101,4 +110,5 @@ def _sentence(comment: str) -> str:
 
 if __name__ == "__main__":
     with running_cluster() as cluster, cluster.clone() as migrated:
-        PAGE.write_text(page_with_objects(migrated), encoding="utf-8")
+        for path, text in pages(migrated).items():
+            path.write_text(text, encoding="utf-8")

@@ -15,9 +15,9 @@ from tests.support.pages import PAGES, ROOT, anchor, blocks
 pytestmark = pytest.mark.variant
 
 
-def test_the_list_of_views_and_functions_is_up_to_date(newest_cluster: Cluster) -> None:
-    expected = sql.page_with_objects(newest_cluster.shared_database)
-    assert sql.PAGE.read_text(encoding="utf-8") == expected, "run: make docs"
+def test_the_lists_of_views_and_functions_are_up_to_date(newest_cluster: Cluster) -> None:
+    for page, expected in sql.pages(newest_cluster.shared_database).items():
+        assert page.read_text(encoding="utf-8") == expected, "run: make docs"
 
 
 def test_the_comment_of_the_schema_lists_the_functions_of_an_analyst(cluster: Cluster) -> None:
