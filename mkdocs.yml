@@ -18,7 +18,7 @@ validation:
   unrecognized_links: warn
   anchors: warn
 
-# The hooks build `nav` from the table of pages in docs/README.md.
+# The hooks build `nav` from the tables of pages in docs/README.md.
 hooks: [docs/theme/hooks.py]
 
 theme:

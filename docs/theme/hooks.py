@@ -1,4 +1,4 @@
-"""MkDocs hooks: the navigation comes from the table of pages in docs/README.md."""
+"""MkDocs hooks: the navigation comes from the tables of pages in docs/README.md."""
 
 import re
 from pathlib import Path
@@ -12,11 +12,13 @@ _LICENCES = ("text.LICENSE", "mono.LICENSE")
 
 
 def on_config(config: MkDocsConfig) -> None:
-    """Make a section of the navigation from each topic. MkDocs titles a page by its heading."""
+    """Make a section of the navigation from each heading of the start page."""
+    start_page = (ROOT / "docs" / "README.md").read_text(encoding="utf-8")
+    _introduction, *sections = start_page.split("\n## ")
     config.nav = [{"Home": "README.md"}]
-    for row in _table_of_pages():
-        if pages := re.findall(r"\]\(([\w/-]+\.md)", row):
-            config.nav.append({row.split("|")[1].strip(): pages})
+    for section in sections:
+        heading, *lines = section.splitlines()
+        config.nav.append({heading: _topics(lines)})
 
 
 def on_files(files: Files, config: MkDocsConfig) -> None:
@@ -31,7 +33,12 @@ def on_page_markdown(markdown: str, **_: object) -> str:
     return re.sub(r"\[([^\[\]]+)\]\(\.\./\.\./[^)]+\)", r"\1", markdown)
 
 
-def _table_of_pages() -> list[str]:
-    """Return the lines of the start page's table."""
-    start_page = (ROOT / "docs" / "README.md").read_text(encoding="utf-8")
-    return [line for line in start_page.splitlines() if line.startswith("|")]
+def _topics(lines: list[str]) -> list[dict[str, list[str]]]:
+    """Return the topic and the pages of each table row. MkDocs titles a page by its heading."""
+    topics = []
+    for line in lines:
+        pages = re.findall(r"\]\(([\w/-]+\.md)", line)
+        if line.startswith("|") and pages:
+            topic = line.split("|")[1].strip()
+            topics.append({topic: pages})
+    return topics

@@ -95,8 +95,8 @@ def test_every_table_column_has_a_header(name):
     assert not [header for header in headers if re.search(r"\| *\|", header)]
 
 
-def test_the_table_of_the_start_page_lists_every_page() -> None:
-    """The site's navigation is this table."""
+def test_the_tables_of_the_start_page_list_every_page() -> None:
+    """The site's navigation is made from these tables."""
     table = "".join(re.findall(r"(?m)^\|.*", PAGES["docs/README.md"].read_text(encoding="utf-8")))
     listed = [f"docs/{path}" for path in re.findall(r"\]\(([^)#]+)", table)]
     unlisted = [name for name in PAGES if name.startswith("docs/") and name not in listed]
