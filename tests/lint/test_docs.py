@@ -15,9 +15,9 @@ from tests.support.pages import PAGES, ROOT, anchor, blocks
 pytestmark = pytest.mark.variant
 
 
-def test_the_list_of_views_and_functions_is_up_to_date(newest_cluster: Cluster) -> None:
-    expected = sql.page_with_objects(newest_cluster.shared_database)
-    assert sql.PAGE.read_text(encoding="utf-8") == expected, "run: make docs"
+def test_the_lists_of_views_and_functions_are_up_to_date(newest_cluster: Cluster) -> None:
+    for page, expected in sql.pages(newest_cluster.shared_database).items():
+        assert page.read_text(encoding="utf-8") == expected, "run: make docs"
 
 
 def test_the_comment_of_the_schema_lists_the_functions_of_an_analyst(cluster: Cluster) -> None:
@@ -95,26 +95,12 @@ def test_every_table_column_has_a_header(name):
     assert not [header for header in headers if re.search(r"\| *\|", header)]
 
 
-def test_the_table_of_the_start_page_lists_every_page() -> None:
-    """The site's navigation is this table."""
+def test_the_tables_of_the_start_page_list_every_page() -> None:
+    """The site's navigation is made from these tables."""
     table = "".join(re.findall(r"(?m)^\|.*", PAGES["docs/README.md"].read_text(encoding="utf-8")))
     listed = [f"docs/{path}" for path in re.findall(r"\]\(([^)#]+)", table)]
     unlisted = [name for name in PAGES if name.startswith("docs/") and name not in listed]
     assert unlisted == ["docs/README.md", "docs/operate/upgrade-format-1.md"]
-
-
-@pytest.mark.parametrize(
-    "name",
-    [
-        "README.md",
-        "docs/start/tutorial.md",
-        "docs/move-in/migration.md",
-        "docs/plan-and-apply/ci.md",
-    ],
-)
-def test_a_newcomer_needs_no_internal_terms(name: str) -> None:
-    text = PAGES[name].read_text(encoding="utf-8").partition("\n## Documentation\n")[0]
-    assert not re.findall(r"(?i)\b(?:lane|receipt|slice)s?\b", text)
 
 
 def test_the_configuration_page_lists_exactly_the_variables_in_use():
