@@ -58,7 +58,8 @@ declare
     v_state kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:read');
 begin
     return query
-    select array_agg(mark.no order by mark.no), kl_internal.changed_since(v_state, mark.refreshed_no)
+    select
+        array_agg(mark.no order by mark.no), kl_internal.changed_since(v_state, mark.refreshed_no)
     from kl_internal.valid_marks(p_state, v_state.id, p_digests) as mark
     where mark.refreshed_no is not null
     group by mark.refreshed_no;
