@@ -1,4 +1,5 @@
 # Run the three parts of .ci/run --all for a pull request, every night, on request and before a release.
+# The benchmarks and the chaos tests run then too, except for a pull request.
 name: CI
 
 on:
@@ -19,19 +20,22 @@ jobs:
         part: [1, 2, 3]
     runs-on: ubuntu-24.04
     timeout-minutes: 120
-    container:
+    container: &container
       image: python:3.11-bookworm
       # Tests wait until orphaned processes are reaped, and keep their databases in /dev/shm if it has
       # 8 GB free. The size is only a limit, and reserves no memory.
       options: --init --shm-size 12g
     steps:
-      - uses: actions/checkout@v7
+      - &checkout
+        uses: actions/checkout@v7
         with:
           fetch-depth: 0 # some tests run earlier releases
           persist-credentials: false
-      - name: Let root use the runner's checkout
+      - &trust-checkout
+        name: Let root use the runner's checkout
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: mamba-org/setup-micromamba@v2
+      - &micromamba
+        uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
       - name: Run the checks
@@ -39,6 +43,24 @@ jobs:
         run: >-
           env --ignore-environment PATH="$PATH" HOME=/root LANG=C.UTF-8
           .ci/run --all --part ${{ matrix.part }}/3
+
+  bench-and-chaos:
+    if: github.event_name != 'pull_request'
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [bench, chaos]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    container: *container
+    steps:
+      - *checkout
+      - *trust-checkout
+      - *micromamba
+      - name: Run make ${{ matrix.target }}
+        run: >-
+          env --ignore-environment PATH="$PATH" HOME=/root LANG=C.UTF-8
+          .ci/run --${{ matrix.target }}
 
   macos:
     strategy:
