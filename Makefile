@@ -15,6 +15,8 @@ PYTEST := GOGC=400 $(BIN)/python -m pytest -n $(WORKERS) --dist loadfile --no-lo
 MEASURE := KL_TEST_STRICT=1 $(BIN)/python -m pytest -m bench --durations=0 --durations-min=10
 # Benchmarks count work or compare CPU times, so two can run at once. Their tables come at the end.
 BENCH := $(MEASURE) -n 2 --dist loadfile --no-loadscope-reorder --capture=sys -rfEP tests/bench
+# Send the servers' logs to a file. A usage error of pytest (status 4) goes there too, so print it.
+log_to = 2>$(1) || { status=$$?; [ $$status != 4 ] || cat $(1) >&2; exit $$status; }
 # Without cached bytecode, each of the thousands of kl processes would compile its source again.
 unexport PYTHONDONTWRITEBYTECODE
 PROGRAMS := .venv/.kilolock-programs
@@ -107,13 +109,13 @@ chaos: setup ## inject faults under concurrent writes, and fuzz the parsers
 	$(BIN)/python -m pytest -m chaos tests/chaos -s $(PYTEST_ARGS)
 
 bench: setup ## compare counts and timings with tests/bench/recorded.toml; check growth and memory
-	$(BENCH) $(PYTEST_ARGS) 2>.venv/bench.log
+	$(BENCH) $(PYTEST_ARGS) $(call log_to,.venv/bench.log)
 
 bench-record: setup ## run the same benchmarks, and rewrite that file
-	KL_BENCH_RECORD=1 $(BENCH) $(PYTEST_ARGS) 2>.venv/bench.log
+	KL_BENCH_RECORD=1 $(BENCH) $(PYTEST_ARGS) $(call log_to,.venv/bench.log)
 
 figures: setup ## print the figures of docs/reference/performance.md, without limits
-	$(MEASURE) -s tests/figures $(PYTEST_ARGS) 2>.venv/figures.log
+	$(MEASURE) -s tests/figures $(PYTEST_ARGS) $(call log_to,.venv/figures.log)
 
 sample: setup ## record the sample company again; needs the AWS provider that .ci/get-tools installs
 	GOGC=800 $(BIN)/python -m examples.sample.record

@@ -59,3 +59,14 @@ def test_a_failed_virtual_environment_is_created_again(tmp_path):
     write_script(python, f'[ "$1" = -c ] && exit; "{sys.executable}" "$@" --without-pip; exit 1')
     for _ in range(2):
         assert make(tmp_path, ".venv/bin/python", f"PYTHON={python}").returncode != 0
+
+
+@pytest.mark.variant
+@pytest.mark.parametrize("target", ["bench", "bench-record", "figures"])
+@pytest.mark.parametrize(("status", "is_shown"), [(4, True), (1, False)])
+def test_measurements_show_a_usage_error_but_no_log(tmp_path, target, status, is_shown):
+    (tmp_path / ".venv").mkdir()
+    write_script(tmp_path / "python", f"echo 'the message' >&2; exit {status}")
+    done = make(tmp_path, "--assume-old=setup", target, "BIN=.")
+    assert f"Error {status}" in done.stderr
+    assert ("the message" in done.stderr) == is_shown
