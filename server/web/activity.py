@@ -1,10 +1,12 @@
 """The latest changes of all states."""
 
 import re
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final, NamedTuple
 from uuid import UUID
 
+from pyengine import times
 from pyengine.errors import KilolockError
 from server.web.reader import Reader
 from server.web.routing import Arguments, Page
@@ -12,8 +14,6 @@ from server.web.text import read_number
 
 _PAGE_CHANGES: Final = 100
 _FILTERS: Final = ("prefix", "author", "since", "until")
-_AGE: Final = re.compile(r"([0-9]{1,5})([mhd])")
-_UNITS: Final = {"m": timedelta(minutes=1), "h": timedelta(hours=1), "d": timedelta(days=1)}
 _CHANGES: Final = """
     select change.*, now() as read_at
     from kl.list_activity(
@@ -36,7 +36,7 @@ class _Position(NamedTuple):
 
 async def show_activity(reader: Reader, arguments: Arguments) -> Page:
     """Show one page of the changes that match the filters, newest first."""
-    filters = {name: arguments.get(name, "") for name in _FILTERS}
+    filters = {name: arguments.get(name, "").strip() for name in _FILTERS}
     now = datetime.now(UTC)
     position = _Position(_read_time("until", filters["until"], now))
     if "before" in arguments:
@@ -60,20 +60,25 @@ async def show_activity(reader: Reader, arguments: Arguments) -> Page:
 
 def _read_time(name: str, given: str, now: datetime) -> datetime | None:
     """Parse an age such as 24h, or an ISO 8601 date or time. The default time zone is UTC."""
-    given = given.strip()
     if not given:
         return None
     try:
-        if age := _AGE.fullmatch(given):
-            return now - int(age[1]) * _UNITS[age[2]]
-        # A "+" that is typed into a URL arrives as a space.
-        return _read_iso_time(re.sub(r"(:[0-9.]+) ([0-9:]+)$", r"\1+\2", given))
+        with suppress(ValueError):
+            # A "+" that is typed into a URL arrives as a space.
+            return _read_iso_time(re.sub(r"(:[0-9.]+) ([0-9:]+)$", r"\1+\2", given.upper()))
+        return now - _read_age(given)
     except (ValueError, OverflowError):
         raise KilolockError(
             "invalid_request",
-            f"{name} must be an age such as 24h, a date such as 2026-07-01, or a time such as "
-            f'2026-07-01T14:30+02:00, not "{given}"',
+            f"{name} must be an age such as 30m, 24h or 1w, a date such as 2026-07-01, or a time "
+            f'such as 2026-07-01T14:30+02:00, not "{given}"',
         ) from None
+
+
+def _read_age(given: str) -> timedelta:
+    if given.isdecimal():  # 24 or 2026 is hardly meant as seconds
+        raise ValueError("an age needs a unit")
+    return timedelta(seconds=times.parse_seconds(given))
 
 
 def _read_iso_time(given: str) -> datetime:

@@ -76,6 +76,19 @@ def test_a_row_is_a_change_of_the_history(each_service):
     ) == backend.rows("select * from kl.list_activity(%(name)s)")
 
 
+def test_a_row_has_the_first_addresses_of_its_change(each_service):
+    backend = each_service.backend(f"{uuid.uuid4()}/app")
+    save(backend, "e", "d", "c", "b", "a")
+    apply(backend, "ann", "a b c d e temporary", "a b c d f")
+    outputs = {"id": {"value": "1", "type": "string"}}
+    backend.post(state(4, *map(resource, "abcd"), outputs=outputs)).raise_for_status()
+    assert listed(each_service, "first_addresses", prefix=backend.name) == [
+        (["terraform_data.f", "output.id"],),
+        (["terraform_data.e", "terraform_data.f"],),
+        (["terraform_data.a", "terraform_data.b", "terraform_data.c"],),
+    ]
+
+
 @pytest.mark.variant
 def test_parallel_runs_count_only_their_own_objects(service, backend):
     save(backend, "a", "b")
@@ -88,6 +101,10 @@ def test_parallel_runs_count_only_their_own_objects(service, backend):
         document["resources"][0]["instances"][0]["attributes"]["id"] = str(number)
         part.post(document, lock_id).raise_for_status()
     assert listed(service, "version_no", "saves", "changed", limit=2) == [(4, 2, 1), (3, 1, 1)]
+    assert listed(service, "first_addresses", limit=2) == [
+        (["terraform_data.a"],),
+        (["terraform_data.b"],),
+    ]
 
 
 @pytest.mark.variant
@@ -138,6 +155,8 @@ def test_deleted_pruned_and_encrypted_states_keep_their_rows(service):
         ("reused", 1, False, False),
         ("reused", 2, False, False),
     ]
+    assert listed(service, "first_addresses", prefix="vault") == [(None,)]
+    assert listed(service, "first_addresses", prefix="pruned")[1:] == [(None,)] * 3
     deleted = listed(service, "state_deleted_at", prefix="reused")
     assert [time is not None for (time,) in deleted] == [False, True]
     service.call("prune_state", state="reused", keep="0s", apply=True)
@@ -181,6 +200,7 @@ def test_each_caller_sees_only_its_states(database, is_placed):
             move_environment(database, "acme/far", other)
             assert server.rows("select count(*) from kl_internal.states") == [(2,)]
         assert names() == names(author="ci") == every
+        assert listed(server, "first_addresses") == [(["terraform_data.a"],)] * len(every)
         assert names(author="nobody") == []
         assert names(prefix=f"{far}/w") == [f"{far}/web/b"]
 

@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.activity import apply, refresh, save, set_time
 from tests.support.browsing import Visitor
-from tests.support.documents import ENCRYPTED
+from tests.support.documents import ENCRYPTED, instance, resource, state
 from tests.support.guarded import Guarded
 from tests.support.service import running_server
 
@@ -84,6 +84,7 @@ def test_a_team_finds_its_changes_with_their_diffs_and_runs(member):
     page.get_by_role("link", name="ann@laptop").click()
     page.wait_for_url("**/ui/activity?author=ann%40laptop")
     assert changes(page) == ["v2 pay/api"]
+    assert page.locator(".addresses b").all_inner_texts() == ["queue", "topic"]
     page.get_by_role("link", name="v2").click()
     page.wait_for_url("**/ui/changes?*")
     assert page.locator("li.obj .ad b").all_inner_texts() == ["queue", "topic"]
@@ -115,6 +116,15 @@ def get(guarded, query):
     ("query", "rows"),
     [
         ("since=24h", 5),
+        ("since=24H", 5),
+        ("since=1w", 5),
+        ("since=+1 day 12h+", 5),
+        ("since=99y", 100),
+        ("since=20200702", 5),
+        ("since=2020-07-01t12:01z", 5),
+        ("prefix=+web/%09", 1),
+        ("author=+ann@laptop+", 1),
+        ("author=+&since=24h&until=+", 5),
         ("since=2020-07-02", 5),
         ("since=2020-07-01 12:00", 100),
         ("since=2020-07-01T12:01", 5),
@@ -134,9 +144,31 @@ def test_a_filter_selects(guarded, query, rows):
 
 @pytest.mark.parametrize(
     "query",
-    ["since=yesterday", "until=2026-02-30", "until=0001-01-01T00:00%2B05", "before=1_2_3_4"],
+    [
+        "since=yesterday",
+        "since=24",
+        "since=-1h",
+        "since=1x",
+        "since=9999y",
+        "since=999999999y",
+        "until=2026-02-30",
+        "until=0001-01-01T00:00%2B05",
+        "before=1_2_3_4",
+    ],
 )
 def test_a_bad_value_is_named(guarded, query):
     response = get(guarded, query)
     assert response.status_code == 400
     assert re.search(rf">{query.partition('=')[0]} (must be|is not valid)", response.text)
+
+
+def test_a_row_names_its_first_addresses_safely(service, backend):
+    keys = ["<script>", "k" * 900, "x", "y", "z"]
+    instances = [instance(index_key=key) for key in keys]
+    backend.post(state(1, resource("a", *instances))).raise_for_status()
+    page = service.client.get("/ui/activity", params={"prefix": backend.name}).text
+    escaped, abbreviated, last = re.findall(r"terraform_data\.<wbr><b>(.*?)</b>", page)
+    assert escaped == "a[&#34;&lt;script&gt;&#34;]"
+    assert abbreviated.endswith("kkk…")
+    assert last == "a[&#34;x&#34;]"
+    assert "and 2 more" in page

@@ -53,6 +53,9 @@ comment on column kl.activity.run_status is 'The column status of that row in kl
 comment on column kl.activity.encrypted is 'Whether the client encrypted the version.';
 comment on column kl.activity.pruned is 'Whether kl prune has removed the version''s contents.';
 comment on column kl.activity.state_deleted_at is 'When the state was deleted. Null if it exists.';
+comment on column kl.activity.first_addresses is
+'The addresses of the first three objects that it added, changed or removed: resources in the order
+of kl.diff_versions, then outputs. Null like added.';
 
 -- The versions that may end a change, without a permission check. The expression of author must
 -- stay the same as in the two indexes state_versions_activity_*author_idx.
@@ -81,7 +84,8 @@ select
     save.version_no, save.created_at, save.source, save.operation, save.author, origin.person,
     origin.person_id, origin.token_name, origin.git_commit, origin.ci_run, origin.proven,
     size.saves, size.added, size.changed, size.removed, size.changed_outputs, save.run_id,
-    origin.invocation_id, origin.run_status, save.encrypted, save.pruned, save.state_deleted_at
+    origin.invocation_id, origin.run_status, save.encrypted, save.pruned, save.state_deleted_at,
+    size.first_addresses
 from (
     -- Sort before describing, so that a query with a limit describes only the rows that it returns.
     select
@@ -94,9 +98,11 @@ cross join lateral kl_internal.origin_of_save(save.state_id, save.version_no) as
 left join lateral (
     -- The function returns one row. The aggregates prove that to the planner, which then skips the
     -- comparison for a query that uses no count.
-    select max(own.saves), max(own.added), max(own.changed), max(own.removed), max(own.outputs)
+    select
+        max(own.saves), max(own.added), max(own.changed), max(own.removed), max(own.outputs),
+        max(own.first_addresses)
     from kl_internal.size_of_change(save.state_id, save.version_no) as own
-) as size (saves, added, changed, removed, changed_outputs) on true;
+) as size (saves, added, changed, removed, changed_outputs, first_addresses) on true;
 
 -- Whether a version was the last save of a change at the time p_as_of. A state that was
 -- removed permanently has no changes.
@@ -194,9 +200,17 @@ begin
 end;
 $$;
 
--- Count what a run changed up to its version p_version_no, as kl.state_history does.
+-- Count what a run changed up to its version p_version_no, as kl.state_history does. The
+-- first addresses come from the same rows, so they cost no further reads.
 create or replace function kl_internal.size_of_change(p_state_id uuid, p_version_no bigint)
-returns table (saves bigint, added bigint, changed bigint, removed bigint, outputs bigint)
+returns table (
+    saves           bigint,
+    added           bigint,
+    changed         bigint,
+    removed         bigint,
+    outputs         bigint,
+    first_addresses text[]
+)
 language plpgsql stable rows 1
 security definer  -- analysts call it through kl.activity
 set search_path = pg_catalog, pg_temp
@@ -220,14 +234,23 @@ begin
     v_others := int8multirange(int8range(v_from_no + 1, p_version_no)) - v_earlier;
 
     if kl_internal.can_compare(p_state_id, v_from_no, p_version_no, v_others) then
+        with own as (
+            select change.*, starts_with(change.path, E'output\x02') as is_output
+            from kl_internal.own_changes(p_state_id, v_from_no, p_version_no, v_others) as change
+        )
         select
-            count(*) filter (where not kind.is_output and own.old_id is null),
-            count(*) filter (where not kind.is_output and own.old_id + own.new_id is not null),
-            count(*) filter (where not kind.is_output and own.new_id is null),
-            count(*) filter (where kind.is_output)
-        into added, changed, removed, outputs
-        from kl_internal.own_changes(p_state_id, v_from_no, p_version_no, v_others) as own
-        cross join lateral (select starts_with(own.path, E'output\x02')) as kind (is_output);
+            count(*) filter (where not own.is_output and own.old_id is null),
+            count(*) filter (where not own.is_output and own.old_id + own.new_id is not null),
+            count(*) filter (where not own.is_output and own.new_id is null),
+            count(*) filter (where own.is_output),
+            array(
+                select named.address
+                from own as named
+                order by named.is_output, named.path collate "C"
+                limit 3
+            )
+        into added, changed, removed, outputs, first_addresses
+        from own;
     end if;
     return next;
 end;
