@@ -41,6 +41,15 @@ def test_uploads(meter):
             fill_cache(superuser)
 
 
+def test_activity_with_a_large_change(meter):
+    """The counts of a change read its objects. Its first addresses must not add to that."""
+    for size in (300, 3000):
+        backend = large_state(meter.server, size)
+        with meter.counting("its row on the page", size, growth=CONSTANT):
+            page = meter.server.client.get("/ui/activity", params={"prefix": backend.name})
+        assert page.text.count('<td class="state">') == 1
+
+
 def test_states_of_terraform_1_5(meter):
     for size in (100, 1000):
         document = real_aws.document(size, f"old{size}") | {"terraform_version": "1.5.7"}
