@@ -87,7 +87,8 @@ def running_meter(database: Database, results: Results, directory: Path) -> Iter
         f"server_setup.prepare_for_counts({str(request_log)!r})"
     )
     with (
-        running_server(database, prelude=prelude) as server,
+        # The server passes sets to SQL. Their order decides how soon a search there ends.
+        running_server(database, prelude=prelude, PYTHONHASHSEED="0") as server,
         running_rest_cloud() as cloud,
         patch.object(forking, "is_enabled", new=True),  # no count depends on how kl starts
     ):

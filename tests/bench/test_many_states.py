@@ -8,7 +8,7 @@ from pyengine.install import tree
 from tests.bench.results import CONSTANT, LINEAR
 from tests.support import many_states, policy_estate
 from tests.support.forking import KL
-from tests.support.measuring import settle
+from tests.support.measuring import fill_cache, settle
 from tests.support.terraform import Terraform
 
 pytestmark = pytest.mark.bench
@@ -25,10 +25,23 @@ _PAGES = {
     "all outputs": ("/ui/outputs", LINEAR),
 }
 
+_REPEATABLE_IDS = """
+    create sequence public.state_no;
+    grant usage on sequence public.state_no to kl_owner;
+    alter table kl_internal.states alter id set default md5(nextval('public.state_no')::text)::uuid
+"""
+
 
 @pytest.fixture
 def database(quiet_cluster):
+    """An empty database whose states get the same IDs in every run.
+
+    The planner prefers an index on the state's ID if the order of the IDs resembles the order of
+    the rows. With only ten states, that happens by chance, so this benchmark fixes both orders.
+    """
     with quiet_cluster.clone() as empty:
+        with empty.connect("postgres") as conn:
+            conn.execute(_REPEATABLE_IDS)
         yield empty
 
 
@@ -39,6 +52,7 @@ def test_many_states(meter, tmp_path):
     for existing, size in ((0, 10), (10, 100)):
         for no in range(existing, size):
             server.backend(many_states.name(no)).post(policy_estate.document(no)).raise_for_status()
+            fill_cache(server.superuser)  # it would take several states in random order
         settle(server.superuser)
 
         for name, (path, growth) in _PAGES.items():
