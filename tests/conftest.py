@@ -26,6 +26,8 @@ from tests.support.releases import FULLY_TESTED, LATEST
 from tests.support.service import Backend, Server, running_server
 from tests.support.skips import is_allowed, summary
 
+pytest_plugins = ["tests.support.time_limits"]
+
 # Some tests load gRPC, later ones start programs from the same process: it would remark on each.
 os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
 

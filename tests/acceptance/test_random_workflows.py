@@ -8,8 +8,10 @@ import pytest
 
 from tests.support.service import Backend, Server
 from tests.support.terraform import Folders, programs
+from tests.support.time_limits import HOUR, MINUTE
 from tests.support.workflows import Workflow, comparable, has_empty_blocks
 
+_WORKFLOWS = int(os.environ.get("KL_TEST_WORKFLOWS", "300"))
 _EMPTY = b'{"serial":0,"lineage":"","check_results":null,"resources":[]}'
 _ADDRESSES = (
     "select distinct r.address from kl.resources as r where r.state_name = %(name)s order by 1"
@@ -54,10 +56,11 @@ def test_random_workflows(folder: Folders, backend: Backend, seed: int) -> None:
 
 
 @pytest.mark.costly
+@pytest.mark.timeout(HOUR + _WORKFLOWS * 3 * MINUTE)
 def test_many_random_workflows(service: Server, tmp_path: Path) -> None:
     found = list(programs().values())
     first = int(os.environ.get("KL_TEST_SEED", "1000"))
-    for seed in range(first, first + int(os.environ.get("KL_TEST_WORKFLOWS", "300"))):
+    for seed in range(first, first + _WORKFLOWS):
         print(f"KL_TEST_SEED={seed}")
         folder = Folders(tmp_path / str(seed), found[seed % len(found)])
         _compare(seed, 12, folder, service.backend())

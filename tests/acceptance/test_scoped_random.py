@@ -11,9 +11,11 @@ from tests.support.configurations import Configuration
 from tests.support.scoped_plans import differences, full_plan, is_native, kl, needed, plan_scope
 from tests.support.service import Server
 from tests.support.terraform import Folders, Terraform, programs
+from tests.support.time_limits import HOUR, MINUTE
 
 pytestmark = [pytest.mark.slow, pytest.mark.opentofu]
 
+_CONFIGURATIONS = int(os.environ.get("KL_TEST_CONFIGURATIONS", "150"))
 _APPLY = ("-refresh=false", "-auto-approve", "-with-dependents")
 
 
@@ -85,9 +87,10 @@ def test_applying_file_by_file_leaves_nothing(terraform: Terraform, seed: int) -
 
 @pytest.mark.costly
 @pytest.mark.parametrize("program", programs())
+@pytest.mark.timeout(HOUR + _CONFIGURATIONS * 3 * MINUTE)
 def test_many_random_configurations(service: Server, tmp_path: Path, program: str) -> None:
     first = int(os.environ.get("KL_TEST_SEED", "1000"))
-    for seed in range(first, first + int(os.environ.get("KL_TEST_CONFIGURATIONS", "150"))):
+    for seed in range(first, first + _CONFIGURATIONS):
         folder = Folders(tmp_path / str(seed), programs()[program])
         _compare_plans(folder(service.backend()), seed, 3)
         _apply_by_file(folder(service.backend()), seed)
