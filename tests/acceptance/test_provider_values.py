@@ -22,6 +22,14 @@ provider "restapi" { uri = terraform_data.api.input }"""
 WITH_TOKEN = """
 -- provider_override.tf --
 provider "restapi" { headers = { X-Token = file("token.txt") } }"""
+OTHER_READ_BY_AN_OUTPUT = """
+resource "restapi_object" "other" {
+  path              = "/others"
+  data              = jsonencode({ id = "other" })
+  ignore_changes_to = ["etag"]
+}
+output "exists" { value = restapi_object.other.api_response != "" }
+"""
 # With this argument, the provider stores a manual change in the format of jsonencode().
 ADOPTING = REPOS.replace("  path ", '  ignore_changes_to = ["etag"]\n  path ')
 COMPUTED = REPOS.replace('file("repos.json")', 'file(jsondecode("\\"repos.json\\""))')
@@ -148,6 +156,46 @@ def test_an_early_plan_of_a_move_vouches_for_no_later_edit(estate, source, way, 
     estate.terraform.write(estate.cloud.url, "uri.txt")
     move_after_a_night(estate)
     assert "1 to change" in estate.kl("plan -changed -refresh").out
+
+
+@pytest.mark.costly
+def test_a_plan_that_adopts_the_objects_at_another_address_confirms_nothing(estate):
+    estate.topics = dict.fromkeys(KEYS[:2], "old")
+    estate.create(ADOPTING + FROM_FILE)
+    point_elsewhere(estate)
+    estate.edit(r0="other", r1="other")
+    assert "No changes" in estate.kl("plan -changed -refresh").out
+
+    estate.edit(r0="old", r1="old")
+    estate.terraform.write(estate.cloud.url, "uri.txt")
+    move_after_a_night(estate)
+    assert "2 to change" in estate.kl("plan -changed -refresh").out
+
+
+@pytest.mark.costly
+def test_a_plan_that_changes_the_stored_address_does_not_confirm_it(estate):
+    estate.topics = dict.fromkeys(KEYS[:2], "old")
+    estate.create(REPOS + FROM_RESOURCE)
+    estate.kl("refresh")
+    point_elsewhere(estate)
+    estate.terraform("apply", "-auto-approve", "-target=terraform_data.api")
+    estate.terraform.write(estate.cloud.url, "uri.txt")
+    estate.kl("plan -changed -refresh")
+
+    point_elsewhere(estate)
+    estate.kl("plan -changed")
+    assert "2 to change" in estate.kl("plan -changed -refresh").out
+
+
+@pytest.mark.costly
+def test_a_computed_value_that_always_drifts_allows_a_confirmation(estate):
+    estate.cloud.has_etags = True
+    estate.create(ADOPTING + OTHER_READ_BY_AN_OUTPUT)
+    estate.terraform.apply()
+    estate.kl("refresh")
+    estate.kl("plan -changed -refresh")
+    estate.kl("plan -changed -refresh")
+    assert estate.reads.isdisjoint(repos(*KEYS))
 
 
 @pytest.mark.costly

@@ -126,7 +126,7 @@ begin
                 select
                 from kl_internal.drift as finding
                 where finding.state_id = p_state.id and finding.path = written.path
-                    and finding.kind = 'changed'
+                    and finding.kind not in ('computed', 'normalized')
                     and (finding.settled_at is null or finding.settled_at >= version.created_at)
             ))
             and exists (select from kl_internal.open_object(p_state.id, written.path))

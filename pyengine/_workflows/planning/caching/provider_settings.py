@@ -12,13 +12,13 @@ A confirmation holds for one version of the state (sql/functions/plans/confirm_s
 colleagues may go on to change the objects at another address. The next plan reads the objects that
 have changed, and confirms the settings again.
 
-A plan that finds such a difference confirms nothing, because it may never be applied. Its
-successful apply does. Otherwise one object that always drifts would make every plan read all the
-others.
+A plan in which those objects differ from the state confirms nothing, because it may never be
+applied. Its successful apply does. Otherwise one object that always drifts would make every plan
+read all the others.
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
@@ -29,6 +29,7 @@ from pyengine._features import Feature, if_supported
 from pyengine._workflows.configuration.addresses import Node, node_of, show
 from pyengine._workflows.configuration.fingerprints import with_values
 from pyengine._workflows.configuration.graph import Edge
+from pyengine._workflows.planning.caching.drift import Drift, sources_among
 from pyengine._workflows.planning.caching.reasons import PlanCause, Reason
 from pyengine._workflows.planning.caching.receipts import Receipts
 from pyengine._workflows.planning.preparing.root_module import RootModule
@@ -66,11 +67,12 @@ class Refreshed:
     version_no: int
     # The blocks of which it has read all objects.
     blocks: set[Node]
-    # The addresses of all objects that it has read, and of those that have not drifted.
+    # The addresses of all objects that it has read.
     instances: set[str]
-    undrifted: set[str]
-    # The blocks with drift that it would repair.
-    repaired: Collection[Node]
+    # The blocks with drift in an argument, or with other drift that leads to a change.
+    differing: set[Node]
+    # For each block, the attributes that it changes.
+    changes: Drift
 
 
 @dataclass(frozen=True)
@@ -139,7 +141,7 @@ class ProviderSettings:
         # The drift may be in another module, or in a block that has no receipts.
         configuration = self._root.configuration
         provider_of = configuration.providers.of
-        repaired = {provider_of(node) for node in refreshed.repaired if node in configuration}
+        differing = {provider_of(node) for node in refreshed.differing if node in configuration}
 
         renewed: list[dict[str, Any]] = []
         now: list[str] = []
@@ -148,10 +150,13 @@ class ProviderSettings:
             is_new = address in self._unconfirmed
             if is_new:
                 has_read = refreshed.blocks.issuperset(provider.blocks)
-                agrees = has_read and provider_of(provider.blocks[0]) not in repaired
+                differs = provider_of(provider.blocks[0]) in differing
             else:
                 has_read = self._changed[address] <= refreshed.instances
-                agrees = self._changed[address] <= refreshed.undrifted
+                differs = not refreshed.differing.isdisjoint(map(node_of, self._changed[address]))
+            if sources_among(provider.reads, refreshed.changes):
+                has_read = False  # the marks have the stored values, and the plan has used others
+            agrees = has_read and not differs
 
             marks = list(_describe_marks(address, provider, state))
             if self._has_versions or agrees or not is_new:

@@ -5,11 +5,14 @@ If the plan has targeted only some instances of a block, that block's receipt co
 and claims no refresh.
 """
 
+from collections import defaultdict
 from collections.abc import Collection
 from dataclasses import dataclass
 
 from pyengine._features import Feature
 from pyengine._workflows.configuration.addresses import Node, addresses, node_of
+from pyengine._workflows.configuration.block_arguments import configured_arguments
+from pyengine._workflows.configuration.graph import ALL
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.caching.drift import find_drift
 from pyengine._workflows.planning.caching.entries.probe import Entries
@@ -151,15 +154,30 @@ class Recorder:
         unchanged = last.plan.instances - {change.address for change in last.plan.changes}
         readings.record(filter(is_confirmed, unchanged), seen_no)
 
+        refreshed = self._describe_refresh(last, seen_no, pending, choice)
+        self.settings.record(widest.plan.state, refreshed, outline.version_no)
+
+    def _describe_refresh(
+        self, last: Round, seen_no: int, pending: set[str], choice: InstanceChoice | None
+    ) -> Refreshed:
+        configuration, frozen = self.root.configuration, last.options.frozen
+        differing = set(map(node_of, pending))
+        for node, names in find_drift(last.plan.state).items():
+            # An edit may have adopted such drift, so that the plan has no change for it.
+            if node in configuration and names & {ALL, *configured_arguments(configuration, node)}:
+                differing.add(node)
+
+        changes: dict[Node, set[str]] = defaultdict(set)
+        for change in last.plan.managed:
+            changes[change.node] |= change.attributes
         whole = {node for node in self._planned(last) if not (choice and choice.is_partial(node))}
-        refreshed = Refreshed(
+        return Refreshed(
             version_no=seen_no,
             blocks=whole - frozen,
             instances={each for each in last.plan.instances if node_of(each) not in frozen},
-            undrifted=set(filter(is_confirmed, last.plan.instances)),
-            repaired=set(map(node_of, pending)),
+            differing=differing,
+            changes=changes,
         )
-        self.settings.record(widest.plan.state, refreshed, outline.version_no)
 
     def _require_refresh_of_drift(self, last: Round, choice: InstanceChoice | None) -> set[str]:
         """Make the next plan refresh the drift that a change depends on, and return its addresses.
