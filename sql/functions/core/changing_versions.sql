@@ -11,6 +11,20 @@ select version.*
 from kl_internal.state_versions as version
 where version.source <> 'refresh' or version.is_changing_refresh;  -- state_versions_changing_idx
 
+-- Whether p_version has the same objects and top-level fields as the earlier version p_base, apart
+-- from the serial and the lineage. False if p_base is null. Pass a row of changing_versions as
+-- row(version.*), because a view has its own row type. Inlined.
+create or replace function kl_internal.changed_nothing(
+    p_version kl_internal.state_versions,
+    p_base    kl_internal.state_versions
+)
+returns boolean
+language sql immutable parallel safe
+as $$
+    select
+        (p_version.digest, p_version.rest_no) is not distinct from (p_base.digest, p_base.rest_no);
+$$;
+
 -- Whether the refresh p_version is more than a repeat of the version before it, p_base, which is
 -- null for the first version. Inlined.
 create or replace function kl_internal.differs_from_base(
@@ -21,8 +35,8 @@ returns boolean
 language sql immutable
 as $$
     select
-        (p_version.digest, p_version.rest_no, p_version.serial, p_version.lineage)
-            is distinct from (p_base.digest, p_base.rest_no, p_base.serial, p_base.lineage)
+        not kl_internal.changed_nothing(p_version, p_base)
+        or (p_version.serial, p_version.lineage) is distinct from (p_base.serial, p_base.lineage)
         -- The first version after a mirror's refreshes lists their changes (compared_version).
         or (p_base.is_mirror_refresh and not p_version.is_mirror_refresh)
         or p_version.created_at < p_base.created_at;  -- the clock was set back

@@ -49,6 +49,18 @@ as $$
     limit 1;
 $$;
 
+-- Whether a state is purged, given its columns pruned_versions and version_no: even its last
+-- version is pruned, which kl.prune_state does only to a deleted state. Inlined.
+create or replace function kl_internal.is_purged(
+    p_pruned_versions int8multirange,
+    p_version_no      bigint
+)
+returns boolean
+language sql immutable parallel safe
+as $$
+    select p_pruned_versions @> p_version_no;
+$$;
+
 -- Construct the origin of a new version: the kind of write (its source), the client's operation,
 -- the run, and the digest of the request, by which a retry is recognized. Inlined.
 create or replace function kl_internal.new_origin(

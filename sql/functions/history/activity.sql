@@ -143,7 +143,7 @@ begin
     return exists (
         select
         from kl_internal.version_of(p_version.state_id, p_version.version_no - 1) as previous
-        where (previous.digest, previous.rest_no) = (p_version.digest, p_version.rest_no)
+        where kl_internal.changed_nothing(p_version, previous)
     );
 end;
 $$;

@@ -109,11 +109,11 @@ as $$
     select v.version_no
     from kl_internal.changing_versions as v
     where v.state_id = p_state_id and v.version_no <= p_version_no and (
-        select bool_or((c.digest, c.rest_no) is distinct from (b.digest, b.rest_no))
+        select bool_or(not kl_internal.changed_nothing(row(c.*), b))
         from (
-            select v.version_no, v.digest, v.rest_no
+            select v.*
             union all
-            select s.version_no, s.digest, s.rest_no
+            select s.*
             from kl_internal.state_versions as s
             where s.state_id = v.state_id and s.run_id = v.run_id and s.version_no < v.version_no
         ) as c

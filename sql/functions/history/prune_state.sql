@@ -112,8 +112,7 @@ as $$
                 select min(r.from_no)
                 from kl_internal.refresh_runs as r
                 where r.state_id = p_state.id and r.status = 'running'
-                    -- Ignore a run whose client has died. kl.refresh_runs has the same timeout.
-                    and r.renewed_at > now() - interval '15 seconds'
+                    and r.renewed_at >= kl_internal.heartbeat_cutoff()  -- its client is alive
             ),
             (
                 -- Keep the version from which a saved plan started, as its temporary slice records.

@@ -162,7 +162,7 @@ begin
                     version.source <> 'refresh' or not exists (
                         select
                         from kl_internal.version_of(p_state.id, version.version_no - 1) as base
-                        where (base.digest, base.rest_no) = (version.digest, version.rest_no)
+                        where kl_internal.changed_nothing(row(version.*), base)
                     )
                 )
                 order by version.version_no desc

@@ -187,7 +187,7 @@ as $$
         from kl_internal.changing_versions as c
         left join lateral kl_internal.version_of(c.state_id, c.version_no - 1) as b on true
         where c.state_id = p_state_id and c.version_no <= p_version_no
-            and (c.digest, c.rest_no) is distinct from (b.digest, b.rest_no)
+            and not kl_internal.changed_nothing(row(c.*), b)
         order by c.version_no desc
         limit 1
     ) as c

@@ -167,8 +167,8 @@ select
     (e.detail ->> 'written_at')::timestamptz as written_at,
     coalesce((e.detail ->> 'is_latest')::boolean, false) as is_latest,
     -- Compare contents, not version numbers: a refresh adds a version even if it finds nothing.
-    (c.serial, c.lineage, c.digest, c.rest_no)
-        is distinct from (m.serial, m.lineage, m.digest, m.rest_no) as has_advanced,
+    not kl_internal.changed_nothing(c, m)
+        or (c.serial, c.lineage) is distinct from (m.serial, m.lineage) as has_advanced,
     e.id is not null and not exists (
         select
         from kl_internal.state_versions as later

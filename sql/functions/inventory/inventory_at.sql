@@ -123,7 +123,7 @@ begin
             from kl_internal.permitted_states as state
             join kl_internal.states as stored on stored.id = state.id
             where state.id <> all (v_listed) and (state.deleted_at <= p_at) is not true
-                and not state.pruned_versions @> state.version_no
+                and not kl_internal.is_purged(state.pruned_versions, state.version_no)
                 and state.id = any (array(
                     select pruned.id
                     from kl_internal.states as pruned

@@ -33,7 +33,7 @@ from kl_internal.run_results as r
 join kl_internal.permitted_states as s on s.id = r.state_id
 where not r.is_edit and case
     when s.deleted_at is null then true
-    when not s.pruned_versions @> s.version_no then true  -- or else the state is purged
+    when not kl_internal.is_purged(s.pruned_versions, s.version_no) then true
 end is not null;  -- CASE ... IS NOT NULL keeps this filter from lowering the row estimate
 
 comment on view kl.apply_runs is

@@ -79,7 +79,7 @@ select
         select max(run.renewed_at)
         from kl_internal.refresh_runs as run
         where run.state_id = state.id and run.slice = '' and run.status = 'running'
-            and run.renewed_at >= now() - interval '15 seconds'  -- as in kl.refresh_runs
+            and run.renewed_at >= kl_internal.heartbeat_cutoff()
     ) is not null as is_running,
     array(
         select run.slice
@@ -131,7 +131,7 @@ left join lateral (
         select 'failed', killed.renewed_at
         from kl_internal.refresh_runs as killed
         where killed.state_id = state.id and killed.slice = '' and not killed.dry_run
-            and killed.status = 'running' and killed.renewed_at < now() - interval '15 seconds'
+            and killed.status = 'running' and killed.renewed_at < kl_internal.heartbeat_cutoff()
         order by killed.renewed_at desc
         limit 1
     )

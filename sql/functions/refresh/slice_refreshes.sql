@@ -84,7 +84,7 @@ as $$
         select 'failed', killed.renewed_at
         from kl_internal.refresh_runs as killed
         where killed.state_id = p_state_id and killed.slice = p_slice and not killed.dry_run
-            and killed.status = 'running' and killed.renewed_at < now() - interval '15 seconds'
+            and killed.status = 'running' and killed.renewed_at < kl_internal.heartbeat_cutoff()
         order by killed.renewed_at desc
         limit 1
     )

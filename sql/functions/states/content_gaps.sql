@@ -35,7 +35,7 @@ select
     false as affects_present, true as affects_history, null::text[] as attributes
 from kl_internal.permitted_states as state
 join kl_internal.state_versions as version on version.state_id = state.id and version.encrypted
-where not state.pruned_versions @> state.version_no  -- or else the state is purged
+where not kl_internal.is_purged(state.pruned_versions, state.version_no)
 group by state.id, state.name, state.environment_id, state.version_no, state.deleted_at
 having max(version.version_no) < state.version_no or state.deleted_at is not null
 
@@ -52,7 +52,7 @@ select
     false, true, null
 from kl_internal.permitted_states as state
 where not isempty(state.pruned_versions)
-    and not state.pruned_versions @> state.version_no  -- or else the state is purged
+    and not kl_internal.is_purged(state.pruned_versions, state.version_no)
 
 union all
 

@@ -25,7 +25,7 @@ Locks: state row. Raises: KL001, KL101, KL102, KL201, KL206, KL303.';
 create or replace view kl_internal.purged_states as
 select state.id
 from kl_internal.states as state
-where state.pruned_versions @> state.version_no;
+where kl_internal.is_purged(state.pruned_versions, state.version_no);
 
 -- One row for each deleted state, which describes the deletion as if it were one more version,
 -- without objects. The history views use it as the version that ended the state's last objects.

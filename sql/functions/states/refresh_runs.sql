@@ -18,12 +18,11 @@ join kl_internal.refresh_runs as r on r.state_id = s.id
 left join kl_internal.state_versions as f on f.state_id = r.state_id and f.version_no = r.from_no
 left join kl_internal.state_versions as t on t.state_id = r.state_id and t.version_no = r.to_no
 cross join lateral (
-    -- Assume that the client was killed if it has not renewed its run for 15 seconds.
-    select r.status = 'running' and r.renewed_at < now() - interval '15 seconds'
+    select r.status = 'running' and r.renewed_at < kl_internal.heartbeat_cutoff()
 ) as k (was_killed)
 where case
     when s.deleted_at is null then true
-    when not s.pruned_versions @> s.version_no then true  -- or else the state is purged
+    when not kl_internal.is_purged(s.pruned_versions, s.version_no) then true
 end is not null;  -- the "case" keeps the condition from lowering the planner's row estimate
 
 comment on view kl.refresh_runs is

@@ -85,7 +85,7 @@ begin
                     select run.id
                     from kl_internal.refresh_runs as run
                     where run.state_id = v_state_id and run.status = 'running'
-                        and run.renewed_at >= now() - interval '15 seconds'
+                        and run.renewed_at >= kl_internal.heartbeat_cutoff()
                 ))
             ) as r
         ),
