@@ -132,6 +132,12 @@ begin
     set id = v_old.id, actor = coalesce(v_old.actor, v_old.principal), principal = v_old.principal,
         created_at = v_old.created_at, terraform_version = v_old.terraform_version
     where v.state_id = v_old.state_id and v.version_no = v_old.version_no;
+    -- The original date may precede that of the version before it.
+    update kl_internal.state_versions as v
+    set is_changing_refresh = true
+    from kl_internal.version_of(v_old.state_id, v_old.version_no - 1) as base
+    where v.state_id = v_old.state_id and v.version_no = v_old.version_no
+        and v.source = 'refresh' and kl_internal.differs_from_base(v, base);
     perform kl_format_1.copy_drift(v_old);
     -- Nothing is vacuumed during the transaction, so each version would scan all earlier rows.
     if pg_size_bytes('256 kB') < (

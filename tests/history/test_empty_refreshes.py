@@ -70,6 +70,7 @@ def _expected_history(history, versions):
 
 
 def _check_readers(history):
+    assert history.answer("select * from kl.verify_state(%(name)s)") == []
     versions = _internal(history, _VERSIONS)
     expected = _expected_history(history, versions)
     query = "select version_no, from_version_no, versions from kl.state_history(%(name)s, %(most)s)"

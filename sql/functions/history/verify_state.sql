@@ -12,10 +12,13 @@ begin
     select d.* from kl_internal.unreadable_resources(v_state.id) as d
     union all
     select d.* from kl_internal.unreadable_outputs(v_state.id) as d;
-    -- Check the cache of masked objects (resource_cache) only if nothing else is wrong. A corrupt
-    -- object also differs from its cached row, and would be reported twice.
+    -- Check derived data, such as the cache of masked objects, only if nothing else is wrong. A
+    -- corrupt object also differs from its cached row, and would be reported twice.
     if not found then
-        return query select d.* from kl_internal.damaged_cache(v_state) as d;
+        return query
+        select d.* from kl_internal.damaged_cache(v_state) as d
+        union all
+        select d.* from kl_internal.damaged_flags(v_state) as d;
     end if;
 end;
 $$;
@@ -155,6 +158,50 @@ as $$
         end
     ) as p (problem)
     where p.problem is not null;
+$$;
+
+-- List the versions for which a derived column is wrong. History queries trust these columns, so
+-- that they need not read every version. A surplus is_changing_refresh is harmless, and a scrub or
+-- a backdated import can leave one (core/changing_versions.sql).
+create or replace function kl_internal.damaged_flags(p_state kl_internal.states)
+returns table (version_no bigint, address text, deposed_key text, problem text)
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select version.version_no, null, null, 'the refresh is wrongly marked as having found nothing'
+    from kl_internal.state_versions as version
+    left join lateral kl_internal.version_of(p_state.id, version.version_no - 1) as base on true
+    where version.state_id = p_state.id and version.source = 'refresh'
+        and not version.is_changing_refresh and kl_internal.differs_from_base(version, base)
+
+    union all
+
+    select
+        claim.version_no, null, null,
+        'the version and its refresh run disagree on whether a single slice was refreshed'
+    from (
+        select version.version_no, true as is_flag
+        from kl_internal.state_versions as version
+        where version.state_id = p_state.id and version.is_slice_refresh
+        union
+        select run.to_no, false
+        from kl_internal.refresh_runs as run
+        where run.state_id = p_state.id and run.slice <> '' and run.to_no is not null
+    ) as claim
+    group by claim.version_no
+    having count(*) = 1  -- only the flag, or only the run
+
+    union all
+
+    select lower(wrong.versions), null, null, 'the state''s list of pruned versions is wrong'
+    from (
+        select coalesce(range_agg(int8range(version.version_no, version.version_no, '[]')), '{}')
+        from kl_internal.state_versions as version
+        where version.state_id = p_state.id and version.pruned
+    ) as flagged (versions)
+    cross join lateral unnest(
+        (flagged.versions - p_state.pruned_versions) + (p_state.pruned_versions - flagged.versions)
+    ) as wrong (versions);
 $$;
 
 -- Whether the chunks of an encrypted version match the SHA-256 hash that is stored in the column
