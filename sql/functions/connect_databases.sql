@@ -82,7 +82,7 @@ begin
             -- The union is in a subquery: at the top level it would compute unused columns.
             -- The conditions keep only the remote rows that the caller may read. Their
             -- "case ... end is not null" keeps the planner from expecting too few rows.
-            'create or replace view kl.%I with (security_barrier) as'
+            'create or replace view %s with (security_barrier) as'
                 ' select u.* from ((%s) union all'
                 ' (select %s from kl_internal.%I as r'
                 ' where exists (select from kl_internal.readable_elsewhere(%5$L))'
@@ -90,8 +90,8 @@ begin
                 ' from kl_internal.readable_elsewhere(%5$L) as p)::text[])'
                 ' then true end is not null'
                 ' and not kl_internal.is_local() %6$s)) as u %6$s',
-            v_view.name, rtrim(pg_get_viewdef(v_view.id), ';'), v_view.columns, v_view.parent,
-            p_environment_id, v_view.ordering, v_view.state_name
+            v_view.id::regclass, rtrim(pg_get_viewdef(v_view.id), ';'), v_view.columns,
+            v_view.parent, p_environment_id, v_view.ordering, v_view.state_name
         );
     end loop;
 end;
@@ -171,25 +171,35 @@ $$;
 -- The views of kl to which connect_databases adds remote rows: those with rows of states or of
 -- environments. A view that is built on another view of kl is omitted, because it gets the remote
 -- rows from that view.
+-- id: the view to extend. If kl.NAME only wraps kl_internal.secured_NAME (core/row_estimates.sql),
+-- it is the latter, which our own functions and views read.
 -- state_name: the SQL expression for the name that the caller's grant must cover. For a view
 -- without states it is the empty name, which only a grant for all states covers.
 create or replace view kl_internal.state_views as
+with views as (
+    select
+        public.relname as name, public.oid as public_id, coalesce(secured.oid, public.oid) as id
+    from pg_class as public
+    left join pg_class as secured
+        on secured.relnamespace = 'kl_internal'::regnamespace
+        and secured.relname = 'secured_' || public.relname
+    where public.relnamespace = 'kl'::regnamespace and public.relkind = 'v'
+)
 select
-    c.oid as id, c.relname as name,
+    c.id, c.name,
     string_agg('r.' || quote_ident(a.attname), ', ' order by a.attnum) as columns,
     case when bool_or(a.attname = 'state_name') then 'r.state_name' else '''''' end as state_name
-from pg_class as c
-join pg_attribute as a on a.attrelid = c.oid and a.attnum > 0 and not a.attisdropped
-where c.relnamespace = 'kl'::regnamespace and c.relkind = 'v' and not exists (
+from views as c
+join pg_attribute as a on a.attrelid = c.id and a.attnum > 0 and not a.attisdropped
+where not exists (
     select from pg_depend as d
-    join pg_rewrite as r on r.oid = d.objid and r.ev_class = c.oid
-    join pg_class as o on o.oid = d.refobjid and o.oid <> c.oid
+    join pg_rewrite as r on r.oid = d.objid and r.ev_class = c.id
+    join views as o on d.refobjid in (o.id, o.public_id) and o.id <> c.id
     where d.classid = 'pg_rewrite'::regclass and d.refclassid = 'pg_class'::regclass
-        and o.relnamespace = 'kl'::regnamespace
 )
-group by c.oid
+group by c.id, c.name
 having array['state_id', 'state_name']::name[] <@ array_agg(a.attname)
-    or c.relname in ('listings', 'listing_gaps', 'unmanaged', 'unmanaged_rules');
+    or c.name in ('listings', 'listing_gaps', 'unmanaged', 'unmanaged_rules');
 
 -- Whether the views should skip other databases. kl.state_status sets kl.local, so that it works
 -- while another database is down. This function reads a setting, but is declared immutable so that

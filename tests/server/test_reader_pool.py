@@ -23,15 +23,18 @@ _IDLE_READERS = """
     where datname = current_database() and application_name = 'kld reader'
         and state = 'idle in transaction' and query ~ 'require_query|current_resource_drift'
 """
-_LOCKED_VIEW = "select from pg_locks where relation = 'kl.states'::regclass and mode ~ 'Exclusive'"
+_LOCKED_VIEW = """
+    select from pg_locks
+    where relation = 'kl_internal.secured_states'::regclass and mode ~ 'Exclusive'
+"""
 _REPLAY = "select pg_get_wal_replay_pause_state()"
 
 
 @contextmanager
 def blocked_readers(server):
-    """Lock the view kl.states, which readers need and Terraform does not."""
+    """Lock the view behind kl.states, which readers need and Terraform does not."""
     with server.database.connect("postgres") as conn, conn.transaction(force_rollback=True):
-        conn.execute("alter view kl.states set (security_barrier = true)")
+        conn.execute("alter view kl_internal.secured_states set (security_barrier = true)")
         yield
 
 

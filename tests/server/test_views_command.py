@@ -182,7 +182,7 @@ def test_views_survive_a_release_that_reorders_inventory(viewed):
     administrate(viewed, f"create view public.own as {SIZES}")
     before = rows(viewed, RULE_VERSION)
     later, file = tree.load(), "functions/inventory/inventory.sql"
-    later.functions[file] = later.functions[file].replace("select\n", "select 1 as first,\n", 1)
+    later.functions[file] = later.functions[file].replace("select\n", "select 1 as first,\n", 2)
 
     asyncio.run(install.migrate(viewed.conninfo("postgres"), sql=later))
 

@@ -26,11 +26,11 @@ begin
     );
     v_is_read := exists (
         select
-        from kl.states as reader
+        from kl_internal.secured_states as reader
         where reader.state_id = any (v_hidden) and (reader.encrypted or reader.output_count > 0)
     ) or exists (
         select
-        from kl.resources as object
+        from kl_internal.secured_resources as object
         where object.state_id = any (v_hidden) and object.mode = 'managed'
     );
     perform set_config('kl.caller', v_sent, true);

@@ -75,7 +75,7 @@ begin
         select
             object.mode, object.type, 1::bigint, array[object.state_id], object.attributes,
             null, null::jsonb
-        from kl.resources as object
+        from kl_internal.secured_resources as object
         where object.state_id = any (v_elsewhere)
             and (p_types is null or object.type = any (p_types));
     end if;
@@ -163,7 +163,7 @@ begin
     end if;
     return array(
         select state.state_id
-        from kl.states as state
+        from kl_internal.secured_states as state
         where not state.encrypted
             and (v_environment is null or state.env_public_id = v_environment)
             and (p_names is null or state.state_name = any (p_names))

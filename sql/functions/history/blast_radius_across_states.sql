@@ -37,7 +37,7 @@ declare
     v_changed text[];
 begin
     select array_agg(distinct r.config_address) into v_sources
-    from kl.resources as r
+    from kl_internal.secured_resources as r
     where r.state_id = v_state.state_id and (
         (select kl_internal.paths_below(array[p_address])) @> r.path or r.config_address = p_address
     );
@@ -100,7 +100,7 @@ begin
             from unnest(v_ids, v_sources, v_readers) as u (id, source, reader)
             group by u.id
         ) as u
-        join kl.states as s on s.state_id = u.id and s.state_id = any (v_ids)
+        join kl_internal.secured_states as s on s.state_id = u.id and s.state_id = any (v_ids)
         cross join lateral kl_internal.with_readers(u.id, u.sources, u.readers) as d
         order by s.short_name, d.path collate "C";
 
@@ -108,7 +108,7 @@ begin
         -- states read each other.
         select array_agg(s.state) || array_agg(s.short_name), v_seen || array_agg(s.state_id)
         into v_names, v_seen
-        from kl.states as s
+        from kl_internal.secured_states as s
         where s.state_id = any (array(select unnest(v_ids) except select unnest(v_seen)));
     end loop;
     perform kl_internal.warn_of_unlinked_readers(v_seen);
@@ -129,10 +129,10 @@ begin
         from kl.object_users(p_state, p_addresses) as found
         group by found.state_name
     ) as users
-    join kl.states as state on state.short_name = users.state_name
+    join kl_internal.secured_states as state on state.short_name = users.state_name
     cross join lateral (
         select object.config_address, object.address
-        from kl.resources as object
+        from kl_internal.secured_resources as object
         where object.state_id = state.state_id and object.address = any (users.addresses)
         offset 0  -- reads only that state
     ) as object;
@@ -182,7 +182,7 @@ begin
     return query
     with recursive objects as materialized (
         select r.address, r.config_address, r.type, r.path, r.dependencies, r.deposed_key
-        from kl.resources as r
+        from kl_internal.secured_resources as r
         where r.state_id = p_state_id
     ),
     edges as materialized (

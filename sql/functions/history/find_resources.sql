@@ -15,7 +15,7 @@ as $$
     select
         r.state_id, r.state_name, r.address, r.deposed_key, r.module, r.provider, r.tainted,
         r.attributes
-    from kl.resources as r
+    from kl_internal.secured_resources as r
     where r.type = p_type and r.attributes @> p_filter;
 $$;
 

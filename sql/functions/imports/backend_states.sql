@@ -100,7 +100,7 @@ begin
     return query
     select state.short_name, source.origin
     from kl.state_sources as source
-    join kl.states as state on state.state_id = source.state_id
+    join kl_internal.secured_states as state on state.state_id = source.state_id
     where strpos(source.origin, p_text) > 0;
 end;
 $$;

@@ -22,10 +22,10 @@ begin
         v_dates -> copy.state_id::text < v_dates -> original.state_id::text
     from kl_internal.overlapping_states(v_imported, v_dates) as overlap
     cross join lateral (
-        select s.* from kl.states as s where s.state_id = overlap.state_id offset 0
+        select s.* from kl_internal.secured_states as s where s.state_id = overlap.state_id offset 0
     ) as copy
     cross join lateral (
-        select s.* from kl.states as s where s.state_id = overlap.other_id offset 0
+        select s.* from kl_internal.secured_states as s where s.state_id = overlap.other_id offset 0
     ) as original
     where case
         when copy.state_id = any (v_advanced) then false  -- it is in use
@@ -70,7 +70,7 @@ as $$
         else state.updated_at
     end))
     from kl.state_sources as source
-    join kl.states as state on state.state_id = source.state_id;
+    join kl_internal.secured_states as state on state.state_id = source.state_id;
 $$;
 
 -- The pairs of states that have managed objects with the same address, cloud ID and ARN. Each
@@ -92,7 +92,7 @@ begin
             kl_internal.has_constant_id(r.type) as is_constant,
             count(*) filter (where not kl_internal.has_constant_id(r.type))
                 over (partition by r.state_id) as total
-        from kl.resources as r
+        from kl_internal.secured_resources as r
         where r.state_id = any (p_state_ids) and r.mode = 'managed' and r.deposed_key is null
     ),
     paired as (

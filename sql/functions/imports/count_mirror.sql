@@ -15,7 +15,7 @@ begin
     select
         cardinality(v_state_ids)::bigint, count(*),
         count(distinct nullif(object.account, '(sensitive value)'))
-    from kl.inventory as object
+    from kl_internal.secured_inventory as object
     where object.state_id = any (v_state_ids);
 end;
 $$;

@@ -89,7 +89,7 @@ declare
     v_is_found   boolean;
 begin
     -- EXECUTE plans the query for each call. A cached plan would ignore the setting kl.local.
-    execute 'select exists (select from kl.states as state where state.lineage = $1)'
+    execute 'select exists (select from kl_internal.secured_states as s where s.lineage = $1)'
     into v_is_found using p_lineage;
     perform set_config('kl.caller', v_sent, true), set_config('kl.local', v_local, true);
     return case when v_is_found then true when not v_is_partial then false end;

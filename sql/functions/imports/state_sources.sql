@@ -93,7 +93,7 @@ begin
     return query
     select s.short_name, i.origin, i.verified_revision, i.is_mirrored, i.mirror, i.imported_revision
     from kl.state_sources as i
-    join kl.states as s on s.state_id = i.state_id
+    join kl_internal.secured_states as s on s.state_id = i.state_id
     order by s.short_name;
 end;
 $$;

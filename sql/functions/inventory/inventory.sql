@@ -1,4 +1,20 @@
-create or replace view kl.inventory
+-- The subquery keeps the row estimate from falling to 1, which would make a join a quadratic nested
+-- loop. core/row_estimates.sql explains how.
+create or replace view kl.inventory as
+select
+    object.state_id, object.state_name, object.address, object.module, object.mode, object.type,
+    object.name, object.index_key, object.deposed_key, object.provider, object.config_address,
+    object.path, object.resource_id, object.arn, object.attributes, object.account, object.region,
+    object.tags, object.tags_status, object.account_inferred, object.region_inferred,
+    object.first_seen_at, object.changed_at, object.properties, object.age_known
+from (
+    select object.*, generate_subscripts('{1}'::integer[], 1)
+    from kl_internal.secured_inventory as object
+    where kl_internal.seems_rare(object.state_id)
+) as object;
+
+-- The rows of kl.inventory, behind its security barrier.
+create or replace view kl_internal.secured_inventory
 with (security_barrier)
 as
 select

@@ -15,7 +15,7 @@ from (
         min(field.json_type collate "C") collate "default" as json_type, count(*) as objects,
         count(*) filter (where field.is_set) as objects_set,
         count(*) filter (where field.is_masked) as objects_masked
-    from kl.inventory as object
+    from kl_internal.secured_inventory as object
     cross join lateral jsonb_each(
         case jsonb_typeof(object.attributes) when 'object' then object.attributes end
     ) as top

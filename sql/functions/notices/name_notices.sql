@@ -342,7 +342,7 @@ begin
         kl_internal.first_names(array(select distinct unnest(p_types) collate "C" order by 1)),
         kl_internal.first_names(array(
             select state.short_name collate "C"
-            from kl.states as state
+            from kl_internal.secured_states as state
             where state.state_id = any (v_state_ids)
             order by 1
         ))

@@ -25,8 +25,10 @@ declare
     v_is_opaque constant boolean := p_reads is null or kl_internal.has_own_code(v_read, v_sources);
     v_has_rows  constant boolean := v_is_opaque or p_reads @> '{"whole_rows": true}';
     v_subject   text := kl_internal.subject_of_query(v_read);
+    v_has_objects constant boolean :=
+        v_read && '{kl_internal.secured_inventory, kl_internal.secured_resources}';
     v_has_ages  constant boolean := case
-        when v_is_opaque then v_read && '{kl.inventory, kl.resources, kl.state_versions}'
+        when v_is_opaque then v_has_objects or 'kl.state_versions' = any (v_read)
         else v_sources && '{state_versions, state_history, resource_timeline}'
             or v_columns && '{first_seen_at, changed_at}'
             or 'created_at' = any (v_columns) and v_sources && '{states, resources, outputs}'
@@ -78,8 +80,8 @@ begin
     -- Warn of outdated mirrors if the query has read current data, unless it reads
     -- kl.state_sources, which shows them.
     if 'state_sources' <> all (v_sources) and (
-        v_subject in ('present', 'both', 'names') or v_read && '{kl.inventory, kl.resources}'
-            and v_sources && '{inventory, resources}'
+        v_subject in ('present', 'both', 'names')
+        or v_has_objects and v_sources && '{inventory, resources}'
     ) then
         return query select kl_internal.describe_outdated(p_environment, v_states, v_types);
     end if;

@@ -38,7 +38,7 @@ begin
             'in types.%1$I, %2$s is the column of inventory; the resource''s own attribute %2$s is'
                 ' in the column %3$s', v_read.view_name, v_read.attribute, v_read.column_name
         )
-        from kl.inventory as object
+        from kl_internal.secured_inventory as object
         where object.type = any (v_read.included_types) and object.state_id = any (v_states)
             and kl_internal.as_jsonb(object.properties -> v_read.attribute) is not null
             and case v_read.attribute

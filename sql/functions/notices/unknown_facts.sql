@@ -219,7 +219,7 @@ begin
     select kl_internal.first_names(
         array_agg(state.short_name order by state.short_name collate "C")
     )
-    from kl.states as state
+    from kl_internal.secured_states as state
     where state.state_id in (select unnest(p_state_ids))
         and (v_environment is null or state.env_public_id = v_environment)
         and (p_states is null or state.state_name = any (p_states))
@@ -248,7 +248,7 @@ begin
     end if;
     return array(
         select state.short_name
-        from kl.states as state
+        from kl_internal.secured_states as state
         where (state.state_id in (select unnest(v_state_ids)) or state.encrypted)
             and (v_environment is null or state.env_public_id = v_environment)
             and (p_states is null or state.state_name = any (p_states))

@@ -16,7 +16,7 @@ begin
         select
             r.state_id, json_object_agg(r.address, coalesce(t.short_name, r.reads_state)) as reads
         from kl.remote_state_reads as r
-        left join kl.states as t on t.state_id = r.reads_state_id
+        left join kl_internal.secured_states as t on t.state_id = r.reads_state_id
         where r.state_id = any (array(select w.id from wanted as w)) and not r.reads_origin
         group by r.state_id
     )

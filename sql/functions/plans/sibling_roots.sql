@@ -9,7 +9,7 @@ begin
     return query
     with found as materialized (
         select s.state_name, s.short_name, s.encrypted, s.object_count + s.output_count as size, m.*
-        from kl.states as s
+        from kl_internal.secured_states as s
         join kl_internal.root_modules as m on m.state_id = s.state_id
         join kl_internal.states as i on i.id = s.state_id
         where i.environment_id = v_place.environment_id

@@ -25,7 +25,7 @@ begin
             end
     )
     from kl_internal.states as member
-    join kl.states as visible on visible.state_id = member.id
+    join kl_internal.secured_states as visible on visible.state_id = member.id
     where member.environment_id = v_given.environment_id
         and regexp_replace(member.name, '@[^@/]+$', '') = v_family
     order by 3 desc, 2 desc, 1;

@@ -44,7 +44,7 @@ from (
         r.account, r.account is null or r.account_inferred as lacks_account,
         r.region, r.region is null or r.region_inferred as lacks_region,
         r.tags, r.tags_status, r.properties
-    from kl.inventory as r
+    from kl_internal.secured_inventory as r
     -- Leave out the stored objects that kl.plan overrides, and those of other environments. Writing
     -- this as "case ... is not null" keeps the conditions out of the planner's row estimate.
     where case
@@ -55,7 +55,7 @@ from (
         ) then null
         when r.state_id in (
             select s.state_id
-            from kl.states as s
+            from kl_internal.secured_states as s
             where s.env_public_id <> (select nullif(current_setting('kl.environment', true), ''))
         ) then null
         else true
@@ -193,7 +193,7 @@ begin
     return (
         with others as (
             select source.state_name, source.provider, source.mode, source.type, source.attributes
-            from kl.resources as source
+            from kl_internal.secured_resources as source
             where source.state_id = any (v_state_ids) and source.mode = 'data'
             union all
             select
@@ -207,7 +207,9 @@ begin
                 nullif(stored.region, 'global') as region
             from unnest(v_state_ids) as state (id)
             cross join lateral (
-                select object.* from kl.inventory as object where object.state_id = state.id
+                select object.*
+                from kl_internal.secured_inventory as object
+                where object.state_id = state.id
                 -- Prevents a join: without an equality on state_id, kl.inventory would infer the
                 -- locations of all states.
                 offset 0

@@ -32,7 +32,7 @@ begin
             concat(object.state_id, object.address),
             jsonb_build_object('after', object.attributes, 'unknown_paths', '[]'::jsonb)
         ) as by_key
-        from kl.resources as object
+        from kl_internal.secured_resources as object
         where object.state_id = any (v_state_ids) and object.address = any (v_addresses)
             and object.deposed_key is null
     )

@@ -96,7 +96,7 @@ begin
     perform kl_internal.skip_unreachable_databases();
     if not exists (
         select
-        from kl.states as state
+        from kl_internal.secured_states as state
         where state.state_name = kl.unqualified_name(p_state)
             and p_state in (state.state, state.short_name)
     ) then

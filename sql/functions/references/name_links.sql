@@ -36,7 +36,7 @@ begin
         select
             object.state_id, object.provider, object.resource_id, object.address, object.type,
             object.attributes -> 'name' as name
-        from kl.resources as object
+        from kl_internal.secured_resources as object
         where object.mode = 'managed' and object.deposed_key is null
     ),
     -- Collect the strings by which each object can be named: its id, unless that is a constant or a
@@ -83,7 +83,7 @@ begin
                 -- fastest test.
                 'strict $.** ? (@ > "")'
             ) #>> '{}' as value
-            from kl.resources as object
+            from kl_internal.secured_resources as object
             where object.deposed_key is null
         ) as object
         join named

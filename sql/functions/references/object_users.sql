@@ -17,7 +17,7 @@ declare
 begin
     perform kl_internal.skip_unreachable_databases();
     select s.state_id into v_state_id
-    from kl.states as s
+    from kl_internal.secured_states as s
     where s.state_name = kl.unqualified_name(p_state) and p_state in (s.state, s.short_name);
     -- If the state was not found, kl.state_id raises an error that says why.
     v_state_id := coalesce(v_state_id, kl.state_id(p_state));
@@ -37,7 +37,7 @@ begin
         )
         select l.used_address, l.relation, s.short_name, l.address, l.attribute
         from links as l
-        join kl.states as s on s.state_id = l.state_id
+        join kl_internal.secured_states as s on s.state_id = l.state_id
         -- Unlike the join, this condition passes the view's security barrier, and uses the index.
         where s.state_id = any (array(select user_link.state_id from links as user_link))
         order by 1, 2, 3, 4, 5;
@@ -141,7 +141,7 @@ begin
         return true;
     elsif exists (select from kl_internal.placed_environments as e) then
         -- This query returns nothing. It only makes the view connect to the other databases.
-        execute 'select from kl.states as s where s.state_name = ''''';
+        execute 'select from kl_internal.secured_states as s where s.state_name = ''''';
     end if;
     return false;
 exception

@@ -257,7 +257,7 @@ as $$
 begin
     return (
         select jsonb_object_agg(r.attributes ->> 'number', split_part(r.resource_id, '/', 2))
-        from kl.resources as r
+        from kl_internal.secured_resources as r
         where r.type = 'google_project' and r.resource_id ~ '^projects/[a-z]'
             and r.attributes ->> 'number' ~ '^\d+$'
     );

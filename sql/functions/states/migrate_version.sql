@@ -251,7 +251,7 @@ begin
             ]) as a (name)
             where c.config ? a.name
         )
-    from kl.resources as r
+    from kl_internal.secured_resources as r
     join kl.list_states() as s on s.state_id = r.state_id
     cross join coalesce(r.attributes #> '{config,value}', r.attributes -> 'config') as c (config)
     where r.mode = 'data' and r.type = 'terraform_remote_state'
@@ -271,7 +271,7 @@ begin
         (reader.attributes ->> 'organization') || '/' || (reader.attributes ->> 'workspace'),
         reader.attributes ->> 'workspace', null,
         jsonb_build_object('organization', reader.attributes -> 'organization')
-    from kl.resources as reader
+    from kl_internal.secured_resources as reader
     join kl.list_states() as state on state.state_id = reader.state_id
     where reader.mode = 'data' and reader.type = 'tfe_outputs'
     order by 1, 2;

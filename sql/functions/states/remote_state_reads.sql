@@ -9,9 +9,10 @@ from kl.remote_state_sources as source
 -- Match both names of each state, because a URL can have the full name (ws_.../env_.../NAME) or, in
 -- the default environment, only NAME.
 left join (
-    select visible.state_id, visible.state as name from kl.states as visible
+    select visible.state_id, visible.state as name from kl_internal.secured_states as visible
     union all
-    select visible.state_id, nullif(visible.short_name, visible.state) from kl.states as visible
+    select visible.state_id, nullif(visible.short_name, visible.state)
+    from kl_internal.secured_states as visible
 ) as upstream on upstream.name = source.reads_state;
 
 comment on view kl.remote_state_reads is
@@ -131,7 +132,11 @@ begin
     select
         read.state_id, read.state_name, read.address, read.read_since,
         case when read.recorded_by = 'apply' then read.outputs end, read.slice,
-        (select reader.short_name from kl.states as reader where reader.state_id = read.state_id)
+        (
+            select reader.short_name
+            from kl_internal.secured_states as reader
+            where reader.state_id = read.state_id
+        )
     from kl.remote_state_sources as read
     where read.reads_state in (v_state.state, v_state.short_name);
 end;
@@ -156,7 +161,7 @@ declare
     v_state kl.states;
 begin
     select s.* into v_state
-    from kl.states as s
+    from kl_internal.secured_states as s
     where s.state_name = v_name and p_state in (s.state, s.short_name);
     if not found then
         perform kl.state_id(p_state);  -- raises the error that says why the state is not visible

@@ -1,4 +1,21 @@
-create or replace view kl.resources
+-- The subquery keeps the row estimate from falling to 1, which would make a join a quadratic nested
+-- loop. core/row_estimates.sql explains how.
+create or replace view kl.resources as
+select
+    object.state_id, object.state_name, object.address, object.module, object.mode, object.type,
+    object.name, object.index_key, object.deposed_key, object.provider, object.tainted,
+    object.schema_version, object.attributes, object.sensitive_attributes, object.dependencies,
+    object.create_before_destroy, object.create_version_no, object.create_serial, object.created_at,
+    object.create_actor, object.config_address, object.path, object.resource_id, object.arn,
+    object.first_seen_at, object.age_known
+from (
+    select object.*, generate_subscripts('{1}'::integer[], 1)
+    from kl_internal.secured_resources as object
+    where kl_internal.seems_rare(object.state_id)
+) as object;
+
+-- The rows of kl.resources, behind its security barrier.
+create or replace view kl_internal.secured_resources
 with (security_barrier)
 as
 select

@@ -84,7 +84,9 @@ begin
             return query
             select
                 coalesce(p_state, (
-                    select s.short_name from kl.states as s where s.state_id = r.state_id
+                    select s.short_name
+                    from kl_internal.secured_states as s
+                    where s.state_id = r.state_id
                 )),
                 r.state_id, r.address, r.module, r.type, r.version_no, r.changed_at, r.actor,
                 r.path, true
@@ -95,7 +97,7 @@ begin
         return query
         select coalesce(p_state, s.short_name), r.*, false
         from kl.search_resources(v_id, p_state) as r
-        left join kl.states as s on p_state is null and s.state_id = r.state_id;
+        left join kl_internal.secured_states as s on p_state is null and s.state_id = r.state_id;
         exit when found;
     end loop;
 end;
@@ -138,7 +140,7 @@ as $$
         select
             r.state_id, r.address, r.module, r.type, r.create_version_no, r.created_at,
             r.create_actor, r.path, r.resource_id, r.arn
-        from kl.resources as r
+        from kl_internal.secured_resources as r
         where p_state_id is null and r.deposed_key is null
     ) as r;
 $$;

@@ -1,4 +1,19 @@
-create or replace view kl.states
+-- The subquery keeps the row estimate from falling to 1, which would make a join a quadratic nested
+-- loop. core/row_estimates.sql explains how.
+create or replace view kl.states as
+select
+    listed.state_id, listed.state_name, listed.state, listed.workspace_id, listed.env_public_id,
+    listed.version_id, listed.version_no, listed.serial, listed.lineage, listed.terraform_version,
+    listed.object_count, listed.output_count, listed.encrypted, listed.source, listed.actor,
+    listed.created_at, listed.updated_at, listed.id, listed.opaque, listed.short_name
+from (
+    select listed.*, generate_subscripts('{1}'::integer[], 1)
+    from kl_internal.secured_states as listed
+    where kl_internal.seems_rare(listed.state_id)
+) as listed;
+
+-- The rows of kl.states, behind its security barrier.
+create or replace view kl_internal.secured_states
 with (security_barrier)
 as
 select
@@ -77,7 +92,7 @@ begin
             from kl.state_locks as l
             where l.state_id = s.state_id
         ), s.encrypted
-    from kl.states as s
+    from kl_internal.secured_states as s
     order by s.short_name = s.state, 1;
 end;
 $$;

@@ -1,12 +1,24 @@
 -- The view and the functions on which the typed views are built. Typed views depend directly on
 -- nothing else, so an upgrade can change kl.inventory, or how a value is converted, without
--- replacing them. In return, no release may remove this view or these functions, or change their
--- signatures. grants.sql grants EXECUTE on each function by name.
+-- replacing them. In return, no release may remove typed_objects or these functions, or change
+-- their signatures. grants.sql grants EXECUTE on each function by name.
+
+-- The view that every typed view reads. The subquery keeps the row estimate from falling to 1,
+-- which would make a join a quadratic nested loop. core/row_estimates.sql explains how.
+create or replace view kl_internal.typed_objects as
+select
+    object.state_id, object.state_name, object.address, object.deposed_key, object.type,
+    object.account, object.region, object.tags, object.properties, object.has_hidden_tags
+from (
+    select object.*, generate_subscripts('{1}'::integer[], 1)
+    from kl_internal.decompressed_objects as object
+    where kl_internal.seems_rare(object.state_id)
+) as object;
 
 -- The rows of kl.inventory, with properties already decompressed. A typed view can have a hundred
 -- columns, each of which would otherwise decompress it again. The expression properties #> '{}'
 -- does so once, and the security barrier keeps the planner from copying it into each column.
-create or replace view kl_internal.typed_objects
+create or replace view kl_internal.decompressed_objects
 with (security_barrier)
 as
 select
@@ -14,7 +26,7 @@ select
     object.account, object.region, object.tags, object.properties #> '{}' as properties,
     object.tags_status in ('masked', 'unknown')
         or strpos(object.tags::text, '(sensitive value)') > 0 as has_hidden_tags
-from kl.inventory as object;
+from kl_internal.secured_inventory as object;
 
 -- Read the field at p_keys inside nested blocks that should not repeat. Depending on the provider's
 -- release, such a block is an object, or an array of one object. If a block is masked, the result

@@ -9,7 +9,9 @@ set jit = off
 as $$
 declare
     v_like  constant text := replace(regexp_replace(p_pattern, '[%_\\]', '\\\&', 'g'), '*', '%');
-    v_types text[] := array(select distinct object.type from kl.inventory as object);
+    v_types text[] := array(
+        select distinct object.type from kl_internal.secured_inventory as object
+    );
 begin
     v_types := v_types || array(
         select pair.type from kl_internal.type_synonyms as pair where pair.synonym = any (v_types)
