@@ -1,11 +1,13 @@
 """An analyst's join reads and compares each row about once, although no index can serve it."""
 
+import asyncio
+
+import psycopg
 import pytest
 
+from pyengine._statements import avoid_rescans
 from tests.support.documents import state
-from tests.support.histories import queue
 from tests.support.measuring import fill_cache, settle
-from tests.support.service import running_server
 from tests.support.typed_views import ACME, attributes, import_schemas, renew
 from tests.support.writing import put
 
@@ -119,20 +121,30 @@ def test_a_join_is_linear_before_analyze(estate, name):
     _check_join(estate, JOINS[name])
 
 
-def test_the_inventory_of_one_state_keeps_its_nested_loops(newest_cluster):
-    """kl query turns them off for a quadratic join. Here, that would read every state."""
-    query = """
-        select distinct region, current_setting('enable_nestloop')
-        from inventory where state_name = 's0'
-    """
-    with newest_cluster.clone() as database, running_server(database) as server:
-        put(database, "s0", state(1, queue("a", "1", arn="arn:aws:sqs:eu-west-1:111111111111:a")))
-        # In a table of a few states, the planner would not use the index on their names.
-        server.superuser.execute(
-            "insert into kl_internal.states (environment_id, name)"
-            " select environment_id, 'other-' || no"
-            " from kl_internal.states, generate_series(1, 1000) as no"
-        )
-        settle(server.superuser)
-        response = server.client.post("/v1/query", json={"sql": query}).raise_for_status()
-    assert response.json()["rows"] == [["eu-west-1", "on"]]
+async def _nested_loops_for(database, query):
+    """Return the setting enable_nestloop with which kl query would plan a query."""
+    async with await psycopg.AsyncConnection.connect(database.conninfo("kl_query")) as conn:
+        # The planner then joins by nested loops, as it does whenever it expects a single row.
+        await conn.execute("set enable_hashjoin = off; set enable_mergejoin = off")
+        await avoid_rescans(conn, query)
+        cursor = await conn.execute("show enable_nestloop")
+        [(setting,)] = await cursor.fetchall()
+    return setting
+
+
+def test_only_the_inventory_of_one_state_keeps_its_nested_loops(newest_cluster):
+    """Without them, a query about one state would read the objects of all states."""
+    of_all = "select region from kl.inventory"
+    of_one = f"{of_all} where state_name = 's0'"
+    with newest_cluster.clone() as database:
+        put(database, "s0", state(1, _block(0, 0)))
+        with database.connect("postgres") as conn:
+            # Among only a few states, the planner would not use the index on their names.
+            conn.execute(
+                "insert into kl_internal.states (environment_id, name)"
+                " select environment_id, 'other-' || no"
+                " from kl_internal.states, generate_series(1, 1000) as no"
+            )
+            settle(conn)
+        assert asyncio.run(_nested_loops_for(database, of_one)) == "on"
+        assert asyncio.run(_nested_loops_for(database, of_all)) == "off"
