@@ -34,7 +34,7 @@ begin
     -- policy can return them, because views such as kl.resources cover all environments.
     foreign_states as (
         select s.state_name
-        from kl_internal.secured_states as s
+        from kl.states as s
         group by s.state_name
         having every(s.env_public_id <> nullif(current_setting('kl.environment', true), ''))
     ),
