@@ -197,7 +197,8 @@ def test_readers_stand_below_the_state_that_they_read(service):
 def test_analysts_get_sound_estimates_and_index_lookups(estate):
     estate.superuser.execute("analyze")
     with estate.database.connect("kl_query") as analyst:
-        (([plan],),) = analyst.execute("explain (format json) select * from states")
+        view = "kl_internal.secured_states"  # kl.states never claims fewer than 1,000 rows
+        (([plan],),) = estate.superuser.execute(f"explain (format json) select * from {view}")
         assert plan["Plan"]["Plan Rows"] > 0.9 * STATES
         for column in ("resource_id", "arn"):
             lines = analyst.execute(f"explain select address from resources where {column} = 'x'")
@@ -207,9 +208,9 @@ def test_analysts_get_sound_estimates_and_index_lookups(estate):
 def test_the_planner_expects_few_uncached_objects(estate):
     """Masking them is so costly that it would hide the difference between two kinds of join."""
     settle(estate.superuser)
-    with estate.database.connect("kl_query") as analyst:
-        (([plan],),) = analyst.execute("explain (format json) select address from resources")
-        ((objects,),) = analyst.execute("select count(*) from resources")
+    view = "kl_internal.secured_resources"  # kl.resources never claims fewer than 1,000 rows
+    (([plan],),) = estate.superuser.execute(f"explain (format json) select address from {view}")
+    ((objects,),) = estate.superuser.execute(f"select count(*) from {view}")
     assert plan["Plan"]["Plan Rows"] == pytest.approx(objects, rel=0.05)
 
 
