@@ -178,7 +178,6 @@ def test_a_move_never_makes_a_resource_readable(guarded, limit):
     assert move("other", "c") == 200, "the token can read neither state"
 
 
-@pytest.mark.variant
 def test_grants_for_slices(guarded, kld):
     backend = guarded.server.backend(f"sliced/{uuid.uuid4()}")
     resources = [resource(name, instance(index_key=0)) for name in "abc"]

@@ -49,6 +49,15 @@ def test_it_cannot_take_over_a_resource(backend, send, key):
     assert backend.versions() == 1
 
 
+def test_a_token_for_the_whole_state_may_take_over_a_resource(guarded, backend):
+    guarded.server.backend(f"beside-{backend.name}").post(state(1))
+    token = guarded.token("state:read", "state:write", state_prefix=backend.name)
+    added = resource("theirs", instance({"id": "other"}, index_key=1))
+    document = with_resource(backend.slice("mine").get().json(), added)
+    response = guarded.request(token, "POST", backend.path, json=document, params={"slice": "mine"})
+    assert response.status_code == 200, response.text
+
+
 def test_it_cannot_release_another_lock(guarded, backend, send):
     backend.slice("rest").lock(lock_info("other"))
     body = {"state": backend.name, "slice": "mine", "lock_id": "other"}

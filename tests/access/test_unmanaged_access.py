@@ -67,7 +67,6 @@ def test_a_narrower_token_is_refused(guarded, state, limit):
     assert page.is_success or "slice" in limit
 
 
-@pytest.mark.variant
 def test_each_permission_for_the_whole_environment(guarded, state):
     def call_with(*permissions):
         return call_all(guarded, guarded.token(*permissions, environment="default/listed"), state)

@@ -2,12 +2,12 @@
 
 import json
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
-from typing import Any
+from contextlib import suppress
 
 import psycopg
 import pytest
 
+from tests.support.callers import act, new_environment, new_token, refused, value
 from tests.support.clusters import Cluster, Connection, Database
 from tests.support.documents import Json, instance, lock_info, resource, state
 from tests.support.writing import put
@@ -15,43 +15,6 @@ from tests.support.writing import put
 MARK = "mk7q"
 LIMITED = "kl_test_limited"
 PERMISSIONS = ("state:read", "state:write", "outputs:read", "admin")
-
-
-def act(conn: Connection, token: str = "", auth: str = "database") -> None:
-    """Act with a token, in a session of `kld serve --auth AUTH`."""
-    conn.execute(
-        "select set_config('kl.auth', %s, true), set_config('kl.token', %s, true)", (auth, token)
-    )
-
-
-def value(conn: Connection, query: str, *values: object) -> Any:  # noqa: ANN401 - any column
-    """Return the first column of the first row."""
-    row = conn.execute(query.encode(), values).fetchone()
-    assert row is not None
-    return row[0]
-
-
-def new_token(conn: Connection, *permissions: str, **options: str | None) -> str:
-    """Create a token as an administrator."""
-    act(conn, auth="open")
-    arguments = {"name": "t", "permissions": list(permissions)} | options
-    (made,) = value(conn, "select kl.call('create_token', %s)", json.dumps(arguments))
-    return str(made["token"])
-
-
-def new_environment(conn: Connection, name: str) -> str:
-    """Create a workspace with an environment of the same name."""
-    act(conn, auth="open")
-    conn.execute("select kl.create_workspace(%s)", (name,))
-    return str(value(conn, "select kl.create_environment(%s, %s)", name, name))
-
-
-@contextmanager
-def refused(conn: Connection, *sqlstates: str) -> Iterator[None]:
-    """Expect an error, and go on in the same transaction."""
-    with pytest.raises(psycopg.Error) as caught, conn.transaction():
-        yield
-    assert caught.value.sqlstate in sqlstates
 
 
 def granted(conn: Connection, name: str) -> set[str]:
@@ -102,6 +65,12 @@ def test_a_token_reaches_its_environment_and_prefix(conn: Connection) -> None:
         conn.execute("select kl.require_admin()")
     with refused(conn, "KL206"):
         conn.execute("select kl.require_access('ws_0/env_0/a', 'state:read')")
+
+
+def test_a_prefix_covers_only_the_start_of_a_name(conn: Connection) -> None:
+    act(conn, new_token(conn, "admin", state_prefix="net/"))
+    assert granted(conn, "net/a") == set(PERMISSIONS)
+    assert granted(conn, "prod/net/a") == set()
 
 
 def test_outputs_can_be_read_without_the_resources(database: Database) -> None:
