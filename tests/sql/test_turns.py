@@ -97,6 +97,25 @@ def test_a_turn_has_the_queue_and_the_release_of_its_lock(backend):
     assert backend.server.call("turn_holders", state=backend.name, slice="bob") == []
 
 
+def test_a_retry_waits_only_for_its_present_turns(backend):
+    plan(backend, "ann", member("g1"))
+    plan(backend, "bob", member("g1"))
+    assert lock(backend, "ann") is None
+    assert lock(backend, "bob")
+    backend.server.call("request_turns", state=backend.name, slice="bob", parents=[member("g2")])
+    assert lock(backend, "bob") is None
+
+    backend.slice("ann").unlock(lock_info("ann")).raise_for_status()
+    assert lock(backend, "ann") is None
+
+
+def test_only_an_apply_takes_a_turn(backend):
+    plan(backend, "ann", member("g1"))
+    plan(backend, "bob", member("g1"))
+    assert lock(backend, "ann") is None
+    assert lock(backend, "bob", "state-mv") is None
+
+
 def test_a_wait_for_a_turn_blocks_no_address(backend):
     plan(backend, "ann", member("g1"))
     plan(backend, "bob", member("g1"), writes=["t.bob", "t.more"])
