@@ -6,7 +6,7 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.documents import ENCRYPTED, Json, instance, resource, state
+from tests.support.documents import ENCRYPTED, Json, instance, lock_info, resource, state
 from tests.support.engine import ask, begin, delta
 from tests.support.equality import canonical
 from tests.support.service import Backend, Server
@@ -107,7 +107,6 @@ def test_absence_is_no_deletion(kept: Backend) -> None:
     assert _ids(kept) == {"a": "a", "b": "b", "c": "c", "g0": 0}
 
 
-@pytest.mark.variant
 def test_outputs_lists_and_objects_change_in_any_combination(kept: Backend) -> None:
     """The first implementation lost the output here."""
     run = begin(kept, B)
@@ -153,7 +152,6 @@ def test_only_what_is_reserved_for_writing_is_written(kept: Backend) -> None:
     assert kept.versions() == 1
 
 
-@pytest.mark.variant
 def test_a_new_instance_is_reserved_with_its_block(kept: Backend) -> None:
     run = begin(kept, "module.m.terraform_data.x")
     address = 'module.m["new"].terraform_data.x'
@@ -173,6 +171,16 @@ def test_nothing_is_committed_after_the_lease(kept: Backend) -> None:
     assert kept.versions() == 1
 
 
+def test_a_place_in_the_queue_allows_no_commit(kept: Backend) -> None:
+    begin(kept, A, actor="bob@kl")
+    waiting = begin(kept)
+    want = [{"address_glob": A, "mode": "write"}]
+    kept.server.call(
+        "acquire_reservations", state=kept.name, apply_id=waiting.id, want=want, queue=True
+    )
+    assert waiting.commit(delta(NEW), 1, 409)["error"] == "reservation_conflict"
+
+
 def test_writers_of_different_parts_both_win(kept: Backend) -> None:
     one, two = begin(kept, A), begin(kept, C)
     one.commit(delta(NEW))
@@ -181,7 +189,6 @@ def test_writers_of_different_parts_both_win(kept: Backend) -> None:
     assert _ids(kept) == {"a": "again", "b": "b", "c": "newer"}
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize(
     ("scopes", "change", "reason"),
     [
@@ -238,6 +245,14 @@ def test_the_base_must_be_known(kept: Backend) -> None:
     assert run.ask("state/commit", 400, delta=delta(NEW))["details"]["pointer"] == "/base_serial"
 
 
+def test_a_repeated_serial_means_its_first_version(kept: Backend) -> None:
+    push = lock_info("push", "state-push")
+    kept.lock(push).raise_for_status()
+    kept.post(state(1, resource("a", instance({"id": "pushed"}))), "push").raise_for_status()
+    kept.unlock(push).raise_for_status()
+    assert begin(kept, A).commit(delta(NEW), 1, 409)["error"] == "state_serial_conflict"
+
+
 @pytest.mark.variant
 def test_older_forms_take_a_whole_document(kept: Backend) -> None:
     run = begin(kept, A)
@@ -271,7 +286,6 @@ def test_a_snapshot_changes_only_what_is_reserved(kept: Backend) -> None:
     assert _ids(kept) == {"a": "new", "b": "b", "c": "x"}
 
 
-@pytest.mark.variant
 def test_some_states_are_only_written_whole(kept: Backend) -> None:
     run = begin(kept, A)
     raw = ENCRYPTED.decode()
