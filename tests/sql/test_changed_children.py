@@ -5,6 +5,7 @@ import uuid
 import pytest
 
 from tests.support.documents import instance, lock_info, resource, state
+from tests.support.plans import apply_is_stale, begin_apply, call, create_plan
 
 SHOP, WIKI, NAMESAKE = 't.role["shop"]', 't.role["wiki"]', 't.role["role"]'
 ROLES = {
@@ -84,6 +85,38 @@ def test_a_child_of_another_key_changes_nothing(backend):
 def test_without_a_run_each_writable_object_counts(backend):
     write(backend, 2, {"old": "4711"})
     assert causes(backend, updated=None) == {'t.grant["other"]': WIKI}
+
+
+def test_only_the_objects_of_the_present_run_count(backend):
+    plan, wiki = backend.slice("p"), [{"address": WIKI}]
+    ended = begin_apply(plan, objects=wiki)
+    backend.server.call("finish_scoped_apply", state=backend.name, apply_id=ended, status="failed")
+    begin_apply(create_plan(backend, "other", "t.role"), objects=wiki)
+    begin_apply(plan)
+    write(backend, 2, {})
+    assert causes(backend, updated=None) == {'t.grant["old"]': SHOP, 't.grant["other"]': WIKI}
+
+
+def test_the_objects_of_another_run_do_not_count(backend):
+    begin_apply(create_plan(backend, "other", "t.role"), objects=[{"address": WIKI}])
+    write(backend, 2, {"old": "4711"})
+    assert causes(backend) == {}
+
+
+def test_a_child_makes_only_the_scoped_plans_of_its_parent_stale(backend):
+    others = backend.slice("team", "t.role"), create_plan(backend, "unrelated", "t.user")
+    write(backend, 2, {})
+    assert [call(other, "stale_causes") for other in others] == [[], []]
+    assert causes(backend) == {'t.grant["old"]': SHOP}
+
+
+def test_a_dependent_of_another_updated_block_is_no_child(backend):
+    parents = [resource(name, instance({"id": f"{name}-1"}), type="t") for name in ("role", "user")]
+    backend.post(state(2, *parents)).raise_for_status()
+    plan = create_plan(backend, "both", "t.role", "t.user")
+    grant = resource("grant", instance({"note": "role-1"}, dependencies=["t.user"]), type="t")
+    backend.post(state(3, *parents, grant)).raise_for_status()
+    assert not apply_is_stale(plan)
 
 
 def test_an_object_that_does_not_depend_on_the_block_is_no_child(backend):
