@@ -78,6 +78,7 @@ def shown(conn: Connection, holder: str, columns: str = "writes, reads") -> list
         ("aws_x.y[0]", 'aws_x.y["0"]', False),
         ("aws_x.y", "data.aws_x.y", False),
         ("*", 'module.m["a"].aws_x.y', True),
+        ("aws_x.y", 'module.m["a"].aws_x.y', False),
         ("module.m.*", 'module.m["a"].aws_x.y', True),
         ("module.m.aws_x.y", 'module.m["a"].aws_x.y', True),
         ("module.m.aws_x.y[1]", 'module.m["a"].aws_x.y', True),
