@@ -299,3 +299,13 @@ def test_some_states_are_only_written_whole(kept: Backend) -> None:
     encrypted.post(ENCRYPTED)
     refused = ask(encrypted, "resource-remove/apply", 400, address=A)
     assert refused["error"] == "unsupported_capability"
+
+
+def test_a_retry_without_check_results_survives_later_ones(backend):
+    backend.post(state(1, resource("a")))
+    run = begin(backend, "terraform_data.a")
+    change = delta(resource("a", instance({"id": "new"})))
+    first = run.commit(change)
+    passed = {"object_kind": "check", "config_addr": "check.c", "status": "pass"}
+    run.commit(delta(check_results=[passed]), 2)
+    assert run.commit(change) == first

@@ -42,7 +42,7 @@ begin
         from kl_internal.staged_objects as staged
         where staged.xact = pg_current_xact_id()
     ));
-    v_checks := kl_internal.projected(p_rest) -> 'check_results' -> 0 is not null;
+    v_checks := kl_internal.projected(p_rest) #> '{check_results,0}' is not null;
     -- Treat the request as new if a later commit of the run has changed the same objects, or may
     -- have replaced the request's check results (rest_no is the version that last changed the
     -- fields of p_rest). Any later commit counts if the request is a snapshot, or if either version
