@@ -92,6 +92,43 @@ def test_own_writes_and_refreshes_do_not_count(backend):
     assert overlapping(backend) == {}
 
 
+def test_an_expired_run_did_not_end_when_it_expired(backend):
+    begin(backend)
+    backend.post(document(2, a=2)).raise_for_status()
+    let_pass(backend, "2 days")
+    backend.lock(lock_info("next")).raise_for_status()
+    assert overlapping(backend) == {}
+
+
+def write_under_lock(backend, lock_id, *documents):
+    backend.lock(lock_info(lock_id)).raise_for_status()
+    for each in documents:
+        backend.post(each, lock_id).raise_for_status()
+    backend.unlock(lock_info(lock_id)).raise_for_status()
+
+
+def test_the_versions_of_another_state_neither_hide_nor_add_a_change(backend):
+    neighbor = backend.server.backend()
+    write_under_lock(neighbor, "plain", document(1), document(2))
+    let_pass(neighbor, "2 hours")
+    neighbor.post(document(3)).raise_for_status()
+
+    write_under_lock(backend, "plain", document(2, b=2))
+    begin(backend, "mine")
+    backend.post(document(3, a=2, b=2)).raise_for_status()
+    assert overlapping(backend) == {B: True}
+
+
+def test_a_lock_is_not_taken_for_a_run_of_another_state_with_its_id(backend):
+    neighbor = backend.server.backend()
+    theirs, mine = begin(neighbor), begin(neighbor, "mine")
+    write_under_lock(backend, theirs, document(2, a=2))
+    let_pass(backend, "2 hours")
+    finish(neighbor, theirs)
+    write_under_lock(backend, mine, document(3, a=2, b=2))
+    assert overlapping(backend) == {B: True}
+
+
 def test_an_encrypted_apply_may_have_changed_its_own_blocks(backend):
     run = begin(backend)
     backend.post(ENCRYPTED).raise_for_status()

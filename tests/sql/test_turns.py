@@ -5,6 +5,7 @@ import uuid
 import pytest
 
 from tests.support.documents import lock_info, resource, state
+from tests.support.plans import begin_apply, call, create_plan
 from tests.support.scoped_plans import block_of
 
 MEMBERS, POLICIES = "vault_identity_group_member_entity_ids", "vault_identity_group_policies"
@@ -174,6 +175,67 @@ def test_a_client_that_names_no_parent_takes_the_whole_family(backend, written, 
         run = {"apply_id": str(uuid.uuid4()), "lane": "native-slice", "actor": "old", "who": "old"}
         backend.server.call("begin_scoped_apply", **place, **run, blocks=changed)
     assert bool(lock(backend, "old")) == waits
+
+
+def test_the_runs_of_other_plans_do_not_say_what_an_apply_changes(backend):
+    plan(backend, "ann", member("g1"))
+    assert lock(backend, "ann") is None
+    create_plan(backend, "old", f"{MEMBERS}.all")
+    begin_apply(create_plan(backend, "other", "t.other"), blocks=["t.other"])
+    begin_apply(create_plan(backend.server.backend(), "old", "t.other"), blocks=["t.other"])
+    assert lock(backend, "old").endswith("holds vault_identity_group (turn)")
+
+
+def test_a_finished_run_does_not_say_what_the_next_apply_changes(backend):
+    plan(backend, "ann", member("g1"))
+    assert lock(backend, "ann") is None
+    run = begin_apply(create_plan(backend, "old", "t.other"), blocks=["t.other"])
+    backend.server.call("finish_scoped_apply", state=backend.name, apply_id=run, status="failed")
+    call(backend.slice("old"), "delete_slice")
+    create_plan(backend, "old", f"{MEMBERS}.all")
+    assert lock(backend, "old").endswith("holds vault_identity_group (turn)")
+
+
+def test_a_plan_of_the_same_name_in_another_state_has_its_own_turns(backend):
+    neighbor = backend.server.backend()
+    for name in ("ann", "bob"):
+        plan(backend, name, member("g1"))
+        plan(neighbor, name, member(name))
+    assert (lock(neighbor, "ann"), lock(neighbor, "bob")) == (None, None)
+    assert lock(backend, "ann") is None
+    assert lock(backend, "bob")
+
+
+def test_a_plan_without_a_listed_parent_has_no_turn_to_wait_for(backend):
+    assert not plan(backend, "ann")
+    assert not plan(backend, "bob", member("g1", argument="unlisted"))
+
+
+def test_only_a_slice_that_is_still_queued_waits_for_a_holder(backend):
+    def holders(name):
+        return [row["lock_id"] for row in call(backend.slice(name), "turn_holders")]
+
+    neighbor = backend.server.backend()
+    for place in (backend, neighbor):
+        for name in ("ann", "bob", "carol"):
+            plan(place, name, member("g1"))
+        assert lock(place, "ann") is None
+    assert lock(backend, "bob")
+    assert lock(neighbor, "carol")
+    assert holders("bob") == ["ann"]
+    assert holders("carol") == []
+
+    backend.server.rows(
+        "update kl_internal.reservations set expires_at = now()"
+        " where state_id = %(state_id)s and waits returning 1",
+        state_id=backend.server.call("state_id", state=backend.name),
+    )
+    assert holders("bob") == []
+
+
+def test_a_client_learns_the_arguments_of_only_its_types(each_service):
+    found = each_service.call("parent_arguments", types=[MEMBERS, "acme_member"])
+    assert found == [{"type": MEMBERS, "argument": "group_id"}]
 
 
 def test_a_state_without_a_version_has_turns(each_service):
