@@ -98,3 +98,15 @@ def test_a_sensitive_value_is_masked_in_the_slice_that_reads_it(backend, network
     rest.post(document | {"serial": document["serial"] + 1}).raise_for_status()
     query = "select resource_id from kl.resources where state_name = %(name)s and name = 'a'"
     assert backend.rows(query) == [("(sensitive value)",)]
+
+
+def test_a_value_that_becomes_sensitive_is_masked_in_an_earlier_reader(backend, network):
+    save(network, vpc=output("made-up-secret"))
+    rest = backend.slice("rest")
+    document = rest.get().json()
+    user = resource("a", instance({"id": "made-up-secret"}))
+    document["resources"] = [remote_state(f"{backend.name}?slice=network"), user]
+    rest.post(document | {"serial": document["serial"] + 1}).raise_for_status()
+    save(network, vpc=output("made-up-secret", sensitive=True))
+    query = "select resource_id from kl.resources where state_name = %(name)s and name = 'a'"
+    assert backend.rows(query) == [("(sensitive value)",)]

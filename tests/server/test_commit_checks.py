@@ -171,6 +171,29 @@ def test_a_retry_survives_later_check_results_and_writes_to_another_state(backen
     assert run.commit(change) == first
 
 
+def commit_snapshot(run, document):
+    return run.ask("state/commit", mode="snapshot", base_serial=1, raw_state=document)
+
+
+def test_a_snapshot_needs_no_reservation_for_outputs(backend):
+    outputs = {"o": output("new"), "added": output("new")}
+    commit_snapshot(begin(backend, A), backend.get().json() | {"serial": 2, "outputs": outputs})
+    assert backend.get().json()["outputs"] == outputs
+
+
+def test_a_snapshot_that_changes_nothing_writes_no_version(backend):
+    commit_snapshot(begin(backend, A), backend.get().json())
+    assert backend.versions() == 1
+
+
+def test_the_retry_of_a_snapshot_survives_the_commit_of_a_colleague(backend):
+    run = begin(backend, "*")
+    first = commit_snapshot(run, state(2, thing("a")))
+    run.end()
+    commit_as_colleague(backend, delta(thing("c")), 2)
+    assert commit_snapshot(run, state(2, thing("a"))) == first
+
+
 def test_a_snapshot_is_no_retry_after_any_later_commit(backend):
     run = begin(backend, "*")
     snapshot = {"mode": "snapshot", "base_serial": 1, "raw_state": state(2, thing("a"))}

@@ -7,7 +7,7 @@ import psycopg
 import pytest
 
 from tests.support.callers import act, new_environment, new_token, refused, value
-from tests.support.documents import lock_info, resource, state
+from tests.support.documents import LINEAGE, lock_info, resource, state
 from tests.support.writing import put
 
 READ_AND_WRITE = ("state:read", "state:write")
@@ -293,3 +293,41 @@ def test_an_unlock_is_a_retry_only_for_a_day(conn):
     lock(conn, "a", "new")
     with refused(conn, "KL304"):
         call(conn, "unlock_state", state="a", lock_id="old")
+
+
+def empty_state(conn, name, source, lock_id=None):
+    """Upload a document without objects."""
+    query = "select kl.write_state(%s, 2, %s, '1.11.4', '{}', '{}', %s, p_lock_id => %s)"
+    conn.execute(query, (name, LINEAGE, source, lock_id))
+
+
+def test_only_an_administrator_may_call_an_upload_an_apply(conn):
+    act(conn, new_token(conn, *READ_AND_WRITE))
+    with refused(conn, "KL102"):
+        empty_state(conn, "b", source="apply")
+    empty_state(conn, "b", source="import")
+
+
+def test_the_actor_of_an_upload_comes_before_the_who_of_its_lock(conn):
+    call(conn, "lock_state", state="b", lock_info=lock_info("ours", Who="runner"))
+    conn.execute("select set_config('kl.actor', 'ann', true)")
+    empty_state(conn, "b", source="http_backend", lock_id="ours")
+    query = "select actor from kl.state_versions where state_name = 'b' and version_no = 2"
+    assert value(conn, query) == "ann"
+
+
+def test_an_upload_is_not_compared_with_a_namesake_in_another_environment(conn):
+    digest = uuid4()
+    assert value(conn, "select kl.missing_objects('a', %s)", [digest]) == [digest]
+
+
+def test_only_its_creator_may_narrow_the_slice_of_a_plan(conn):
+    ann, bob = (new_token(conn, "state:read", name=name) for name in ("ann", "bob"))
+    plan = {"state": "b", "slice": "plan", "writes": ["terraform_data.a"]}
+    act(conn, ann)
+    call(conn, "create_slice", **plan, permanent=False)
+    act(conn, bob)
+    with refused(conn, "KL001"):
+        call(conn, "narrow_slice", **plan, reads=[])
+    act(conn, ann)
+    assert call(conn, "narrow_slice", **plan, reads=[])
