@@ -8,6 +8,7 @@ nightly refreshes of the default branch come in between, and some edits are aban
 import copy
 import os
 import random
+from contextlib import ExitStack
 
 import pytest
 
@@ -34,11 +35,11 @@ UNHASHED = '{ for k in fileset("literal", "*") : k => file("${yamldecode("comput
 ADDRESSES = ['${file("uri.txt")}', "${data.local_file.uri.content}"]
 LOOKUP = 'data "local_file" "uri" { filename = join(".", ["uri", "txt"]) }\n'
 UNAPPLIED = ["plan -changed", "plan -changed", "plan -changed -out=unapplied.log"]
-EVENTS = ["adopt", "adopt", "adopt", "move", "move", "move", "cutover", "edit"]
+EVENTS = ["adopt", "adopt", "adopt", "move", "move", "move back", "cutover", "edit"]
 
 
 class World:
-    """A root module, and two clouds of which its provider uses one."""
+    """A root module, and several clouds of which its provider uses one."""
 
     def __init__(self, folder, backend, clouds, seed):
         self.chance, self.clouds = random.Random(seed), clouds
@@ -61,22 +62,30 @@ class World:
         path = f"{name}/{self.chance.choice(BLOCKS[name])}"
         print(event, path)
         url = (self.main.folder / "uri.txt").read_text()
-        used, other = self.clouds if url == self.clouds[0].url else self.clouds[::-1]
+        used = next(cloud for cloud in self.clouds if cloud.url == url.strip())
+        earlier = [cloud for cloud in self.clouds if cloud.objects and cloud is not used]
         if event == "move":
-            other.objects = copy.deepcopy(used.objects)
+            other = self.copy_objects(used)
             other.objects[f"/{path}"]["topic"] = token
             self.main.terraform.write(other.url, "uri.txt")
+        elif event == "move back" and earlier:
+            self.main.terraform.write(self.chance.choice(earlier).url, "uri.txt")
         elif event == "cutover":
-            self.cut_over(used, other, path, token)
+            self.cut_over(used, path, token)
         else:
             self.main.terraform.write(token, path)
         if event == "adopt":
             used.objects[f"/{path}"]["topic"] = token
         self.main.shell(f"commit {token}")
 
-    def cut_over(self, used, other, path, token):
-        terraform = self.main.terraform
-        other.objects = copy.deepcopy(used.objects)
+    def copy_objects(self, source):
+        """Copy the objects to an unused cloud, and return it."""
+        other = next(cloud for cloud in self.clouds if not cloud.objects)
+        other.objects = copy.deepcopy(source.objects)
+        return other
+
+    def cut_over(self, used, path, token):
+        terraform, other = self.main.terraform, self.copy_objects(used)
         terraform.write(other.url, "uri.txt")
         self.kl("plan -changed -refresh")
 
@@ -116,9 +125,11 @@ def _topics(changes):
 
 @pytest.fixture
 def clouds():
-    with running_rest_cloud() as first, running_rest_cloud() as second:
-        first.has_etags = second.has_etags = True
-        yield first, second
+    with ExitStack() as stack:
+        running = [stack.enter_context(running_rest_cloud()) for _ in range(4)]
+        for cloud in running:
+            cloud.has_etags = True
+        yield running
 
 
 @pytest.mark.parametrize("seed", SEEDS)
