@@ -166,6 +166,7 @@ def test_every_read_only_function_is_a_report_or_needed_by_writers(service):
         once_configured dependency_closure changed_owners dropped_objects slice_members
         place_evidence
         clean_commits is_locked last_runs mere_reverts outputs_losing_changes unread_objects
+        confirmed_settings
         changes_since_review current_version_id overlapping_changes unfinished_runs
         copied_imports list_imports list_policies match_workspaces require_importable
         backend_states import_findings imported_revisions imports_at

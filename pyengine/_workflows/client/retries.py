@@ -39,6 +39,7 @@ READS: Final = frozenset(
     count_unmanaged list_unmanaged list_unmanaged_rules state_prefix unmanaged_gaps
     once_configured supersedes_file list_activity
     clean_commits is_locked last_runs mere_reverts outputs_losing_changes unread_objects
+    confirmed_settings
     inventory_at moved_away dropped_objects slice_members changed_owners
     place_evidence
     """.split()  # noqa: SIM905 - one name per line would hide the rest of the module
@@ -55,7 +56,7 @@ REPEATABLE_WRITES: Final = frozenset(
     announce_drift forget_readings lock_state record_comparisons settle_moves unlock_state
     fill_cache record_checkout record_export record_finding record_switch
     import_provider_schemas mark_findings_announced sort_findings
-    record_clean_plans record_readings
+    record_clean_plans record_readings confirm_settings
     lock_all_manually lock_manually
     mark_failure_announced mark_mirror_failure record_failed_refresh
     needs_listing record_failed_listing record_listing unmanaged_news mark_unmanaged_announced
