@@ -89,8 +89,8 @@ def test_readme(reader, server, bucket):
         assert "terraform_data.dns" in addresses
         assert "terraform_data.database" in addresses
         repository = with_a_replaced_network(reader.home, server.url, "live")
-        # The region is an input of a plan, and the repository was applied without it.
-        reader.run("unset AWS_DEFAULT_REGION")
+        # These variables are inputs of a plan, and the repository was applied without them.
+        reader.run("unset AWS_DEFAULT_REGION AWS_ENDPOINT_URL")
         reader.run(f"cd {repository.top}; export KL_STATE_URL={server.url}")
 
     before = {
