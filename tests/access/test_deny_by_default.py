@@ -277,4 +277,5 @@ def test_views_have_no_rows_for_a_slice_token(guarded, more):
             conn.execute("select set_config('kl.token', %s, true)", (token,))
             filled |= {name for _ in conn.execute(f"table kl.{name}")}
     lists_of_types = {"reporting_fields", "shared_parents", "tolerated_fields"}
+    lists_of_types |= {"examined_providers", "independent_types"}
     assert filled == {"error_codes", "functions", "installation"} | lists_of_types
