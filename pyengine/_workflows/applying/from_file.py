@@ -112,7 +112,7 @@ def _judge_and_apply(
     policy_report = policies.check_plan(root, plan, lambda: shown_json(show()), ignored_policies)
     moves = links.read_moves(root.state)
     plan_links = links.find_links(root, plan, moves)
-    if manifest and manifest.reverted_runs is not None:
+    if manifest:
         reverts = _recall_reverts(root, plan, manifest)
     else:
         reverts = find_reverts(root, Variables(root.directory, flags), plan)
@@ -174,7 +174,7 @@ def _report_ways_out(
     root: RootModule, plan: Plan, manifest: Manifest, reverts: Sequence[Revert]
 ) -> None:
     tree = root.work_tree
-    if tree is None or tree.commit != manifest.commit or manifest.variable_flags is None:
+    if tree is None or tree.commit != manifest.commit:
         notices = ["a saved plan keeps the reverts of the checkout that made it; plan again"]
     elif tree.stale_submodules:
         notices = ["a submodule is outdated; run git submodule update --recursive, and plan again"]
@@ -215,7 +215,7 @@ def _require_applicable(root: RootModule, name: str, manifest: Manifest) -> None
     is_native = manifest.lane == NATIVE
     if is_native and (reason := Planner(root).fallback):
         raise KilolockError("invalid_request", f"{name} is a scoped plan, but {reason}; plan again")
-    is_own_state = manifest.state in (None, root.state.name)
+    is_own_state = manifest.state == root.state.name
     is_own_slice = is_native or manifest.slice == root.state.slice_name
     if not (is_own_state and is_own_slice):
         raise KilolockError(
