@@ -74,7 +74,7 @@ def _warn_of_other_slice(ctx: click.Context, reading: Reading, slice_name: str) 
 
 def _edit_in_editor(ctx: click.Context, reading: Reading, *, dry_run: bool) -> dict[str, Any]:
     attributes = attributes_of(reading)
-    # Refuse a read-only token, a mirror or an old server before the user has typed anything.
+    # Refuse a read-only token or a mirror before the user has typed anything.
     if not dry_run:
         call(ctx, "require_access", state=reading.state, permission="state:write")
     _store(ctx, reading, attributes, dry_run=True)
@@ -98,7 +98,6 @@ def _store(
     resources = with_attributes(reading, attributes)
     committed: dict[str, Any] = {}
     try:
-        # This also refuses a server that is too old, and would record the commit as an apply.
         preview = call(
             ctx,
             "preview_edit",

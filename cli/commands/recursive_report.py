@@ -38,7 +38,7 @@ def print_review(review: Review) -> None:
             for diff in summary.diffs_of(outcome.changes, review.by_name[name].values or [], {}):
                 click.echo("\n".join(["", *diff.lines]))
     Terminal().roots_ended(table_of("plan", outcomes, explain=False))
-    if review.is_destroy:
+    if review.destroy:
         print_notice(DESTROYS)
     if review.frees_all_values:
         print_notice(BINDS_NO_VALUES)

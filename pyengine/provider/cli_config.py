@@ -20,7 +20,7 @@ _VARIABLE: Final = re.compile(r"\$(?:(\w+)|\{(\w+)\})")
 class CliConfig(Struct, frozen=True):
     """Plugin caches and filesystem mirrors, and the `dev_overrides` by provider source."""
 
-    folders: tuple[str, ...] = ()  # directories; the field name is public
+    directories: tuple[str, ...] = ()
     overrides: Mapping[str, str] = {}
 
 

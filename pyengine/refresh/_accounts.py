@@ -2,7 +2,7 @@
 
 sql/functions/refresh/refuse_other_account.sql has the rule, and enforces it for the objects that
 any client sends. This module names the places for the user, and covers what the database cannot:
-a read that fails, and so sends no object, and a server of an earlier release.
+a read that fails, and so sends no object.
 """
 
 import re

@@ -10,7 +10,16 @@ from pyengine.errors import KilolockError
 @pytest.fixture
 def file(tmp_path):
     path = tmp_path / "review.json"
-    Review(changed=True, only=["zürich"], exclude=[], roots=[]).write(path)
+    Review(
+        id="1",
+        changed=True,
+        refresh=True,
+        destroy=False,
+        with_values=False,
+        only=["zürich"],
+        exclude=[],
+        roots=[],
+    ).write(path)
     return path
 
 

@@ -1,7 +1,7 @@
 """Remember when a sign-in expires, for the times when the server cannot be asked.
 
-The token's own file has only the token, because older clients read it. They may also replace it,
-so a record here counts only for the token whose hash it has.
+The token's own file has only the token, and may be replaced without this record. So a record counts
+only for the token whose hash it has.
 """
 
 import hashlib

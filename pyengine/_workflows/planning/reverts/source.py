@@ -67,7 +67,7 @@ class Source(Struct, frozen=True):
     # for sql/functions/plans/later_runs.sql.
     files: list[str] = []
     is_complete: bool = False
-    # None for a run of a release before 0.13.
+    # None for a stored run that has recorded only its actor.
     work: Work | None = None
 
 

@@ -17,7 +17,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from pyengine._workflows.configuration.addresses import node_of
-from pyengine._workflows.conflicts.decision import UserChange, decide_conflicts, undecided
+from pyengine._workflows.conflicts.decision import UserChange, decide_conflicts
 from pyengine._workflows.conflicts.identity import Identity
 from pyengine._workflows.conflicts.links import Link, Relation, warnings
 from pyengine._workflows.roots.discovering.repository import Repository
@@ -100,7 +100,7 @@ def _without_ended_uses(
     try:
         return decide_conflicts(state.call, state.slice_name, users=users, changes=changes) + others
     except KilolockError as exc:  # the run has ended, and must still be reported
-        return [*links, undecided(exc, may_import=False)]
+        return [*links, Link(Relation.UNSEARCHED, f"the plans cannot be compared: {exc.message}")]
 
 
 def _changes_of_users(

@@ -106,7 +106,7 @@ def _is_superseded(name: Path, locked: Mapping[str, LockedProvider]) -> bool:
 def _linked_by_terraform(binary: TerraformBinary) -> list[Path]:
     """Return the plugin caches and the filesystem mirrors that are configured or implied."""
     try:
-        configured = read_cli_config(os.environ, str(Path.home())).folders
+        configured = read_cli_config(os.environ, str(Path.home())).directories
     except KilolockError:  # a copy is always right
         configured = ()
     implied = ("terraform.d/plugins", str(Path.home() / ".terraform.d/plugins"))
