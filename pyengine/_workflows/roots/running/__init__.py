@@ -23,6 +23,10 @@ In a root's own process:
     root_packages.py     turns those links into copies, where plain Terraform needs that
     packages.py          finds, checks and copies packages, for the three files above
     plan_root.py         plans or previews the root
+    upstream.py          the planned outputs for that preview, and the failures that they explain
+    upstream_secrets.py  the sensitive outputs that a preview masks
+    plan_conclusion.py   lets the guards judge the plan or the preview, and reports it
+    plan_values.py       passes its values on to -values, -plan-json and the policies
     apply_root.py        plans it, checks the plan, and applies it
     unexpected_reads.py  detects that the root has started too early
     results.py           turns a plan or a failure into an outcome
