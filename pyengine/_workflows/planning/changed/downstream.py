@@ -2,7 +2,7 @@
 
 If a plan changes a value that an unplanned block reads, Terraform must plan again. Including a few
 dependents from the start is cheaper than that second round. This is only an optimization:
-`ChangedScope.revise` adds every dependent that turns out to be affected.
+`Selection.widen` adds every dependent that turns out to be affected.
 """
 
 from collections.abc import Collection, Iterable

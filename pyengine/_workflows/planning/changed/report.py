@@ -1,87 +1,59 @@
 """Report on a finished plan with `-changed`. `strategy.ChangedScope` delegates to this module.
 
-Notices are the lines that kl prints after Terraform's plan. An objection is a reason not to save or
-apply the plan. `-verify` compares the plan with a full one, to detect a block that was wrongly
-skipped because of its receipt.
+Notices are the lines that kl prints after Terraform's plan. `-verify` compares the plan with a full
+one, to detect a block that was wrongly skipped because of its receipt.
 
 `last` is always the final round. Without a cut, all blocks were planned in the real directory.
 -explain prints its lane as native-slice or full-trunk-fallback.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from typing import Protocol
 
 from pyengine._workflows.configuration.addresses import Node, addresses, is_root_output, show
 from pyengine._workflows.notices import RoutineNotice
 from pyengine._workflows.planning.caching.entries.probe import Entries
 from pyengine._workflows.planning.caching.reasons import PlanCause, Reason
-from pyengine._workflows.planning.changed.causes import Causes
-from pyengine._workflows.planning.changed.instances import InstanceChoice
-from pyengine._workflows.planning.changed.outline import Outline
+from pyengine._workflows.planning.changed.current_scope import CurrentScope
 from pyengine._workflows.planning.concurrency.locking import Reservation
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.request import NOT_REFRESHED, Request
-from pyengine._workflows.planning.reverts.messages import advise_against
-from pyengine._workflows.planning.reverts.search import (
-    Revert,
-    of_other_branches,
-    only_for,
-)
 from pyengine._workflows.planning.rounds.one_round import Round
 from pyengine._workflows.planning.scoping.hints import names
-from pyengine._workflows.planning.scoping.orphans import Orphans
 from pyengine._workflows.planning.scoping.verification import compare, report_differences
 from pyengine._workflows.terraform.releases import has_known_plan_file
 from pyengine._workflows.text import shorten
 from pyengine.errors import KilolockError
-from pyengine.wording import count
 
 
 class ChangedResult(Protocol):
     """The results of the strategy `ChangedScope` after its last round."""
 
     root: RootModule
-    # The blocks that are in the state, but not in the configuration.
-    orphans: Orphans
-    # The server's summary of the state, and whether the token may write it.
-    outline: Outline
+    scope: CurrentScope
     # The flags for Terraform.
     flags: list[str]
     # Whether Terraform reads the planned objects from their providers.
     refreshes: bool
-    # Why each block is in the scope.
-    causes: Causes
     entries: Entries | None
     # What the apply would lock.
     reservation: Reservation | None
-
-    @property
-    def choice(self) -> InstanceChoice | None:
-        """Return the instances that were refreshed in large blocks, if a probe has chosen them."""
-        ...
-
-    def omitted(self, last: Round) -> set[Node]:
-        """Return the unedited blocks that are not planned, because another run holds them."""
-        ...
 
     def record(self, last: Round) -> None:
         """Store receipts for the blocks that a plan has found unchanged."""
         ...
 
-    def has_state_changed(self) -> bool:
-        """Return whether the state was written since the last round."""
-        ...
-
 
 def notices(changed: ChangedResult, last: Round, request: Request) -> Iterator[str]:
     """Yield the summary and the warnings, and with -explain the lane and each block's reason."""
-    root, deleted, explain = changed.root, changed.orphans.deleted, request.explain
+    root, deleted, explain = changed.root, changed.scope.orphans.deleted, request.explain
     objects = root.configuration.objects
     planned = sum(node.is_object for node in last.cut.keep) if last.cut else len(objects)
     if explain and last.cut:
+        choice = changed.scope.probing.choice
         yield from map(RoutineNotice, _explain(changed, last.cut.keep))
         yield from map(RoutineNotice, changed.entries.explain(last.cut) if changed.entries else ())
-        yield from map(RoutineNotice, changed.choice.explain() if changed.choice else ())
+        yield from map(RoutineNotice, choice.explain() if choice else ())
         whole = changed.reservation.reasons if changed.reservation else {}
         for node, why in sorted(whole.items()):
             yield RoutineNotice(f"  {show(node)}: an apply locks all instances, because {why}")
@@ -100,12 +72,12 @@ def notices(changed: ChangedResult, last: Round, request: Request) -> Iterator[s
         yield f"check blocks were not evaluated: {names(checks)}"
     if left_out := name_left_out(changed, last):
         yield left_out
-    if not changed.outline.may_write:
+    if not changed.scope.outline.may_write:
         yield RoutineNotice(
             "this token cannot write, so the plan took no lock and cached no results"
         )
     # A plan that refreshes has looked for these objects itself.
-    if not changed.refreshes and (gone := changed.outline.deleted):
+    if not changed.refreshes and (gone := changed.scope.outline.deleted):
         accept = root.command("refresh", "-accept-deletions")
         yield (
             f"a refresh did not find {shorten(gone)}, but could not confirm the deletion; this plan"
@@ -115,7 +87,7 @@ def notices(changed: ChangedResult, last: Round, request: Request) -> Iterator[s
 
 def name_left_out(changed: ChangedResult, last: Round) -> str | None:
     """Name the blocks that were not planned, because another run has locked them."""
-    omitted = changed.omitted(last)
+    omitted = changed.scope.omitted(last)
     if not omitted:
         return None
     return (
@@ -126,11 +98,11 @@ def name_left_out(changed: ChangedResult, last: Round) -> str | None:
 
 def _explain(changed: ChangedResult, kept: set[Node]) -> Iterator[str]:
     """Yield why each block was planned. Routine reasons come last, grouped by module."""
-    causes = dict(changed.causes) | dict.fromkeys(
-        changed.orphans.deleted, PlanCause(Reason.DELETED)
+    causes = dict(changed.scope.causes) | dict.fromkeys(
+        changed.scope.orphans.deleted, PlanCause(Reason.DELETED)
     )
     routine: dict[tuple[str, str], list[str]] = {}
-    for node in sorted(kept | changed.orphans.deleted):
+    for node in sorted(kept | changed.scope.orphans.deleted):
         if node.is_object or is_root_output(node):
             cause = causes.get(node, PlanCause(Reason.NEEDED))
             if cause.reason.is_routine:
@@ -142,32 +114,11 @@ def _explain(changed: ChangedResult, kept: set[Node]) -> Iterator[str]:
         yield f"  {prefix}{', '.join(keys)}: {reason}"
 
 
-def find_objection(changed: ChangedResult, last: Round, reverts: Sequence[Revert]) -> str | None:
-    """Object if a plan destroys resources that have neither a `resource` nor a `removed` block."""
-    configuration = changed.root.configuration
-    removed: set[Node] = set()
-    for change in last.plan.managed:
-        destroys_orphan = change.destroys and change.node not in configuration
-        if destroys_orphan and not changed.orphans.is_announced(change.node):
-            removed.add(change.node)
-    if not removed:
-        return None
-    objects = {change.address for change in last.plan.managed if change.node in removed}
-    objects.update(addresses(removed))  # the reverts of an encrypted state name blocks
-    others = of_other_branches(changed.root, only_for(objects, reverts))
-    update = advise_against(changed.root, changed.flags, others, last.plan.managed)
-    advice = update or "add -allow-removed or a removed block"
-    return (
-        f"this plan destroys {count(len(removed), 'resource')} without a block (deleted here, or"
-        f" added by a change that this checkout lacks): {names(removed)}; {advice}"
-    )
-
-
 def verify(changed: ChangedResult, last: Round) -> bool:
     """Compare with the full plan, and drop contradicted receipts. Return whether they agree."""
     root = changed.root
     full, differences = compare(root, last, changed.flags) if last.cut else (last, [])
-    if differences and changed.has_state_changed():
+    if differences and changed.scope.read_outline().version_no != changed.scope.outline.version_no:
         raise KilolockError("changed_meanwhile", "the state changed between the two plans; retry")
     if full is not last:
         changed.record(full)
@@ -176,10 +127,12 @@ def verify(changed: ChangedResult, last: Round) -> bool:
         return True
 
     report_differences(root, "MISMATCH", differences)
-    if changed.outline.may_write:
+    if changed.scope.outline.may_write:
         contradicted = {difference.change.node for difference in differences}
         root.state.call("drop_receipts", addresses=addresses(contradicted))
-    outcome = "were dropped" if changed.outline.may_write else "stay, since this token cannot write"
+    outcome = (
+        "were dropped" if changed.scope.outline.may_write else "stay, since this token cannot write"
+    )
     root.reporter.notice(
         f"verify: the plans disagree; the wrong cached results {outcome}. If a resource type reads"
         " the clock or local files, add it to always_plan in .kl.toml"

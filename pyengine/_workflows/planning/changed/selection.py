@@ -1,0 +1,173 @@
+"""Choose the blocks and instances that `-changed` plans, at first and after each round."""
+
+from collections.abc import Collection, Iterable
+from typing import Final
+
+from pyengine._workflows.configuration.addresses import Node, node_of, parse_target
+from pyengine._workflows.configuration.cut import Cut
+from pyengine._workflows.planning.caching.reasons import PlanCause, Reason
+from pyengine._workflows.planning.changed import downstream
+from pyengine._workflows.planning.changed.affected import find_affected
+from pyengine._workflows.planning.changed.cached_results import CachedResults
+from pyengine._workflows.planning.changed.causes import PRECAUTION, Causes
+from pyengine._workflows.planning.changed.current_scope import CurrentScope
+from pyengine._workflows.planning.changed.instances import InstanceChoice, needs_large_block
+from pyengine._workflows.planning.changed.probing import Phase
+from pyengine._workflows.planning.changed.surprises import find_surprise
+from pyengine._workflows.planning.request import Request
+from pyengine._workflows.planning.rounds.one_round import Round
+from pyengine._workflows.planning.scoping.orphans import Orphans
+from pyengine._workflows.terraform import flags as terraform_flags
+
+# These data sources often package source code, so their values change with every edit of it.
+_READ_CODE: Final = ("data.archive_file.", "data.external.")
+# After this many rounds, a plan with a refresh adds all dependents, whatever they cost.
+_FRUGAL_ROUNDS: Final = 3
+
+
+class Selection:
+    """Fills a scope with the blocks for which the cached results do not hold."""
+
+    def __init__(self, scope: CurrentScope, cache: CachedResults, request: Request) -> None:
+        self.scope, self.cache, self._request = scope, cache, request
+        self.root, self._receipts = scope.root, cache.receipts
+
+    def choose(self) -> bool:
+        """Fill the scope for the first round. Return False if no results are cached."""
+        scope, receipts = self.scope, self._receipts
+        missing = self.cache.find_missing(scope.outline) if scope.outline.version_no else None
+        if missing is None or (missing and not scope.outline.has_receipts):
+            return False
+
+        # An edit stays the cause of an incomplete block, because it may be meant to undo drift.
+        volatile = {
+            node: PlanCause(Reason.VOLATILE, why)
+            for node, why in receipts.always_planned.items()
+            if missing.get(node) != PlanCause(Reason.INPUT)
+        }
+        scope.locked.update(scope.outline, scope.orphans)
+        scope.causes.add(scope.locked.filter(receipts, missing | volatile))
+        for address in terraform_flags.values(self._request.plan_flags, "-replace"):
+            self._add([parse_target(address, "-replace").node], PlanCause(Reason.REPLACE))
+        self._add(map(node_of, self._request.reviewed), PlanCause(Reason.REVIEWED))
+        self._probe_if_worthwhile()
+
+        # Most data sources return the same values again, for which their dependents have receipts.
+        likely_to_change = [
+            node
+            for node in scope.causes
+            if node in missing or node.kind != "data" or node.key.startswith(_READ_CODE)
+            if scope.causes[node].reason is not Reason.REVIEWED
+        ]
+        self._add_precautions(self._cheap_dependents(likely_to_change))
+        return True
+
+    def _probe_if_worthwhile(self) -> None:
+        """Find the changes first, if a refresh of the scope would be costly or meet a lock."""
+        scope = self.scope
+        if scope.probing.phase is Phase.UNDECIDED:
+            blocks = scope.causes.keys() & self._receipts.digests
+            has_large = needs_large_block(
+                self.root, scope.outline, self.cache.refreshed_keys, blocks
+            )
+            if has_large or scope.locked.has_waiting(scope.causes):
+                scope.probing.start()
+
+    def _cheap_dependents(self, start: Collection[Node]) -> list[Node]:
+        """Return the dependents that cost less to plan now than a further round would."""
+        scope = self.scope
+        if scope.probing.phase is Phase.PROBING or not self._request.refreshes:
+            return downstream.cheap_to_plan(self.root, scope.outline, start)
+        if self._request.reviewed:
+            return []  # refreshing further blocks could bring drift that nobody has reviewed
+        return downstream.cheap_to_refresh(self.root, scope.outline, start, scope.causes)
+
+    def widen(self, last: Round, chosen: Cut, *, rounds: int, state_changed: bool) -> bool:
+        """Add the blocks that read a value which this plan changes. Return whether the scope grew.
+
+        Drift, a data source with new values, or a colleague's write can widen the scope, too.
+        """
+        scope = self.scope
+        known_orphans = scope.orphans.all
+        if state_changed:
+            scope.orphans = Orphans(self.root)
+        required = self._find_required(last, state_changed=state_changed)
+
+        # -skip-reverts removes the outputs that it computes after the apply.
+        planned = chosen.keep.union(scope.causes) if last.options.skips_reverts else chosen.keep
+        added = [node for node in required if node not in planned]
+        if not last.options.is_probe:
+            # A block that was planned as a dependency can stay one. After a probe it cannot,
+            # because the final plan lacks the precautions that may have brought it.
+            for dependency in planned.difference(scope.causes):
+                required.pop(dependency, None)
+        scope.causes.add(required)
+        if added:
+            self._probe_if_worthwhile()
+
+        # If the changes keep spreading, taking all dependents is cheaper than further rounds.
+        if self._request.refreshes and rounds < _FRUGAL_ROUNDS:
+            self._add_precautions(self._cheap_dependents(added))
+        else:
+            self._add_precautions(self.root.dependents.reach(added, through_resources=True))
+        return bool(added or scope.orphans.all - known_orphans)
+
+    def _find_required(self, last: Round, *, state_changed: bool) -> dict[Node, PlanCause]:
+        """Return the blocks whose receipts do not hold after a round, and that no lock excuses."""
+        scope, receipts = self.scope, self._receipts
+        left_out = scope.locked.update(scope.outline, scope.orphans)
+        has_refreshed = self._request.refreshes and not last.options.is_probe
+        refreshed = self.cache.unused_drift.find_used(last) if has_refreshed else {}
+
+        required = Causes()
+        # This cause comes first, since an affected block is planned despite a colleague's lock.
+        required.add(find_affected(self.root, receipts, last, refreshed))
+        if state_changed:
+            required.add(self.cache.find_missing(scope.outline))
+        required.add(left_out)
+        if scope.outline.version_no:
+            with_new_data = receipts.missing_for_data(last.plan.state)
+            required.add(dict.fromkeys(with_new_data, PlanCause(Reason.DATA)))
+            if self._request.refreshes:
+                self.cache.settings.check_data(last.plan.state)
+            required.add(self.cache.settings.causes)
+        return scope.locked.filter(receipts, required)
+
+    def choose_instances(self, probe: Round) -> None:
+        """End the probes, and choose what the final plan refreshes."""
+        scope = self.scope
+        scope.causes.remove_precautions()
+        changing = {change.node for change in probe.plan.changes}
+        self._add(changing, PlanCause(Reason.NEEDED))
+        scope.locked.remove_unchanged(scope.causes, changing)
+        choice = InstanceChoice(
+            self.root,
+            self._receipts,
+            scope.outline,
+            self.cache.refreshed_keys,
+            probe,
+            scope.causes,
+            self._request.reviewed,
+            self.cache.settings,
+        )
+        scope.probing.choose(choice)
+
+    def revise_choice(self, choice: InstanceChoice, last: Round) -> bool:
+        """Check a plan of some instances. Return whether more of them must be planned."""
+        refreshed = self.cache.unused_drift.find_used(last)
+        if surprise := find_surprise(self.root, choice, last, refreshed):
+            choice.give_up(surprise)
+            affected = find_affected(self.root, self._receipts, last, refreshed)
+            self.scope.causes.add(self.scope.locked.filter(self._receipts, affected))
+            return True
+        return choice.revise(last)
+
+    def _add_precautions(self, dependents: Iterable[Node]) -> None:
+        if self.scope.takes_precautions:
+            self._add(self.scope.locked.without_waiting(dependents), PRECAUTION)
+
+    def _add(self, nodes: Iterable[Node], cause: PlanCause) -> None:
+        """Add the nodes that can have a receipt, or are volatile, to the scope."""
+        receipts = self._receipts
+        blocks = (each for each in nodes if each in receipts.digests or each in receipts.volatile)
+        self.scope.causes.add(dict.fromkeys(blocks, cause))
