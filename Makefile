@@ -124,6 +124,7 @@ shots: setup ## take the screenshots in docs/pictures; needs chromium
 	$(BIN)/python -m docs.generators.screenshots
 
 docs: setup ## write the reference pages in docs/, and build the site in site/
+	$(BIN)/python -m docs.generators.catalog
 	$(BIN)/python -m docs.generators.sql
 	$(BIN)/python -m docs.generators.tables
 	$(BIN)/python -m docs.generators.commands

@@ -6,44 +6,21 @@ from typing import Any, Final
 
 from msgspec import Struct
 
+from pyengine._catalog import ERROR_CODES
+
 EXIT_FAILED: Final = 1
 EXIT_USAGE: Final = 2
 
 
 class ErrorCode(Struct, frozen=True):
-    """One row of the error table, equal to a row of `kl.error_codes`."""
+    """One row of `kl.error_codes`."""
 
     sqlstate: str
     code: str
     http_status: int
 
 
-CODES: Final[tuple[ErrorCode, ...]] = (
-    ErrorCode("KL001", "invalid_request", 400),
-    ErrorCode("KL002", "unsupported_capability", 400),
-    ErrorCode("KL003", "native_commit_not_supported", 400),
-    ErrorCode("KL004", "payload_too_large", 413),
-    ErrorCode("KL101", "unauthenticated", 401),
-    ErrorCode("KL102", "forbidden", 403),
-    ErrorCode("KL201", "state_not_found", 404),
-    ErrorCode("KL202", "version_not_found", 404),
-    ErrorCode("KL203", "address_not_found", 404),
-    ErrorCode("KL204", "apply_run_not_found", 404),
-    ErrorCode("KL205", "slice_not_found", 400),
-    ErrorCode("KL206", "environment_not_found", 400),
-    ErrorCode("KL301", "reservation_conflict", 409),
-    ErrorCode("KL302", "state_serial_conflict", 409),
-    ErrorCode("KL303", "terraform_locked", 423),
-    ErrorCode("KL304", "lock_mismatch", 409),
-    ErrorCode("KL305", "reservation_lost", 409),
-    ErrorCode("KL306", "run_not_running", 409),
-    ErrorCode("KL307", "changed_meanwhile", 409),
-    ErrorCode("KL308", "outside_slice", 409),
-    ErrorCode("KL309", "release_outdated", 503),
-    ErrorCode("KL310", "environment_moved", 503),
-    ErrorCode("KL401", "unsafe_scope_closure", 422),
-    ErrorCode("KL402", "slice_incomplete", 422),
-)
+CODES: Final = tuple(ErrorCode(*row) for row in ERROR_CODES)
 
 # Errors of the server itself, which no SQL function raises. All others are 500.
 _SERVER_STATUS: Final[Mapping[str, int]] = MappingProxyType(

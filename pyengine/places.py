@@ -13,7 +13,7 @@ from msgspec import structs
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from pyengine import db
-from pyengine._row_locks import LOCK_THE_STATE
+from pyengine._catalog import LOCK_THE_STATE
 from pyengine.db import Caller, Database
 from pyengine.errors import KilolockError
 from pyengine.state_url import environment_prefix

@@ -32,7 +32,6 @@ TASKS = {
     "Mask and reveal secrets": ("masking",),
     "Manage environments and access": ("access", "environments"),
     "Operate the database": ("operations", "cache"),
-    "Support older clients": ("compatibility",),
 }
 
 _FUNCTIONS = """
@@ -64,10 +63,11 @@ _FUNCTIONS = """
         ) as columns,
         format_type(p.prorettype, null) as result_type,
         p.proretset as returns_set,
-        obj_description(p.oid, 'pg_proc') as comment,
+        tagged.description as comment,
         has_function_privilege('kl_analyst', p.oid, 'execute') as is_for_analysts
     from pg_proc as p
-    where p.pronamespace = 'kl'::regnamespace
+    join kl_internal.function_tags as tagged on tagged.id = p.oid
+    where tagged.is_public
     order by p.proname collate "C", p.proargtypes::oid[]  -- of overloads, text comes first
 """
 _WIDTH = 100
@@ -89,7 +89,7 @@ class Function:
 
 
 def read_functions(conn: Connection[Any]) -> list[Function]:
-    """Return all functions of schema kl, sorted by name."""
+    """Return the functions of schema kl that are not private, sorted by name."""
     return conn.cursor(row_factory=class_row(Function)).execute(_FUNCTIONS).fetchall()
 
 

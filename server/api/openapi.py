@@ -1,4 +1,4 @@
-"""Describe all routes in OpenAPI. The functions of schema kl come from the catalog."""
+"""Describe all routes in OpenAPI. The public functions of schema kl come from the catalog."""
 
 import re
 from typing import Any, Final
@@ -34,10 +34,16 @@ async def openapi(request: Request) -> HTTPResponse:
     database: db.Database = request.app.ctx.database
     async with database.transaction(read_only=True) as conn:
         functions = await db.fetch_value(
-            conn, "select json_agg(f order by f.name) from kl.functions as f"
+            conn,
+            "select json_agg(f order by f.name) from kl.functions as f where not f.is_private",
         )
+    return HTTPResponse(msgspec.json.encode(describe(functions)), content_type="application/json")
+
+
+def describe(functions: list[dict[str, Any]]) -> dict[str, Any]:
+    """Return the OpenAPI document of the fixed routes, and of these rows of kl.functions."""
     bodies = {route.body for route in engine.ROUTES}
-    document = {
+    return {
         "openapi": "3.1.0",
         "info": {"title": "Kilolock", "version": "v1"},
         "security": [{"bearer": []}, {"basic": []}],
@@ -57,7 +63,6 @@ async def openapi(request: Request) -> HTTPResponse:
             },
         },
     }
-    return HTTPResponse(msgspec.json.encode(document), content_type="application/json")
 
 
 def _path(route: engine.Route) -> str:

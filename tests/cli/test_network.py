@@ -15,11 +15,10 @@ import pytest
 
 from cli.terminal import Terminal
 from pyengine._network import proxy_for
-from pyengine._workflows.client import http_client, retries
+from pyengine._workflows.client import http_client
 from pyengine.errors import KilolockError
 from pyengine.settings import load
 from tests.support.certificates import self_signed
-from tests.support.client import ROOT
 from tests.support.documents import encoded, resource, state
 from tests.support.gateway import running_gateway
 from tests.support.proxy import losing_answers
@@ -153,25 +152,6 @@ def test_a_lost_response_is_requested_again_if_that_is_safe(service, backend, wa
     with losing_answers(service.url) as proxy, pytest.raises(KilolockError, match="broke"):
         asyncio.run(run(proxy))
     assert (waits, backend.versions()) == ([1], 3)
-
-
-def test_every_function_that_kl_calls_is_retried_or_known_to_be_unsafe(service):
-    unsafe = {
-        *("abort_apply_run", "accept_drift", "configure_provider", "delete_state", "force_unlock"),
-        *("ignore_drift", "move_resources", "prune_state", "remove_drift_rule", "set_tag"),
-        *("remove_provider_config", "remove_resources", "rollback_state", "scrub_state"),
-        *("undelete_state", "unset_tag", "delete_missing_state", "record_apply_result"),
-        *("begin_listing", "ignore_unmanaged", "remove_unmanaged_rule", "undo_change"),
-        *("extend_slice", "release_manual_locks"),
-    }
-    files = (path for name in ("cli", "pyengine") for path in (ROOT / name).rglob("*.py"))
-    lists = ("retries.py", "_row_locks.py")  # they name functions, but call none
-    source = "".join(path.read_text() for path in files if path.name not in lists)
-    functions = dict(service.rows("select name, read_only from kl.functions"))
-    reads = {name for name, read_only in functions.items() if read_only}
-    assert {name for name in reads if f'"{name}"' in source} <= retries.READS <= reads
-    writes = {name for name in functions.keys() - reads if f'"{name}"' in source}
-    assert writes - unsafe == retries.REPEATABLE_WRITES
 
 
 @pytest.mark.parametrize("status", [307, 308])

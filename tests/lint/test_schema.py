@@ -1,10 +1,9 @@
 """Rules for the whole schema. Each is a query that returns what breaks the rule."""
 
-import re
-
 import psycopg
 import pytest
 
+from docs.generators import catalog
 from pyengine.install import tree
 from tests.support.clusters import Cluster, Database
 
@@ -44,6 +43,15 @@ RULES = {
         select c.oid::regclass::text
         from pg_class as c
         where c.relnamespace = 'kl'::regnamespace and obj_description(c.oid, 'pg_class') is null
+    """,
+    "the comment of a function of kl ends with its audience, and other known tags": r"""
+        select p.oid::regprocedure
+        from pg_proc as p
+        where p.pronamespace = 'kl'::regnamespace and obj_description(p.oid, 'pg_proc')
+            !~ '\nTags: (private|public|analysts|secrets)(, (direct|report|repeatable))*\.$'
+    """,
+    "a report only reads": """
+        select f.name from kl.functions as f where f.is_report and not f.read_only
     """,
     # KL999 never leaves the function that raises it.
     "error codes exist, and the comment names those that a function of kl raises": f"""
@@ -117,11 +125,9 @@ def test_lines_have_at_most_100_columns() -> None:
     assert not long, "\n".join(long)
 
 
-def test_grants_name_functions_that_exist() -> None:
-    functions = tree.load().functions
-    granted = re.findall(r"array\[(.*?)\]", functions[tree.GRANTS], re.DOTALL)
-    names = {f"kl.{name}" for names in granted for name in re.findall(r"'(\w+)'", names)}
-    assert names - {each.name for each in tree.order(functions) if each.kind == "function"} == set()
+def test_the_generated_catalog_is_current(newest_cluster: Cluster) -> None:
+    expected = catalog.module(newest_cluster.shared_database)
+    assert catalog.MODULE.read_text(encoding="utf-8") == expected, "run make docs"
 
 
 def test_bodies_of_sql_functions_are_valid(newest_cluster: Cluster) -> None:

@@ -9,6 +9,7 @@ import pytest
 from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
 
+from server.api.openapi import describe
 from tests.support.documents import resource, state
 from tests.support.routes import routes
 from tests.support.service import Server, running_server
@@ -40,10 +41,11 @@ def service(newest_cluster):
 
 
 @pytest.mark.slow
-def test_every_function_is_described_from_its_comment(service: Server) -> None:
+def test_every_public_function_is_described_from_its_comment(service: Server) -> None:
     paths = service.client.get("/v1/openapi.json").json()["paths"]
-    functions = [name for (name,) in service.as_kl_server("select f.name from kl.functions as f")]
-    assert {f"/v1/call/{name}" for name in functions} < set(paths)
+    public = service.as_kl_server("select f.name from kl.functions as f where not f.is_private")
+    calls = {path for path in paths if path.startswith("/v1/call/")}
+    assert calls == {f"/v1/call/{name}" for (name,) in public}
     for path, item in paths.items():
         for method, operation in item.items():
             assert operation["summary"], f"{method} {path}"
@@ -60,7 +62,10 @@ def test_whatever_is_sent_is_answered_as_described(service: Server) -> None:
         status_code_conformance,
     )
 
-    description: Any = schemathesis.openapi.from_url(f"{service.url}/v1/openapi.json")
+    # The published description leaves out the private functions, but a client can call them, too.
+    [(functions,)] = service.as_kl_server("select json_agg(f) from kl.functions as f")
+    description: Any = schemathesis.openapi.from_dict(describe(functions))
+    description.config.update(base_url=service.url)
     real = _real_values(service)
     for operation in description.get_all_operations():
 

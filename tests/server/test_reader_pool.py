@@ -8,7 +8,7 @@ from contextlib import contextmanager
 import psycopg
 import pytest
 
-from server.readers import REPORTS, SESSIONS
+from server.readers import SESSIONS
 from tests.support.documents import lock_info, resource, state
 from tests.support.replicas import following
 from tests.support.service import running_server
@@ -149,33 +149,6 @@ def test_scrapes_share_one_connection(service, backend):
             assert backend.get().status_code == 404
             assert service.rows(_BLOCKED) == [(1,)]
         assert {scrape.status_code for scrape in scrapes} == {200}
-
-
-def test_every_read_only_function_is_a_report_or_needed_by_writers(service):
-    needed = """
-        apply_has_saved match_root_receipts recorded_reads review_keys sibling_roots state_heads
-        address_path apply_run_status capabilities checked_caller expand_scope fetch_slice
-        last_applies list_apply_runs list_slices migration_status name_state provider_configs
-        provider_schema read_outputs refresh_page require_access require_admin require_not_deleted
-        require_query required_providers resolve_state slice_access state_id state_outline
-        stale_states state_status unconfigured_resources unmatched_receipts version_no
-        drift_origins new_dependents open_drift stored_providers unqualified_name secret_outputs
-        unreviewed_changes state_prefix stale_causes later_runs moved_away
-        object_users pending_moves plan_conflicts same_objects unsearched_states
-        parent_arguments turn_holders
-        once_configured dependency_closure changed_owners dropped_objects slice_members
-        place_evidence
-        clean_commits is_locked last_runs mere_reverts outputs_losing_changes unread_objects
-        confirmed_settings
-        changes_since_review current_version_id overlapping_changes unfinished_runs
-        copied_imports list_imports list_policies match_workspaces require_importable
-        backend_states import_findings imported_revisions imports_at
-        is_failure_announced is_mirror_failure_announced refresh_source secrets_beside
-        drift_news drift_to_plan findings_to_plan list_shared_arguments reverted_drift
-        hidden_object_users supersedes_file
-    """
-    functions = service.rows("select name from kl.functions where read_only")
-    assert {name for (name,) in functions} - set(needed.split()) == REPORTS
 
 
 def test_pages_and_reports_have_a_statement_timeout(newest_cluster):

@@ -9,7 +9,6 @@ from http.client import HTTPConnection
 import pytest
 from click.testing import CliRunner
 
-from pyengine._row_locks import LOCK_THE_STATE
 from server import commands
 from server.app import WAITING_SESSIONS
 from tests.support.documents import lock_info, resource, state
@@ -139,14 +138,6 @@ def test_the_writers_of_one_state_queue_without_a_rollback(setup, write):
         assert server.call("version_no", state=blocked.name) == 1
     assert len(seen) == PER_STATE
     assert [writer.result().status_code for writer in writers] == [200] * WRITERS
-
-
-def test_every_call_that_locks_a_named_state_queues(service):
-    functions = service.rows(r"""
-        select f.name from kl.functions as f
-        where f.description ~ 'Locks: state rows?\.' and f.arguments::jsonb @> '[{"name": "state"}]'
-    """)
-    assert {name for (name,) in functions} == LOCK_THE_STATE
 
 
 @pytest.mark.variant

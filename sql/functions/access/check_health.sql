@@ -13,4 +13,5 @@ $$;
 comment on function kl.check_health() is
 'Check that the database responds, matches the release of the caller, and has free disk space.
 
-Raises: KL309, 53100 (disk_full).';
+Raises: KL309, 53100 (disk_full).
+Tags: private.';

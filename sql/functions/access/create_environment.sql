@@ -25,7 +25,8 @@ comment on function kl.create_workspace(text) is
 'Create a workspace, a group of environments. It is not a Terraform workspace.
 
 Returns its public ID, ws_...
-Raises: KL001, KL101, KL102.';
+Raises: KL001, KL101, KL102.
+Tags: public.';
 
 create or replace function kl.create_environment(p_workspace text, p_name text)
 returns text
@@ -63,7 +64,8 @@ comment on function kl.create_environment(text, text) is
 'Create an environment, a namespace of states, in a workspace.
 
 p_workspace: a name, or ws_... Returns ws_.../env_..., the prefix of the names of its states.
-Raises: KL001, KL101, KL102, KL206.';
+Raises: KL001, KL101, KL102, KL206.
+Tags: public.';
 
 create or replace function kl.list_environments()
 returns table (
@@ -97,7 +99,8 @@ comment on function kl.list_environments() is
 
 environment: the prefix of the names of its states, ws_.../env_... database: the database that
 stores its states, if it is not this one. Those states are not counted.
-Raises: KL101, KL102.';
+Raises: KL101, KL102.
+Tags: public, report.';
 
 create or replace function kl_internal.new_public_id(p_prefix text)
 returns text

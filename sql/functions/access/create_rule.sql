@@ -78,7 +78,8 @@ and p_grants are as in kl.create_token. p_keys: a JSON Web Key Set, if the serve
 issuer''s. p_scopes: makes it a rule for browser sign-in; p_audience is then the client ID.
 A grant can also have "claims", such as {"groups": "shop"}, or {"groups": ["shop", "oncall"]} for
 members of both. A token gets only the grants whose claims all match.
-Raises: KL001, KL101, KL102, KL206.';
+Raises: KL001, KL101, KL102, KL206.
+Tags: public.';
 
 create or replace function kl.list_rules()
 returns table (
@@ -116,7 +117,8 @@ comment on function kl.list_rules() is
 
 scopes: the OpenID Connect scopes for browser sign-in; null in a rule for CI jobs.
 Permissions, limits and grants: as in kl.list_tokens.
-Raises: KL101, KL102.';
+Raises: KL101, KL102.
+Tags: public, report.';
 
 create or replace function kl.delete_rule(p_name text, p_keep_tokens boolean default false)
 returns void
@@ -147,4 +149,5 @@ comment on function kl.delete_rule(text, boolean) is
 'Delete an OpenID Connect rule, and revoke the tokens that it has issued.
 
 p_keep_tokens: let them expire instead, so that running applies can finish.
-Raises: KL001, KL101, KL102.';
+Raises: KL001, KL101, KL102.
+Tags: public.';

@@ -50,7 +50,8 @@ p_environment: only states of this environment. p_state_prefix: only states whos
 this prefix. p_slice: only the slice of this name in them. p_lifetime: null for a token that never
 expires. p_grants: instead of the permissions and limits, several sets of them: [{"permissions",
 "environment", "state_prefix", "slice"}]. A request must be allowed by a single grant.
-Raises: KL001, KL101, KL102, KL206.';
+Raises: KL001, KL101, KL102, KL206.
+Tags: public.';
 
 create or replace function kl.list_tokens()
 returns table (
@@ -93,7 +94,8 @@ hint: the first characters of the token. scopes: an older name for permissions. 
 token from a rule, the claims that the identity provider verified, and an unverified username.
 grants: as in kl.create_token. With several grants, permissions is their union, and environment,
 state_prefix and slice are null unless all grants agree.
-Raises: KL101, KL102.';
+Raises: KL101, KL102.
+Tags: public, report.';
 
 create or replace function kl.revoke_tokens(p_name text)
 returns uuid[]
@@ -150,7 +152,8 @@ comment on function kl.revoke_tokens(text) is
 
 p_name: a token''s ID, name, hint (its first characters) or secret value, or a person''s name as the
 identity provider verified it. The tokens of CI jobs that the person has started stay valid.
-Raises: KL001, KL101, KL102.';
+Raises: KL001, KL101, KL102.
+Tags: public.';
 
 create or replace function kl.revoke_token(p_token text)
 returns uuid
@@ -163,7 +166,8 @@ $$;
 comment on function kl.revoke_token(text) is
 'Revoke a token, as kl.revoke_tokens does, and return only the first ID.
 
-Raises: KL001, KL101, KL102.';
+Raises: KL001, KL101, KL102.
+Tags: public.';
 
 create or replace function kl_internal.new_token()
 returns text

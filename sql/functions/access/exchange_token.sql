@@ -73,7 +73,8 @@ comment on function kl.exchange_token(text, jsonb) is
 
 Clients may not call this function, because it trusts p_claims. It also deletes rule-issued tokens
 that expired over a day ago.
-Raises: KL002, KL101, KL102.';
+Raises: KL002, KL101, KL102.
+Tags: private, direct.';
 
 create or replace function kl.identity_providers()
 returns table (
@@ -100,7 +101,8 @@ comment on function kl.identity_providers() is
 'List each rule''s settings for verifying identity tokens (called by the server).
 
 Clients may not call this function.
-Raises: KL002, KL102.';
+Raises: KL002, KL102.
+Tags: private, direct.';
 
 -- The name of a required claim that an identity does not have, or null if it has all.
 create or replace function kl_internal.unmatched_claim(p_required jsonb, p_claims jsonb)

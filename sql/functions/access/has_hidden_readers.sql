@@ -43,7 +43,8 @@ comment on function kl.has_hidden_readers(text) is
 
 kl.output_consumers lists only the reading states that the caller may view. A reading state that has
 neither a managed object nor an output does not count, unless it is encrypted.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private, report.';
 
 -- Let the caller view all states, and return the previous value of the setting kl.caller. The
 -- calling function must restore that value before it returns. An error restores it, too.

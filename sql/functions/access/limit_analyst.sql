@@ -28,7 +28,8 @@ limited roles may see the environments of all of them. kl_query, the role that r
 the queries sent to the server, inherits no limit.
 An empty list removes the limit. The limit belongs to the name of the role: set it again after a
 rename. EXPLAIN ANALYZE still reveals the names, addresses, IDs and ARNs of other environments.
-Raises: KL001, KL101, KL102, KL206.';
+Raises: KL001, KL101, KL102, KL206.
+Tags: public.';
 
 -- The environments to which a role is limited, or null for all. The search follows each chain of
 -- role memberships only to the first role with a limit. For example, if a role limited to dev is a

@@ -14,7 +14,8 @@ comment on function kl.require_access(text, text) is
 The server calls this before reading a request body. p_permission: a token permission, or "finish".
 "finish" is state:write, but also admits a recently expired token that holds a lock, or has an
 unfinished kl apply, in the state. A token for a slice passes if the state has that slice.
-Raises: KL001, KL002, KL101, KL102, KL206, KL310.';
+Raises: KL001, KL002, KL101, KL102, KL206, KL310.
+Tags: private.';
 
 create or replace function kl.require_admin()
 returns void
@@ -29,7 +30,8 @@ $$;
 comment on function kl.require_admin() is
 'Check that the caller is an administrator of the whole installation.
 
-Raises: KL101, KL102.';
+Raises: KL101, KL102.
+Tags: private.';
 
 create or replace function kl.require_query()
 returns void
@@ -61,7 +63,8 @@ comment on function kl.require_query() is
 
 A token that is limited to an environment, a prefix or a slice is refused, because its query could
 escape the limit by clearing the setting that holds the token.
-Raises: KL101, KL102.';
+Raises: KL101, KL102.
+Tags: private.';
 
 create or replace function kl.touch_token(p_finishing boolean default false)
 returns text
@@ -87,7 +90,8 @@ comment on function kl.touch_token(boolean) is
 'Check the caller''s token and record its use. Returns the caller''s name in the audit trail.
 
 p_finishing: also accept a token that has expired, but may still save under its own lock.
-Raises: KL101.';
+Raises: KL101.
+Tags: private, repeatable.';
 
 create or replace function kl.checked_caller()
 returns text
@@ -102,4 +106,5 @@ comment on function kl.checked_caller() is
 
 A server passes the result to a replica in the setting kl.caller, because the replica may not know
 yet that a token was revoked.
-Raises: KL101.';
+Raises: KL101.
+Tags: private.';

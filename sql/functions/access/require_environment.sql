@@ -15,7 +15,8 @@ comment on function kl.state_prefix(text) is
 
 p_environment: WORKSPACE/ENVIRONMENT, or empty for the default environment. The caller needs
 state:write for the whole environment.
-Raises: KL101, KL102, KL206.';
+Raises: KL101, KL102, KL206.
+Tags: private.';
 
 -- Find an environment, and check that the caller has state:write for all its states.
 -- Raises: KL101, KL102, KL206.

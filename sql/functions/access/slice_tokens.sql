@@ -56,7 +56,8 @@ comment on function kl.slice_access(text, text) is
 The locks are included because a token for a slice cannot read them with kl.state_status.
 The caller needs state:read for exactly this slice, or for
 the whole state if p_slice is "".
-Raises: KL001, KL101, KL102, KL206, KL310.';
+Raises: KL001, KL101, KL102, KL206, KL310.
+Tags: private.';
 
 -- Raise KL102, saying that the caller is limited to p_slice. Does nothing if p_slice is null.
 create or replace function kl_internal.refuse_slice_token(p_principal text, p_slice text)

@@ -10,7 +10,9 @@ comment on function kl.address_path(text) is
 'Convert an address to the form used in the column path of kl.resources.
 
 Paths sort like a state document. To find a module with everything in it:
-path >= address_path(MODULE) and path < address_path(MODULE) || E''\x03''.';
+path >= address_path(MODULE) and path < address_path(MODULE) || E''\x03''.
+
+Tags: analysts.';
 
 -- Convert an address to a path, the form in which objects are indexed. "[" and "." become U+0001
 -- and U+0002, which Terraform never prints. They sort before all other characters, so an address

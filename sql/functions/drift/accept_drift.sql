@@ -60,4 +60,5 @@ p_addresses: these addresses and everything below them. p_older: only drift that
 in place or only saved in the state; without p_addresses, all such drift. p_reason is kept in
 kl.drift_history. Returns the number of objects accepted. Only the current value is accepted: a
 change to another value is new drift.
-Raises: KL001, KL101, KL102, KL201, KL203, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL203, KL206.
+Tags: public.';

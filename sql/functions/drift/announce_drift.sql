@@ -76,7 +76,8 @@ JSON without white space. length: the number of characters in that JSON. Without
 stored change counts. arguments: such a digest for each attribute that has changed.
 p_ignore_changes, p_blocks: as for kl.commit_refresh, but the records of omitted blocks are kept.
 p_slice: the slice of the root module.
-Locks: state row. Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';
+Locks: state row. Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.
+Tags: private, repeatable.';
 
 -- Replace the recorded ignore_changes of each block in p_ignored that has objects in p_paths, and
 -- reclassify the open findings. p_ignored: for example {"aws_instance.web": ["tags"]}.

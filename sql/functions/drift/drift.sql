@@ -180,7 +180,8 @@ comment on function kl.list_drift(text, boolean) is
 
 That includes tolerated drift. p_all: also list the kinds ignored, computed and normalized. The
 columns are those of kl.drift.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: analysts, report.';
 
 -- The ID of the finding that represents an object in the views, among its findings that ended at
 -- p_settled_at, or its open ones if that is null. The most serious kind wins, then a finding that

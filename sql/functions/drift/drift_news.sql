@@ -88,7 +88,8 @@ urgency: 3 (lowest) for a tolerated finding. Any other finding has 1 if it is a 
 element or a change that no plan shows, or else 2.
 line: a line number for the message, in the order of urgency. Findings with the same
 urgency, type, field and element share a line. After posting, call kl.mark_findings_announced.
-Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';
+Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.
+Tags: private.';
 
 create or replace function kl.mark_findings_announced(p_state text, p_findings bigint[])
 returns void
@@ -108,7 +109,8 @@ $$;
 comment on function kl.mark_findings_announced(text, bigint[]) is
 'Record that some rows of kl.drift_news have been posted to a webhook.
 
-Locks: state row. Raises: KL001, KL101, KL102, KL201, KL206.';
+Locks: state row. Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private, repeatable.';
 
 -- Record the tolerated fields that have been posted, so that their later changes are not posted.
 create or replace function kl_internal.remember_named_fields(p_state_id uuid)

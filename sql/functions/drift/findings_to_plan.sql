@@ -39,7 +39,8 @@ to pass back, so that stale plans are skipped. live: the drifted arguments as th
 returned them, or null if no plan from those is needed. earlier: their values before the drift.
 inputs: the digest of the last plan''s inputs. Plan again if your digest differs, or if this one is
 null. Nothing is masked, so this needs the permission to write.
-Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL205, KL206.
+Tags: private.';
 
 -- The open findings that a plan can classify, grouped by object.
 -- reading: the highest row ID of kl_internal.objects that the findings refer to. kl.sort_findings

@@ -49,7 +49,8 @@ such as tags.owner, with everything below it, where * stands for any characters 
 index. ingress["tcp 22 *"] selects elements by their key, and ingress[description="k8s*"] by a
 field. A deletion is never ignored. Returns how many objects have open findings that changed their
 kind.
-Locks: state row. Raises: KL001, KL101, KL102, KL201, KL206.';
+Locks: state row. Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private.';
 
 create or replace function kl.remove_drift_rule(p_state text, p_address text, p_attribute text)
 returns bigint
@@ -80,7 +81,8 @@ comment on function kl.remove_drift_rule(text, text, text) is
 'Remove a rule that kl.ignore_drift added.
 
 Returns how many objects with open drift changed their kind.
-Locks: state row. Raises: KL001, KL101, KL102, KL201, KL203, KL206.';
+Locks: state row. Raises: KL001, KL101, KL102, KL201, KL203, KL206.
+Tags: private.';
 
 create or replace view kl.drift_rules
 with (security_barrier)
@@ -116,7 +118,8 @@ $$;
 comment on function kl.list_drift_rules(text) is
 'List the rows of kl.drift_rules for one state.
 
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private, report.';
 
 -- Replace the recorded ignore_changes with p_ignored, such as {"aws_instance.web": ["tags"]}. A
 -- block with objects outside p_paths belongs to another slice, and keeps its recorded entries.

@@ -25,4 +25,5 @@ comment on function kl.open_drift(text, text) is
 p_slice: only the objects that this slice may write.
 is_kept: the provider did not find the object, but the refresh kept it in the state. No other object
 of its type and provider configuration was found either, so the account or region may be wrong.
-Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';
+Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.
+Tags: public.';

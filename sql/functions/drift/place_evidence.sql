@@ -54,7 +54,8 @@ region and account of its ARN, or else its unique ID; "unchanged" or "changed", 
 for an object without one; or "gone". Instead of "other", an object whose own ARN names another
 region or account is "elsewhere", which outweighs all other evidence.
 p_slice: the slice that the caller''s token covers. Nothing is stored.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private.';
 
 -- The evidence of one read. p_live: null if the object is gone. p_arguments: if given, only these
 -- attributes can make it "changed". Some providers change another at every read, such as an ETag.

@@ -76,7 +76,8 @@ the state has the object. unrefreshed, current: its attributes before and after 
 planned: the attributes that the plan changes, with {"(unknown)": true} for an unknown value.
 arguments: the names that its block sets. Both the drift that the plan''s refresh has found and the
 open findings are checked. Nothing is stored.
-Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';
+Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.
+Tags: private.';
 
 -- Return planned attributes normalized by kl_internal.judged_values. That turns each collection in
 -- p_shared (from kl_internal.shared_arguments_of) into a map with keys such as "tcp 22 ::/0". If

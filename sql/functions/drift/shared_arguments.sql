@@ -361,4 +361,5 @@ comment on function kl.list_shared_arguments() is
 An element that an object of one of the owner_types manages does not count as drift of the object
 that reports the element.
 is_collection: each element is compared separately, and can have its own finding.
-Raises: KL101, KL102.';
+Raises: KL101, KL102.
+Tags: public.';

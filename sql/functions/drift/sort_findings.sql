@@ -62,7 +62,8 @@ null if its plan removes the object, and "from_live" also if its plan replaces t
 
 In the result, kind is the most serious kind of the object''s findings, or "settled". If
 needs_second_plan is true, call again with both plans.
-Locks: state row. Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
+Locks: state row. Raises: KL001, KL101, KL102, KL201, KL205, KL206.
+Tags: private, repeatable.';
 
 -- Record the verdicts for the findings of one object. Returns false if another plan is needed: a
 -- finding has no verdict, and the client has reported no problem.

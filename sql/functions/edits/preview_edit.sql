@@ -66,7 +66,8 @@ as in a state document. p_version_id: the version that was edited. changes: [{"p
 "new"}].
 unchecked: the paths of new values whose type is not known. conflicts: locks on the instance.
 Locks: state row. Raises: KL001, KL002, KL003, KL004, KL101, KL102, KL201, KL202, KL206, KL302,
-KL402.';
+KL402.
+Tags: public, repeatable.';
 
 -- Check that the rows in staged_objects change only the attributes of the stored objects whose row
 -- IDs are p_closed, and change no deposed object. Any edit of a mirrored state is refused. Returns

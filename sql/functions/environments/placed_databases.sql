@@ -28,7 +28,8 @@ comment on function kl.placed_databases(text) is
 If p_state is null, all other databases are listed. There is no row if the state is in this
 database. database: a connection string without credentials. caller: the value to set as kl.caller
 in a transaction in that database.
-Raises: KL101.';
+Raises: KL101.
+Tags: private, direct.';
 
 -- Return the key of an environment's advisory lock, which is taken in the database that stores its
 -- states. Writers take the lock in shared mode, and a move takes it exclusively.

@@ -25,7 +25,8 @@ $$;
 comment on function kl.diff_versions(text, timestamptz, text) is
 'Compare a state as it was at a time with one of its versions.
 
-Raises: KL001, KL101, KL102, KL201, KL202, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL202, KL206.
+Tags: analysts, direct.';
 
 create or replace function kl.diff_versions(
     p_state text,
@@ -50,7 +51,8 @@ $$;
 comment on function kl.diff_versions(text, timestamptz, timestamptz) is
 'Compare a state as it was at two times.
 
-Raises: KL001, KL101, KL102, KL201, KL202, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL202, KL206.
+Tags: analysts, direct.';
 
 create or replace function kl.diff_versions(
     p_state text,
@@ -75,7 +77,8 @@ $$;
 comment on function kl.diff_versions(text, text, timestamptz) is
 'Compare a version of a state with the state as it was at a time.
 
-Raises: KL001, KL101, KL102, KL201, KL202, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL202, KL206.
+Tags: analysts, direct.';
 
 create or replace function kl.resources_at(p_state text, p_version timestamptz)
 returns table (
@@ -100,4 +103,5 @@ $$;
 comment on function kl.resources_at(text, timestamptz) is
 'List the resources of a state as they were at a time, with secrets masked.
 
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: analysts, direct.';

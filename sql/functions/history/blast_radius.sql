@@ -52,7 +52,8 @@ of one of its dependents in this state (see kl.object_users). depth is null for 
 reached across a state boundary. hops: how many state boundaries the shortest path crosses. For
 output.NAME, readers that are known not to use it are left out. A warning with SQLSTATE 01KL1 names
 the states in kl.unlinked_reads that may also be readers.
-Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL203, KL206.';
+Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL203, KL206.
+Tags: analysts, report.';
 
 create or replace function kl.dependencies_of(
     p_state   text,
@@ -73,7 +74,8 @@ comment on function kl.dependencies_of(text, text, integer) is
 
 depth: the distance in the graph. p_depth: the maximum depth. address is null for a resource that is
 not in the state. Stored dependencies have no instance keys, so all instances of a dependency count.
-Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL203, KL206.';
+Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL203, KL206.
+Tags: analysts, report.';
 
 -- List the instances that depend on p_address or, if p_dependents is false, that it depends on.
 create or replace function kl_internal.related_objects(

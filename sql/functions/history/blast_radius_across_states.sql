@@ -13,7 +13,8 @@ comment on function kl.blast_radius_across_states(text, text) is
 
 hops: how many state boundaries a path to the resource crosses. A resource that is reached with
 different numbers of hops has a row for each number.
-Raises: KL001, KL101, KL102, KL201, KL203, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL203, KL206.
+Tags: analysts, report.';
 
 -- List the dependents of an address in its own state and in other states. This function reads only
 -- views of kl, because they include the environments in other databases.

@@ -35,7 +35,8 @@ comment on function kl.changed_modules(text, text, text) is
 
 p_from, p_to: as for kl.diff_versions, which lists the objects themselves. module: the module''s
 address without instance keys, or null for the root module.
-Raises: KL001, KL101, KL102, KL201, KL202, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL202, KL206.
+Tags: analysts, report.';
 
 -- Return the address of the module that contains a block, with its instance keys removed:
 -- module.app["eu"].module.db becomes module.app.module.db. Returns null for the root module.

@@ -39,7 +39,8 @@ comment on function kl.dependency_graph(text, text, boolean) is
 p_address: list only this resource and its dependencies or, if p_dependents is true, this resource
 and its dependents. depth: the distance from p_address. instances: the number of instances; 0 if the
 resource is not in the state.
-Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL203, KL206.';
+Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL203, KL206.
+Tags: analysts, report.';
 
 -- Return the blocks that have current objects at or below p_address, which names an instance, a
 -- resource or a module. Each block is returned as a configuration path: its address without

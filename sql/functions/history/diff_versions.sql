@@ -38,7 +38,8 @@ fields, such as status and provider; old and new are missing if they may hold a 
 changed_parts: all fields that differ. A single row whose change is "encrypted" means that the
 client encrypted one of the versions. A state is empty before its first version. If the contents of
 a version are pruned or unknown, there are no rows and a warning, as in kl.resources_at.
-Raises: KL001, KL101, KL102, KL201, KL202, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL202, KL206.
+Tags: analysts, report.';
 
 -- Resolve p_from and p_to to version numbers. If p_from is "previous" or "@run", the diff shows one
 -- run, and "others" has the versions that other runs saved in between, which the diff leaves out.

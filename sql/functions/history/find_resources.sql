@@ -24,4 +24,5 @@ comment on function kl.find_resources(text, jsonb) is
 
 p_filter works like jsonb containment: {"versioning": [{"enabled": true}]}. Secrets are masked
 before the filter is applied, so it cannot match them.
-Raises: KL101.';
+Raises: KL101.
+Tags: analysts, report.';

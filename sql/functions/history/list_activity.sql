@@ -87,7 +87,8 @@ author. p_since is inclusive, and p_until is exclusive. For the next page, pass 
 and version_no of the last row as p_until, p_until_state_id and p_until_version_no. A running apply
 moves to the top with each save. To keep its place, pass the time of the first page as p_as_of; this
 has no effect on environments in other databases.
-Raises: KL001, KL101, KL102.';
+Raises: KL001, KL101, KL102.
+Tags: analysts, report.';
 
 -- The prefixes of the state names to search in each environment: those that start with p_prefix,
 -- and that the caller may read. An environment without any has no row.

@@ -79,7 +79,8 @@ saved plan of the last 30 days started. Deleted states of this name get their ow
 anything to remove. A state that was deleted before the period and has no tag loses all contents,
 and cannot be undeleted: its first_kept_no is null. p_apply: false for a dry run. bytes: the size in
 the tables; PostgreSQL reuses the space after a vacuum.
-Locks: with p_apply, state row. Raises: KL001, KL101, KL102, KL201, KL206.';
+Locks: with p_apply, state row. Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: public.';
 
 -- Return the number of the version from which on all versions must be kept. That is the version
 -- that was current at p_time, or an earlier one that a run, a plan or an import still needs. If the

@@ -97,4 +97,5 @@ Terraform saved during it. status: current; restored (added again after a remova
 rollback); superseded (changed later); removed; encrypted (the client encrypts the state now).
 changes, changed_parts: as in kl.diff_versions. cut_off: kl prune has removed the earlier history,
 so the object may be older.
-Raises: KL001, KL101, KL102, KL201, KL203, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL203, KL206.
+Tags: analysts, report.';

@@ -38,7 +38,8 @@ Order by path to get the order of the state document. create_version_no: the ver
 content of the object. p_version: as for kl.version_no. A state is empty before its first version.
 If the version is pruned, or p_version is a time at which the state is unknown or encrypted, the
 function returns no rows and raises a warning with SQLSTATE 01KL1.
-Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL202, KL206.';
+Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL202, KL206.
+Tags: analysts, report.';
 
 create or replace function kl.resource_at(
     p_state   text,
@@ -84,4 +85,5 @@ comment on function kl.resource_at(text, text, text) is
 
 Without an instance key, p_address means all instances. There is no row if the resource did not
 exist at that version. p_version: as for kl.resources_at.
-Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL202, KL203, KL206.';
+Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL202, KL203, KL206.
+Tags: analysts, report.';

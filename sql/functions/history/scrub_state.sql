@@ -51,7 +51,8 @@ states are not searched. Only values are replaced: place "names" is an object th
 its address, a key, a type or a sensitive path. Place "unmanaged" is a row of kl.unmanaged, which is
 not scrubbed because it is a copy of data in the cloud. A string of several lines is found even if
 its white space differs. A PEM block must have its END line.
-Locks: with p_apply, state row. Raises: KL001, KL101, KL102, KL201, KL206.';
+Locks: with p_apply, state row. Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: public.';
 
 -- Replace a secret with "(scrubbed)" in the string values of a document. Return null if no value
 -- contains it. p_forms has the secret's search patterns, from text_forms. Names (keys, types,

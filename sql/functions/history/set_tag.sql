@@ -41,7 +41,8 @@ comment on function kl.set_tag(text, text, text) is
 
 An existing tag is moved; previous_version_no is the version that it named before. p_version: as for
 kl.version_no.
-Locks: state row. Raises: KL001, KL101, KL102, KL201, KL202, KL206.';
+Locks: state row. Raises: KL001, KL101, KL102, KL201, KL202, KL206.
+Tags: private.';
 
 create or replace function kl.unset_tag(p_state text, p_tag text)
 returns bigint
@@ -72,7 +73,8 @@ comment on function kl.unset_tag(text, text) is
 'Remove a tag from a state.
 
 Returns the version_no that the tag named.
-Locks: state row. Raises: KL001, KL101, KL102, KL201, KL202, KL206.';
+Locks: state row. Raises: KL001, KL101, KL102, KL201, KL202, KL206.
+Tags: private.';
 
 create or replace view kl.version_tags
 with (security_barrier)
@@ -106,4 +108,5 @@ $$;
 comment on function kl.list_tags(text) is
 'List the tags of a state, newest version first.
 
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: analysts, report.';

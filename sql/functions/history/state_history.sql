@@ -78,7 +78,8 @@ are null if a version to compare was encrypted by the client, or pruned. changed
 outputs the run added, changed or removed. token_name, person, git_commit, ci_run, proven,
 person_id: as in kl.version_author. p_every_save: a row for each version. p_limit: the maximum
 number of rows.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: analysts, report.';
 
 -- The versions behind the latest p_limit rows of kl.state_history. A listed version stands for
 -- itself and the omitted versions directly before it. "saves" has these ranges for all listed

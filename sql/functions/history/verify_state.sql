@@ -30,7 +30,8 @@ version_no: the first version that is affected. This finds accidents, not attack
 change a row can also change its digest. Two other faults count as corruption: an output whose type
 Terraform cannot load, and a state that OpenTofu wrote but cannot read. For these, problem includes
 the repair command.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: public, report.';
 
 -- Return one row for each corrupt object, resource block, dependency list or version of a state.
 create or replace function kl_internal.damage(p_state kl_internal.states)

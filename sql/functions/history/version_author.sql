@@ -23,7 +23,8 @@ comment on function kl.version_author(text, text) is
 proven: the names of the columns that an identity provider has verified. The client reported the
 others. person_id: the verified OpenID Connect claim oid or sub. It is set only if person comes from
 the claim preferred_username, which does not count as proven.
-Raises: KL001, KL101, KL102, KL201, KL202, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL202, KL206.
+Tags: analysts, report.';
 
 -- Return the row of kl.version_author for a version. Versions written before the schema migration
 -- sign_in recorded only the ID of their token, so the token's name is looked up. Inlined.

@@ -27,7 +27,8 @@ For "previous", the consecutive versions that one run saved count as one change.
 v7 and v8, and another saved v6, then "previous" is v6, so that a rollback keeps the other run''s
 work. In a SQL query, "previous" and a timestamp return null instead of an error if they refer to a
 pruned version or to the time before the first version; see kl.resources_at.
-Raises: KL001, KL101, KL102, KL201, KL202, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL202, KL206.
+Tags: analysts.';
 
 -- Resolve a version reference (see kl.version_no) to its number, and check that the version exists
 -- and is not pruned. Returns 0 for a state that has no version yet. Raises: KL001, KL202.

@@ -61,7 +61,8 @@ its Terraform workspace.
 p_config: the arguments of the backend, such as {"bucket": "acme", "prefix": "app"}. If none of
 these states came from the bucket itself, an imported file matches if its path ends in BUCKET/KEY,
 or in ACCOUNT/CONTAINER/KEY for Azure.
-Raises: KL101, KL102.';
+Raises: KL101, KL102.
+Tags: private.';
 
 create or replace function kl.imports_at(p_location text)
 returns table (name text, origin text)
@@ -86,7 +87,8 @@ comment on function kl.imports_at(text) is
 
 p_location: s3://BUCKET/KEY, gs://BUCKET/KEY, the URL of an Azure blob,
 tfe://HOST/ORGANIZATION/WORKSPACE, gitlab://HOST/PROJECT/NAME, or an absolute path.
-Raises: KL101, KL102.';
+Raises: KL101, KL102.
+Tags: private.';
 
 -- The visible imports of all databases whose origin contains a string. Raises: KL101, KL102.
 create or replace function kl_internal.imports_containing(p_text text)

@@ -54,7 +54,8 @@ and cloud ID in the other state, or it equals a version of that state. Second, t
 lineage or a globally unique identifier. Equal states are listed in both directions; is_older means
 that state was last written before copy_of. A state that has changed in Kilolock since its import is
 never a copy, but the refreshes of a mirrored state do not count as changes.
-Raises: KL101, KL102.';
+Raises: KL101, KL102.
+Tags: private.';
 
 -- A JSON map from the ID of each imported state to the time of its last write, in epoch seconds.
 -- For a mirrored state, that is the last write in the old backend. Callers use a map because a join

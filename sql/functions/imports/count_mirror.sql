@@ -24,4 +24,5 @@ comment on function kl.count_mirror(text) is
 'Count the states of a mirror, their rows in kl.inventory, and the cloud accounts in those rows.
 
 p_mirror: as in kl.state_sources.
-Raises: KL101, KL102.';
+Raises: KL101, KL102.
+Tags: private, report.';

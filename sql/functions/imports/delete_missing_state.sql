@@ -33,7 +33,8 @@ comment on function kl.delete_missing_state(text, text, boolean) is
 p_origin: the location of the missing file. The state must have been last imported from there.
 Returns null, or the reason why the state stays. Without p_apply, nothing changes. The history is
 kept, as with kl.delete_state. A refresh counts as neither a write nor a use.
-Locks: state row. Raises: KL001, KL101, KL102, KL201, KL206, KL303.';
+Locks: state row. Raises: KL001, KL101, KL102, KL201, KL206, KL303.
+Tags: private.';
 
 -- Whether a root module uses this state in Kilolock. A root module may go months without a write,
 -- yet if the state were deleted, its next apply would create everything again. So each of these

@@ -24,7 +24,8 @@ comment on function kl.is_mirror_failure_announced(text) is
 'Return whether a failure of a mirror was announced since its last successful run.
 
 p_mirror: as in kl.state_sources.
-Raises: KL101, KL102.';
+Raises: KL101, KL102.
+Tags: private.';
 
 create or replace function kl.mark_mirror_failure(p_mirror text, p_is_announced boolean)
 returns void
@@ -46,4 +47,5 @@ comment on function kl.mark_mirror_failure(text, boolean) is
 'Record that a webhook was told of a mirror''s failure, or with false that the failure has ended.
 
 p_mirror: as in kl.state_sources.
-Raises: KL101, KL102.';
+Raises: KL101, KL102.
+Tags: private, repeatable.';

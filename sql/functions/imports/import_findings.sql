@@ -21,7 +21,8 @@ $$;
 comment on function kl.import_findings() is
 'List the rows of kl.source_findings, for the next import.
 
-Raises: KL101, KL102.';
+Raises: KL101, KL102.
+Tags: private.';
 
 create or replace view kl.source_findings
 with (security_barrier)
@@ -78,7 +79,8 @@ $$;
 comment on function kl.record_finding(text, text, text, text, text, text) is
 'Store a row of kl.source_findings, or remove it if p_detail is null. The state need not exist.
 
-Locks: state row. Raises: KL001, KL101, KL102, KL206.';
+Locks: state row. Raises: KL001, KL101, KL102, KL206.
+Tags: private, repeatable.';
 
 -- The causes of import findings. remedy is null if the cause does not make query results
 -- incomplete. affects_present, affects_history: queries of current objects, or of past ones, get a

@@ -23,7 +23,8 @@ comment on function kl.record_switch(text) is
 'Record that kl migrate switch has pointed a root module at an imported state.
 
 The state then no longer counts as mirrored, unless kl mirror runs again before its first plan.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private, repeatable.';
 
 -- Whether Terraform is assumed to still use the old backend, by the rules at the top of this file.
 create or replace function kl_internal.is_mirrored(p_state_id uuid)

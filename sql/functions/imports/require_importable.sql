@@ -26,7 +26,8 @@ comment on function kl.require_importable(text) is
 'Check, for a dry run, that the caller may write a state and that an import would get its lock.
 
 kl.migration_status shows the other reasons for which kl.migrate_version refuses a version.
-Raises: KL001, KL002, KL101, KL102, KL206, KL303, KL310.';
+Raises: KL001, KL002, KL101, KL102, KL206, KL303, KL310.
+Tags: private.';
 
 -- The ID of the lock that an import holds. Terraform shows only the ID of a lock that it cannot
 -- get, so the ID is a message.

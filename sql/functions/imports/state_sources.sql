@@ -102,7 +102,8 @@ comment on function kl.list_imports() is
 'List the imported states, so that a repeated import can skip those whose source is unchanged.
 
 The columns are those of kl.state_sources, with the name to use in commands.
-Raises: KL101, KL102.';
+Raises: KL101, KL102.
+Tags: private.';
 
 create or replace function kl.record_comparisons(
     p_states       text[],
@@ -152,7 +153,8 @@ p_revisions: the current revision of each state''s file in the old backend, or n
 gone. p_mirror: the location and -prefix of kl mirror, which is expected to repeat the comparison;
 null for kl migrate from. p_lock_tables, p_has_endpoint: the import''s -dynamodb-table, and whether
 it had -endpoint (see kl.refresh_source).
-Raises: KL001, KL002, KL101, KL102, KL206, KL310.';
+Raises: KL001, KL002, KL101, KL102, KL206, KL310.
+Tags: private, repeatable.';
 
 -- One row for each state that has a version, with its last import, if any.
 -- - is_latest: the imported revision was the source's newest, so the import has finished.

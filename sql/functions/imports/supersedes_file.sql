@@ -44,4 +44,5 @@ comment on function kl.supersedes_file(text, numeric, text, json, uuid[]) is
 
 The result is false for a state that is only a mirror. The arguments describe the file, as for
 kl.write_state. p_rest is needed only for an encrypted file, whose p_digests is null.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private.';

@@ -23,7 +23,8 @@ comment on function kl.inventory_at(timestamptz) is
 
 A state that did not exist then has no rows. A warning names the states whose version of that time
 is pruned, encrypted, or older than any that is stored; kl.inventory_gaps lists them.
-Raises: KL101, KL102.';
+Raises: KL101, KL102.
+Tags: analysts, report.';
 
 create or replace function kl.inventory_gaps(p_at timestamptz)
 returns table (state_id uuid, state_name text, cause text)
@@ -88,7 +89,8 @@ comment on function kl.inventory_gaps(timestamptz) is
 'List the states that kl.inventory_at cannot show for a moment, with a warning for each cause.
 
 cause: pruned, encrypted, or unknown history before the oldest stored version.
-Raises: KL101, KL102.';
+Raises: KL101, KL102.
+Tags: analysts, report.';
 
 -- The states that existed at p_at, and whose version of that time is pruned or encrypted. Purged
 -- states, all of whose versions are pruned, are left out (delete_state.sql).

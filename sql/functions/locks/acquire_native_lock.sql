@@ -65,7 +65,8 @@ Write reservations already block Terraform. A run that has none reserves a place
 p_holder, p_scope_summary: the texts for the fields Who and Info of Terraform''s lock error.
 p_slice: limit the run to this permanent slice; see kl.acquire_reservations.
 Returns {"ok": true, "lock_id"}.
-Locks: state row. Raises: KL001, KL101, KL102, KL201, KL205, KL206, KL301, KL303, KL306, KL308.';
+Locks: state row. Raises: KL001, KL101, KL102, KL201, KL205, KL206, KL301, KL303, KL306, KL308.
+Tags: public, repeatable.';
 
 create or replace function kl.release_native_lock(
     p_apply_id uuid default null,
@@ -114,7 +115,8 @@ comment on function kl.release_native_lock(uuid, text) is
 
 The state stays locked as long as the run has write reservations. Returns {"ok": true, "lock_id"},
 where lock_id is null if the run had no native lock.
-Locks: state row. Raises: KL001, KL101, KL102, KL201, KL204.';
+Locks: state row. Raises: KL001, KL101, KL102, KL201, KL204.
+Tags: public.';
 
 -- The placeholder that a native lock reserves. No resource has this address, so it conflicts only
 -- with locks that also cover addresses not in the state, such as a lock of the whole state.

@@ -71,7 +71,8 @@ retry within that time. A run that already has a reservation is not queued.
 p_apply_id: the ID of a run, or a new UUID.
 p_slice: limit the run to this permanent slice, in later calls too. It can then reserve only the
 addresses of that slice for writing, and cannot change the outputs of other slices.
-Locks: state row. Raises: KL001, KL004, KL101, KL102, KL201, KL205, KL206, KL306, KL308.';
+Locks: state row. Raises: KL001, KL004, KL101, KL102, KL201, KL205, KL206, KL306, KL308.
+Tags: public, repeatable.';
 
 -- Return the response to a granted or renewed reservation. The fields widened and note exist only
 -- for older clients. They are constant, because a reservation is never widened beyond the requested

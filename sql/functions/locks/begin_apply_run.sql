@@ -43,7 +43,8 @@ Give the state''s name or ID. p_source_serial: the serial that the plan used. p_
 details for users. p_apply_id: an ID that the client chose, and may already have used for
 reservations.
 p_slice: limit the run to this permanent slice; see kl.acquire_reservations.
-Locks: state row. Raises: KL001, KL101, KL102, KL201, KL205, KL206, KL306, KL308.';
+Locks: state row. Raises: KL001, KL101, KL102, KL201, KL205, KL206, KL306, KL308.
+Tags: public, repeatable.';
 
 create or replace function kl.apply_run_status(p_apply_id uuid)
 returns json
@@ -66,7 +67,8 @@ comment on function kl.apply_run_status(uuid) is
 'Show the status of an apply run, and the version and serial of its last commit.
 
 status: running, committed, failed, aborted or expired.
-Raises: KL101, KL102, KL201, KL204.';
+Raises: KL101, KL102, KL201, KL204.
+Tags: public.';
 
 create or replace function kl.list_apply_runs(
     p_state  text,
@@ -102,4 +104,5 @@ comment on function kl.list_apply_runs(text, integer, uuid, text) is
 
 p_before: the ID of the last run of the previous page.
 p_slice: a permanent slice that must exist. It does not limit the result.
-Raises: KL001, KL101, KL102, KL201, KL204, KL205, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL204, KL205, KL206.
+Tags: public.';

@@ -30,7 +30,8 @@ comment on function kl.finish_apply_run(uuid, text, numeric, integer, integer, t
 'End an apply run as committed or failed, and release its reservations.
 
 The call is idempotent.
-Locks: state row. Raises: KL001, KL101, KL102, KL201, KL204, KL306.';
+Locks: state row. Raises: KL001, KL101, KL102, KL201, KL204, KL306.
+Tags: public, repeatable.';
 
 create or replace function kl.abort_apply_run(p_apply_id uuid, p_reason text default null)
 returns json
@@ -49,7 +50,8 @@ comment on function kl.abort_apply_run(uuid, text) is
 'End an apply run that will not commit, and release its reservations.
 
 An administrator may abort any run. The call is idempotent.
-Locks: state row. Raises: KL101, KL102, KL201, KL204, KL306.';
+Locks: state row. Raises: KL101, KL102, KL201, KL204, KL306.
+Tags: public.';
 
 -- End a run with p_status, release its reservations, and return the run as JSON. The caller sets
 -- the results to store, such as error_summary, in p_run. A run that already has p_status stays

@@ -79,4 +79,5 @@ comment on function kl.force_unlock(text, text, text) is
 
 Returns the released locks. p_lock_id: release only this lock, on any slice. This does not release
 reservations made with kl.acquire_reservations, which end with their run.
-Locks: state row. Raises: KL001, KL101, KL102, KL201, KL205, KL206, KL303, KL304.';
+Locks: state row. Raises: KL001, KL101, KL102, KL201, KL205, KL206, KL303, KL304.
+Tags: public.';

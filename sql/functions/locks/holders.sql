@@ -56,4 +56,5 @@ comment on function kl.holders_of(text, text[]) is
 holder.
 
 writes: true if the holder may change the address; false if the holder only prevents changes to it.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: analysts, report.';

@@ -51,7 +51,8 @@ comment on function kl.lock_manually(text, text) is
 Returns one row. outcome: "locked"; "no state" if the name is locked, but has no state yet; "already
 locked" if a manual lock exists, which keeps its reason; or "failed" if a run has a lock or a
 reservation. For the last two, message describes that lock. kl.force_unlock releases the lock.
-Locks: state row. Raises: KL001, KL002, KL101, KL102, KL206, KL310.';
+Locks: state row. Raises: KL001, KL002, KL101, KL102, KL206, KL310.
+Tags: private, repeatable.';
 
 create or replace function kl.lock_all_manually(p_reason text)
 returns table (name text, outcome text, message text)
@@ -77,7 +78,8 @@ comment on function kl.lock_all_manually(text) is
 
 Further rows with the outcome "failed" report what was left out. Their name is null if they stand
 for several states: those that the caller may not view, or those of a missing database.
-Locks: state rows. Raises: KL001, KL002, KL101, KL102, KL310.';
+Locks: state rows. Raises: KL001, KL002, KL101, KL102, KL310.
+Tags: private, repeatable.';
 
 create or replace function kl.release_manual_locks()
 returns table (name text, outcome text, message text)
@@ -104,7 +106,8 @@ comment on function kl.release_manual_locks() is
 'Release the locks of kl.lock_manually in this database. Through a server, it covers all databases.
 
 The locks of runs stay. outcome: "unlocked", or "failed" as in kl.lock_all_manually.
-Locks: state rows. Raises: KL002, KL101, KL102, KL304, KL310.';
+Locks: state rows. Raises: KL002, KL101, KL102, KL304, KL310.
+Tags: private.';
 
 -- The reason of a manual lock, or null for any other LockInfo. Inlined.
 create or replace function kl_internal.lock_reason(p_info json)

@@ -31,7 +31,8 @@ comment on function kl.renew_reservations(uuid, numeric) is
 'Renew the lease of an apply run. A lease that has expired cannot be renewed.
 
 p_lease_seconds counts from now, so the lease may also expire earlier than before.
-Locks: state row. Raises: KL001, KL101, KL102, KL201, KL204, KL305.';
+Locks: state row. Raises: KL001, KL101, KL102, KL201, KL204, KL305.
+Tags: public.';
 
 create or replace function kl.release_reservations(p_apply_id uuid)
 returns json
@@ -60,7 +61,8 @@ comment on function kl.release_reservations(uuid) is
 
 A run that was begun with kl.begin_apply_run stays active. A run that was created implicitly, by its
 first reservation, ends. released: the number of reservations released.
-Locks: state row. Raises: KL101, KL102, KL201, KL204.';
+Locks: state row. Raises: KL101, KL102, KL201, KL204.
+Tags: public.';
 
 -- The active reservation of a run. Raises: KL305.
 create or replace function kl_internal.require_held(p_run kl_internal.apply_runs)

@@ -36,7 +36,8 @@ or {"NAME": SHAPE, ...}. The optional array attribute_types decides the columns 
 has {"NAME": TYPE, ...} for each release. A TYPE is "bool", "number", "string", ["string"] (a list
 or set), {"NAME": TYPE, ...} (an object), [{"NAME": TYPE, ...}] (a list of one block) or "any".
 Needs state:write for the whole installation, and is recorded in kl.events.
-Raises: KL001, KL002, KL101, KL102.';
+Raises: KL001, KL002, KL101, KL102.
+Tags: private, repeatable.';
 
 -- Raise KL001 unless p_types has the format that kl.import_provider_schemas documents.
 create or replace function kl_internal.require_shapes(p_types jsonb)

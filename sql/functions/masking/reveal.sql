@@ -53,4 +53,5 @@ comment on function kl.reveal(text, text, text) is
 p_address: an instance, or output.NAME. For members of kl_secrets and administrators. Each call is
 recorded in kl.events and in the PostgreSQL log.
 Raises: KL001, KL002 (encrypted by the client, or over 256 MB), KL101, KL102, KL201, KL203, KL206,
-KL310.';
+KL310.
+Tags: secrets.';

@@ -75,7 +75,8 @@ comment on function kl.remove_marks(text, text, text, text, text) is
 The arguments match the columns of kl.sensitive_marks. The marks of Terraform cannot be removed. The
 same value is not marked there again, but a new value of the output is. For administrators; each
 call is recorded in kl.events.
-Locks: state row. Raises: KL001, KL101, KL102, KL201, KL203, KL206.';
+Locks: state row. Raises: KL001, KL101, KL102, KL201, KL203, KL206.
+Tags: public.';
 
 -- A sensitive path as text, such as env.*.url.
 create or replace function kl_internal.marked_attribute(p_path jsonb)

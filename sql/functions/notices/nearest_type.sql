@@ -18,7 +18,8 @@ comment on function kl.nearest_type(text) is
 'Return the resource type of the same provider that best matches a name, or null if none is similar.
 
 The types are those of the caller''s objects, and of the shipped and imported schemas.
-Raises: KL101, KL102.';
+Raises: KL101, KL102.
+Tags: analysts, direct.';
 
 -- The type of the same provider that is most similar to p_name, or null. Unless the name matches
 -- exactly, a type that is in use (p_used) is preferred to one that is only in a schema. p_modes:

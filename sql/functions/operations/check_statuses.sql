@@ -25,7 +25,8 @@ comment on function kl.check_statuses(text) is
 
 p_pace: "minute" for the cheap checks, or "hour" for those that read objects. status: 0 for ok, 1
 for a warning, 2 for a critical problem, and 3 if the check itself has failed.
-Raises: KL101.';
+Raises: KL101.
+Tags: private, direct.';
 
 create or replace function kl_internal.status_of(p_check text)
 returns integer

@@ -14,7 +14,8 @@ comment on function kl.discard_cached_results() is
 
 `kld restore` does this itself. Call it after a restore with another tool, or a point-in-time
 recovery. States, their history and their drift do not change.
-Raises: KL101, KL102.';
+Raises: KL101, KL102.
+Tags: public.';
 
 -- Delete the cached results (receipts), and the records of which objects were refreshed
 -- (plan_readings and refresh_runs.confirmed). A restored database lacks the applies since its

@@ -21,7 +21,8 @@ passes.
 
 status: ok, warning or critical. command: a shell command for the next step. `kld doctor` shows
 these checks and others.
-Raises: KL101, KL102.';
+Raises: KL101, KL102.
+Tags: analysts, report.';
 
 -- The checks, in the order of their results. pace: how often a server runs the check for its
 -- metrics (check_statuses.sql). The hourly ones read the objects of all states.

@@ -165,4 +165,5 @@ comment on function kl.metrics() is
 
 Values from states never appear. name, labels: the Prometheus metric name and labels. The permission
 metrics:read is enough.
-Raises: KL101, KL102.';
+Raises: KL101, KL102.
+Tags: public, report.';

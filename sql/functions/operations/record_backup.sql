@@ -14,7 +14,8 @@ comment on function kl.record_backup(text) is
 
 `kld backup` does this itself. Call it after a backup with another tool. p_place: the location of
 the backup.
-Raises: KL101, KL102.';
+Raises: KL101, KL102.
+Tags: public.';
 
 create or replace function kl_internal.last_backup_at()
 returns timestamptz

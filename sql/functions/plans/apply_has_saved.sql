@@ -58,4 +58,5 @@ Terraform treats any response with status 200 as a successful save, even one fro
 Terraform''s success does not prove that the state arrived. The result false proves that no save has
 arrived. For a run without a slice of its own (the lane full-trunk-fallback), the result is true if
 any client has written a version since the run began.
-Raises: KL001, KL101, KL102, KL204, KL206, KL310.';
+Raises: KL001, KL101, KL102, KL204, KL206, KL310.
+Tags: private.';

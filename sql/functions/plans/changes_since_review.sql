@@ -65,7 +65,8 @@ p_objects: [{"address", "deposed", "moved_from"}]; a move between these two addr
 count as a change.
 is_certain: false if encryption or pruning prevents comparing the version with the previous one. The
 object is then listed although it may be unchanged.
-Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';
+Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.
+Tags: private.';
 
 create or replace function kl.current_version_id(p_state text, p_slice text default '')
 returns uuid
@@ -84,7 +85,8 @@ comment on function kl.current_version_id(text, text) is
 
 p_slice: the slice for which the caller''s permission is checked. Returns null if that slice has
 been created, but no version of the state has been saved yet.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private.';
 
 -- Return the objects of p_objects that any version in p_versions has changed, each with the last
 -- version that changed it. Objects that p_slice cannot see are left out. p_objects and the result

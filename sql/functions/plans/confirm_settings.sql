@@ -47,7 +47,8 @@ comment on function kl.confirm_settings(text, text[], bigint, uuid) is
 p_digests: hashes of the settings, which kl.record_receipts has stored. p_version_no: the version
 that was planned. p_apply_id: the run that has applied this plan. The confirmation then also covers
 the writes of that run, up to the first change by another client.
-Raises: KL001, KL101, KL102, KL201, KL206, KL309.';
+Raises: KL001, KL101, KL102, KL201, KL206, KL309.
+Tags: private, repeatable.';
 
 create or replace function kl.confirmed_settings(p_state text, p_digests text[])
 returns table (numbers bigint[], changed text[])
@@ -73,7 +74,8 @@ changed since.
 Each row has the settings that were confirmed at one version. numbers: their positions in p_digests,
 from 1. changed: the addresses of the objects that were written since, of any provider. The write of
 a refresh counts only if it has found drift in that object.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private.';
 
 -- Return the marks that hold for the current state, each with its position in p_digests.
 create or replace function kl_internal.valid_marks(p_state text, p_state_id uuid, p_digests text[])

@@ -16,7 +16,8 @@ comment on function kl.forget_readings(text, text[]) is
 p_blocks may also name single instances; the other instances of their blocks then still count as
 refreshed. Afterwards, the receipts (cached results) of these blocks and of whole root modules count
 only for plans without a refresh.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private, repeatable.';
 
 -- Delete the records that providers have refreshed some blocks or instances, so that the next plan
 -- refreshes them again. This is needed when the real objects may differ from the stored ones

@@ -28,7 +28,8 @@ comment on function kl.is_locked(text, text[], text[]) is
 'Check whether a write lock covers any object at p_addresses, or an entire block of p_blocks.
 
 A lock on single instances of p_blocks does not count.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private.';
 
 -- Return all address ranges of a state that are reserved for writing. They all belong to other
 -- clients, because this is called only for a client that holds no reservation.

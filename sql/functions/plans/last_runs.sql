@@ -128,7 +128,8 @@ limited to p_slice gets the uncommitted edits only of a run of that slice''s roo
 Actors are compared without their @host, and all CI jobs without the environment variable KL_ACTOR
 (p_is_unnamed_job) are one actor. If kl runs outside CI and without KL_ACTOR, a signed-in person is
 the actor. Two signed-in persons are compared by their whole names, including any part after an @.
-Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';
+Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.
+Tags: private.';
 
 create or replace function kl_internal.has_run_with_commit(p_state_id uuid)
 returns boolean

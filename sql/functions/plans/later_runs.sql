@@ -63,4 +63,5 @@ If one of the later runs is merged, the given run (earlier_id) counts as merged 
 three for each run, from the following 30 days. source: the later run''s branch and edits, as in
 kl.last_runs. p_slice: return only runs of this slice''s root module, which a token for that slice
 may read.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private.';

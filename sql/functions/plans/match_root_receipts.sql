@@ -47,7 +47,8 @@ kl.record_receipts stores these hashes, under an address that begins with "root:
 p_refresh: whether the caller''s plan refreshes. With true, a receipt counts only if every object of
 the root module has been refreshed since its last write. With false, it counts only if its plan
 found no drift. With null, neither condition is checked.
-Raises: KL001, KL101, KL102, KL206, KL310.';
+Raises: KL001, KL101, KL102, KL206, KL310.
+Tags: private.';
 
 -- Whether every object of a root module has been refreshed since its last write, by kl refresh or
 -- by the plan of p_receipt. The slice is taken from the receipt's address, "root:SLICE:NUMBER".

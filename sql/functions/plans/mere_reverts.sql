@@ -52,7 +52,8 @@ it destroys the object. The placeholder {"(unknown)": true} matches any stored v
 for values that the provider computes. p_runs: the runs whose edits the checkout lacks. Returns
 addresses, and no values. It omits an object that p_slice cannot see, that was tainted before those
 runs, or whose earlier version is pruned or encrypted.
-Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';
+Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.
+Tags: private.';
 
 create or replace function kl.outputs_losing_changes(
     p_state   text,
@@ -102,7 +103,8 @@ comment on function kl.outputs_losing_changes(text, json, uuid[], text) is
 p_outputs: [{"address", "planned"}]; planned is the new value, or null for a removal. Returns
 addresses, and no values. It includes the outputs that cannot be checked, because p_slice cannot see
 them, or because the version before or after a run is pruned or encrypted.
-Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';
+Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.
+Tags: private.';
 
 -- The version just before the runs p_runs began to change an object. Only their versions after the
 -- object's last change by another writer count. For example, if p_runs changed it in v3, v7 and v8,

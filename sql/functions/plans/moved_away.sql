@@ -54,7 +54,8 @@ comment on function kl.moved_away(text, text[], text, text) is
 only_warns: reverting the move does not stop an apply, because p_actor made the move, or a release
 before 0.13 did. If both the caller and the author of the move are signed-in persons, the persons
 are compared instead of the actors, as in kl.last_runs.
-Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';
+Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.
+Tags: private.';
 
 -- Return an object's address, encoded by address_path, after p_move and all its later moves.
 -- Returns null if the object has left the state.

@@ -67,7 +67,8 @@ that p_writes depends on, directly or indirectly. The slice''s other objects sta
 Terraform.
 Returns false if the request is repeated, or if an object that the slice reserves, before or after
 narrowing, has changed since the slice was created. The plan must then be discarded.
-Locks: state row. Raises: KL001, KL101, KL102, KL205, KL206.';
+Locks: state row. Raises: KL001, KL101, KL102, KL205, KL206.
+Tags: private, repeatable.';
 
 -- Return the address ranges of the instances that p_writes does not depend on, within the blocks
 -- and modules that it does depend on. For example, if p_writes reads only x.y["a"], the result

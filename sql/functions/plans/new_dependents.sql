@@ -17,7 +17,8 @@ comment on function kl.new_dependents(text, text) is
 'List the objects that began to depend on an object after a plan decided to replace or destroy it.
 
 If there are any, the plan over this slice is stale. See kl.record_destroyed.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private.';
 
 create or replace function kl.record_destroyed(
     p_state      text,
@@ -58,7 +59,8 @@ all that the slice may write. p_version_no: the version at which the plan has se
 if that was before the slice was created. p_readers: the instances or blocks that already read a
 replaced instance by its key, such as x.y["a"]. A later write of one of them does not count as a new
 dependency merely because it reads that key.
-Locks: state row. Raises: KL001, KL101, KL102, KL205, KL206.';
+Locks: state row. Raises: KL001, KL101, KL102, KL205, KL206.
+Tags: private, repeatable.';
 
 -- The objects that have begun to depend on something that the plan over a slice destroys, each with
 -- the version that added the dependency. Every write since the plan is examined, because an

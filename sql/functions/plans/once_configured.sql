@@ -60,4 +60,5 @@ comment on function kl.once_configured(text, text[], text[], text) is
 
 p_addresses: the resource instances to look for. p_commits: git commits from kl.clean_commits.
 p_slice: the slice that the caller may read; objects outside it are never listed.
-Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';
+Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.
+Tags: private.';

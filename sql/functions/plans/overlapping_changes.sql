@@ -78,4 +78,5 @@ version that changed it.
 p_elapsed: how long that command has been running; the clock of its machine does not matter.
 p_invocation: the ID that all runs of that command share (invocation_id). Runs with this ID are
 ignored. p_objects and the result are as for kl.changes_since_review.
-Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';
+Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.
+Tags: private.';

@@ -21,7 +21,8 @@ in the old configuration.
 
 has_arrived: true if the object came from other_address in other_state, and false if it went there.
 An unattended kl apply neither destroys an object that has arrived, nor creates one that has left.
-Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';
+Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.
+Tags: private.';
 
 create or replace function kl.settle_moves(
     p_state      text,
@@ -47,7 +48,8 @@ comment on function kl.settle_moves(text, text[], bigint, text) is
 'Remove objects from kl.pending_moves, because the configuration now matches their move.
 
 p_version_no: the version that was planned. Later moves stay pending.
-Locks: state row. Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';
+Locks: state row. Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.
+Tags: private, repeatable.';
 
 -- Record in pending_moves that the managed objects with the row IDs p_ids have moved to p_addresses
 -- (a parallel array). p_from and p_to are the states' rows from before the move, and are equal for

@@ -82,4 +82,5 @@ comment on function kl.record_apply_result(text, text, text, text, jsonb, text, 
 p_result is failed, stopped, not run or incomplete. It is stored in the caller''s latest run that
 has the "invocation" and the "root" of p_info, which identify the kl command and the root module. If
 there is no such run, a finished run with the status aborted is created. The call is idempotent.
-Locks: state row. Raises: KL001, KL101, KL102, KL206, KL309.';
+Locks: state row. Raises: KL001, KL101, KL102, KL206, KL309.
+Tags: private.';

@@ -54,4 +54,5 @@ slice.
 p_modules: {ADDRESS: {"source", "version"}}, with null to keep what is recorded for a call. A
 recorded call that p_modules omits is kept as long as the state has objects in that module.
 p_providers: {SOURCE: VERSION}. The caller must remove credentials from URLs. See kl.root_modules.
-Locks: state row. Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206, KL309.';
+Locks: state row. Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206, KL309.
+Tags: private, repeatable.';

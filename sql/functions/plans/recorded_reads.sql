@@ -34,4 +34,5 @@ root modules.
 Returns one row for each state, in the given order. All states must be in one environment. reads:
 {ADDRESS: STATE} for the rows of kl.remote_state_reads that have a Kilolock URL. ADDRESS is a
 terraform_remote_state data source, and STATE is the state that it reads.
-Raises: KL001, KL101, KL102, KL206, KL310.';
+Raises: KL001, KL101, KL102, KL206, KL310.
+Tags: private.';

@@ -35,4 +35,5 @@ comment on function kl.require_not_deleted(text) is
 'Raise an error if the last state of this name was deleted, and can be restored.
 
 Without this check, a plan for that name would create everything again.
-Raises: KL001, KL101, KL102, KL201, KL206, KL310.';
+Raises: KL001, KL101, KL102, KL201, KL206, KL310.
+Tags: private.';

@@ -42,7 +42,8 @@ the given states.
 
 All states must be in one environment. Empty states are left out, and so are those that the caller
 may not read. has_resources: false if only data sources and outputs are left.
-Raises: KL001, KL101, KL102, KL206, KL310.';
+Raises: KL001, KL101, KL102, KL206, KL310.
+Tags: private.';
 
 create or replace function kl.record_root(
     p_state      text,
@@ -74,4 +75,5 @@ comment on function kl.record_root(text, uuid, text, text) is
 'Record the repository directory that contains the root module of a state or slice.
 
 p_repository: any ID that the root modules of the repository share. See kl.sibling_roots.
-Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206, KL309.';
+Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206, KL309.
+Tags: private, repeatable.';

@@ -59,7 +59,8 @@ version_no: 0 if there is no state yet. digest: changes whenever a plan would se
 contents. p_outputs: return a digest of each output instead, for which outputs:read is enough.
 digest and outputs are null for a state that is encrypted or does not exist. digest is also null
 while the state or slice has an object that a refresh has reported as deleted in the cloud.
-Raises: KL001, KL002, KL101, KL102, KL205, KL206, KL310.';
+Raises: KL001, KL002, KL101, KL102, KL205, KL206, KL310.
+Tags: private.';
 
 -- A digest of the contents that a plan of a state or slice would see. Writes to other slices do not
 -- change a slice's digest. The result is null while the state still has an object that a refresh

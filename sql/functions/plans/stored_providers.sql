@@ -26,4 +26,5 @@ comment on function kl.stored_providers(text, text) is
 'List the provider configurations that the state names, each with its resource blocks.
 
 p_slice: list only the resources that this slice may write, or sees without a lock.
-Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';
+Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.
+Tags: private.';

@@ -40,7 +40,8 @@ runs: [{"actor", "apply_id", "lock_id", "age_seconds", "is_routine", "reason"}].
 plain Terraform. lock_id: null if the run holds no lock; such a run is listed until a later kl apply
 succeeds, for at most a week. reason: not null for a lock of kl lock, which belongs to no run.
 is_routine: the lock has a reason, or it does not belong to an apply and is under 10 minutes old.
-Raises: KL001, KL002, KL101, KL102, KL205, KL206, KL310.';
+Raises: KL001, KL002, KL101, KL102, KL205, KL206, KL310.
+Tags: private.';
 
 -- Return the unfinished runs of one state or slice, with the fields that kl.unfinished_runs
 -- describes. p_sees_all: the caller may read the whole state, so also return other slices' locks

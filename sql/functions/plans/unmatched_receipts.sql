@@ -75,7 +75,8 @@ reason: "input" (no receipt has these inputs), "state" (its objects changed), or
 attribute that it reads changed).
 p_refresh: the plan refreshes, so a receipt counts only if its own plan or kl refresh has read the
 block''s objects since their last write. If neither has, the reason is "unread".
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private.';
 
 create or replace function kl.record_receipts(
     p_state      text,
@@ -192,7 +193,8 @@ blocks.
 has_drift: that refresh found other values than the stored ones, so the receipt counts only for
 plans that refresh. Returns false, and stores nothing, if the state has a newer version. A receipt
 lasts 7 days, and an address keeps its newest 16.
-Raises: KL001, KL101, KL102, KL201, KL206, KL309.';
+Raises: KL001, KL101, KL102, KL201, KL206, KL309.
+Tags: private, repeatable.';
 
 create or replace function kl.drop_receipts(p_state text, p_addresses text[])
 returns void
@@ -224,7 +226,8 @@ comment on function kl.drop_receipts(text, text[]) is
 event.
 
 The receipts of their instances and of whole root modules (kl.match_root_receipts) are deleted too.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private, repeatable.';
 
 -- Return for each receipt the current digests of its own objects and of the attributes that it
 -- reads. The arrays are parallel: p_entries[i] is an element of "reads" (see kl.record_receipts) of

@@ -50,7 +50,8 @@ comment on function kl.unread_objects(text, text[], text[]) is
 
 An object counts as read after kl refresh, or after a plan that kl.record_readings has recorded.
 p_texts: for each block, a hash of its own source code.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private.';
 
 create or replace function kl.record_readings(p_state text, p_version_no bigint, p_readings json)
 returns void
@@ -92,4 +93,5 @@ comment on function kl.record_readings(text, bigint, json) is
 
 p_version_no: the version that was planned, or an older one. p_readings: [{"text", "addresses"}],
 with one element for each block. text is the hash of the block''s source code.
-Raises: KL001, KL101, KL102, KL201, KL206, KL309.';
+Raises: KL001, KL101, KL102, KL201, KL206, KL309.
+Tags: private, repeatable.';

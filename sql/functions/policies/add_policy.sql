@@ -43,7 +43,8 @@ comment on function kl.add_policy(text, text, boolean, text) is
 
 Use kld policy add, which first tries the statement as the database role that runs users'' queries.
 p_environment is WORKSPACE/ENVIRONMENT, or empty for the default environment.
-Raises: KL001, KL101, KL102, KL206.';
+Raises: KL001, KL101, KL102, KL206.
+Tags: public, direct.';
 
 create or replace function kl.delete_policy(p_name text, p_environment text default '')
 returns void
@@ -74,7 +75,8 @@ $$;
 comment on function kl.delete_policy(text, text) is
 'Delete a policy.
 
-Raises: KL001, KL101, KL102, KL206.';
+Raises: KL001, KL101, KL102, KL206.
+Tags: public.';
 
 create or replace function kl.list_policies(p_environment text default null)
 returns table (
@@ -113,7 +115,8 @@ comment on function kl.list_policies(text) is
 'List the policies of the environments in which the caller may view a state or a slice.
 
 p_environment is WORKSPACE/ENVIRONMENT, empty for the default environment, or null for all.
-Raises: KL101, KL102, KL206.';
+Raises: KL101, KL102, KL206.
+Tags: analysts.';
 
 -- Return the environment of this name, or the default one for the empty name. Raises: KL206.
 create or replace function kl_internal.named_environment(p_environment text)

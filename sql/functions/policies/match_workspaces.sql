@@ -39,4 +39,5 @@ p_ids: {ADDRESS: id attribute} for the existing objects of the plan. is_given: t
 itself. Returns p_state and the states whose names differ from it only in the suffix @WORKSPACE, the
 one with the most equal ids first. A masked id is compared only in the states that the caller may
 read in full. A constant id, such as that of a random_password, is not compared.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private.';

@@ -82,7 +82,8 @@ p_addresses: instance addresses in p_state. relation: "uses" or "manages" as in 
 "unsearched" and no address says that some hidden state could not be searched. p_slice: for a token
 that is limited to this slice. Only its addresses then count, and all other states are searched.
 If a database is missing, a row then has the relation "unknown", and the cause in used_address.
-Raises: KL001, KL101, KL102, KL201, KL206, KL310.';
+Raises: KL001, KL101, KL102, KL201, KL206, KL310.
+Tags: private.';
 
 -- Raise an error unless the caller may view a state, in whichever database it is.
 create or replace function kl_internal.require_visible(p_state text)

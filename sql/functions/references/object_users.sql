@@ -54,7 +54,8 @@ relation: "uses" as in kl.resource_references, or "manages" as in kl.duplicate_r
 attribute is null. The result can stop an apply, so matches by name alone and the users of
 aws_default_* objects do not count. state_name: the name that kl commands accept.
 kl.unsearched_states lists the states that could not be searched.
-Raises: KL001, KL101, KL102, KL201, KL206, KL310.';
+Raises: KL001, KL101, KL102, KL201, KL206, KL310.
+Tags: analysts.';
 
 create or replace function kl.unsearched_states(p_state text)
 returns table (state_name text, reason text)
@@ -101,7 +102,8 @@ reason: "masked" if some strings are hidden, or else the cause in kl.incomplete_
 with a null state_name stands for all states that are "not visible to this caller", or "in a
 database that cannot be reached".
 The list can include p_state itself: the identifiers to search for may then be unknown.
-Raises: KL101, KL102.';
+Raises: KL101, KL102.
+Tags: analysts.';
 
 -- Whether this database has a state that the caller may not view.
 create or replace function kl_internal.has_hidden_states()

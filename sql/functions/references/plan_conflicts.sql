@@ -84,4 +84,5 @@ objects that the plan destroys, and those that any plan imports, as for kl.same_
 relation: "uses" or "manages" with user_no, a position in p_users; or "imports" with destroyed_no
 and imported_no, positions in p_destroyed and p_imported.
 Positions start at 1. Nothing is stored.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private.';

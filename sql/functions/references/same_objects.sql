@@ -39,7 +39,8 @@ Both lists have the form [{"type", "attributes"}], and the result has positions 
 Only the attributes id, arn, self_link and name count. Two elements without "attributes" are a pair
 if their types can manage the same object. A type with a constant ID, such as random_password, is in
 no pair. p_state and p_slice only serve to check the caller''s permission. Nothing is stored.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private.';
 
 -- Return the keys by which kl.same_objects matches each element of p_objects: its own identifiers,
 -- such as an ARN, and strings such as "name=shop". no: the element's position. is_unique: no other

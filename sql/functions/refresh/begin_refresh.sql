@@ -43,7 +43,8 @@ slice. Read the objects with kl.required_providers and kl.refresh_page. End with
 or kl.finish_refresh. Until then, call kl.renew_refresh every few seconds: after 15 seconds without
 it, the refresh counts as failed. p_dry_run: kl.last_refreshes ignores this run. Returns the run''s
 ID, and the number and serial of the version to refresh.
-Raises: KL001, KL002 (encrypted by the client), KL003, KL101, KL102, KL201, KL205, KL206, KL309.';
+Raises: KL001, KL002 (encrypted by the client), KL003, KL101, KL102, KL201, KL205, KL206, KL309.
+Tags: private, repeatable.';
 
 create or replace function kl.renew_refresh(p_state text, p_run_id uuid)
 returns void
@@ -62,7 +63,8 @@ $$;
 comment on function kl.renew_refresh(text, uuid) is
 'Send a heartbeat for a running refresh.
 
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private, repeatable.';
 
 create or replace function kl.finish_refresh(
     p_state   text,
@@ -93,4 +95,5 @@ comment on function kl.finish_refresh(text, uuid, text, text, integer, integer) 
 p_status: "failed", "cancelled" or "superseded" (the old backend of a mirrored state has changed or
 is locked; see kl.refresh_source). p_checked, p_failed: how many objects had been read or had
 failed. Nothing happens if the refresh has already ended.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private, repeatable.';

@@ -55,7 +55,8 @@ p_provider: the full address. The registries of Terraform and OpenTofu are two n
 provider, and the configuration is stored under the name that the state uses, returned in column
 provider. is_used: whether the state has a resource of this provider. In p_config, {"env": "NAME"}
 stands for the environment variable NAME of the process that runs the refresh.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: public.';
 
 -- Return a provider's address with OpenTofu's registry replaced by Terraform's, so that both names
 -- of one provider compare as equal. Inlined.
@@ -105,7 +106,8 @@ comment on function kl.remove_provider_config(text, text) is
 'Remove the stored configuration of a provider.
 
 Returns whether a configuration was stored.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: public.';
 
 create or replace function kl.provider_configs(p_state text, p_provider text default null)
 returns table (provider text, config jsonb, actor text, updated_at timestamptz)
@@ -132,7 +134,8 @@ comment on function kl.provider_configs(text, text) is
 
 p_provider: only the configuration that applies to this address. Configurations may hold secrets, so
 this needs the permission to write the state.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: public.';
 
 -- This view masks every value that is not known to be harmless. It does not use the provider's
 -- schema, because providers do not mark all of their credentials as sensitive.

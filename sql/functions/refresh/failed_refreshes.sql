@@ -27,7 +27,8 @@ $$;
 comment on function kl.is_failure_announced(text, text) is
 'Return whether a failed refresh of a state or slice was announced since its last successful one.
 
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private.';
 
 create or replace function kl.mark_failure_announced(p_state text, p_slice text default '')
 returns void
@@ -53,7 +54,8 @@ $$;
 comment on function kl.mark_failure_announced(text, text) is
 'Record that a webhook was told of the last failed or cancelled refresh of a state or slice.
 
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private, repeatable.';
 
 create or replace function kl.record_failed_refresh(
     p_state   text,
@@ -90,4 +92,5 @@ comment on function kl.record_failed_refresh(text, interval, text) is
 
 p_elapsed: how long ago the command started. Nothing happens if a refresh has begun and failed since
 then. No reason is stored, because analysts read it and an error may quote a secret.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private, repeatable.';

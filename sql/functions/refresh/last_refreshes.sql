@@ -43,7 +43,8 @@ changed or was locked), "never refreshed", "encrypted" or "outdated" (a later wr
 the drift). attempted_at: when the last refresh ended, successful or not. Dry runs do not count.
 A state with slices is as fresh, and as covered, as the worst of its permanent slices with managed
 objects. A refresh of the whole state counts for every slice.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: analysts, report.';
 
 -- This is a view of kl, and reads no other one, so that connect_databases.sql extends it with the
 -- environments in other databases. Each subquery reads one end of an index.

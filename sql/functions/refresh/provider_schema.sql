@@ -46,7 +46,8 @@ comment on function kl.provider_schema(text, text, text[], text) is
 
 p_source: HOST/NAMESPACE/TYPE. p_hash: the hash of the plugin, as in lock files. p_state: fall back
 to the schemas cached for this state, if they cover all of p_types. No row: it is not cached.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private.';
 
 -- Caching a schema for all states (p_state is null) needs state:write for the whole installation,
 -- because schemas decide what is masked and what counts as drift.
@@ -115,7 +116,8 @@ p_source, p_hash: as for kl.provider_schema. p_provider: the schema of the provi
 configuration. p_resources: each resource type with its schema. With p_state, the schemas apply only
 to that state.
 Without it they apply to all environments, which needs state:write for the whole installation.
-Locks: state row, with p_state. Raises: KL001, KL002, KL101, KL102, KL201, KL206.';
+Locks: state row, with p_state. Raises: KL001, KL002, KL101, KL102, KL201, KL206.
+Tags: private, repeatable.';
 
 create or replace view kl.provider_schemas
 with (security_barrier)

@@ -57,4 +57,5 @@ comment on function kl.record_checkout(text, jsonb, jsonb, jsonb, text) is
 p_modules, p_providers: as for kl.record_inventory, whose record takes precedence. p_outputs:
 maps the address of each terraform_remote_state block to the names of the outputs that are read from
 it, or to null for all outputs.
-Locks: state row. Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206, KL309.';
+Locks: state row. Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206, KL309.
+Tags: private, repeatable.';

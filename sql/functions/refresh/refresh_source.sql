@@ -33,4 +33,5 @@ newer one was imported during the refresh. lock_tables: the values of the import
 -dynamodb-table. has_endpoint: whether the import used the option -endpoint.
 If the old backend now has another revision, or a lock that is less than a day old, end the refresh
 with kl.finish_refresh as "superseded".
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private.';

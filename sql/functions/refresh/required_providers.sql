@@ -53,7 +53,8 @@ config: null if none is stored. lost: the objects that refreshes have removed fr
 and whose deletion is still listed as drift. Read them, too: see p_returned of kl.commit_refresh.
 version: the provider''s version in the lock file that was last recorded for the state, or null.
 p_slice: only the objects of this slice.
-Raises: KL001, KL002, KL101, KL102, KL201, KL202, KL205, KL206.';
+Raises: KL001, KL002, KL101, KL102, KL201, KL202, KL205, KL206.
+Tags: public.';
 
 -- The version of a provider in the latest lock file that kl has seen, preferably in the root module
 -- of p_slice. A refresh's record counts like an apply's, because that refresh has stored objects
@@ -110,4 +111,5 @@ comment on function kl.refresh_page(text, bigint[]) is
 
 p_objects: row IDs from kl.required_providers. Nothing is masked, so this needs the permission to
 write the state.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private.';

@@ -28,4 +28,5 @@ If a write failed to update the drift of a state, it is listed even if it is emp
 recently.
 refreshed_at: null if no refresh ever succeeded. Dry runs do not count, and slices count as in
 kl.last_refreshes.
-Raises: KL101, KL102.';
+Raises: KL101, KL102.
+Tags: private.';

@@ -45,4 +45,5 @@ comment on function kl.changed_owners(text, bigint) is
 
 former_slice: the slice that last had the object or, if that is unknown, the slice that last had its
 address. The caller needs the permission state:write for the whole state, as the write did.
-Raises: KL001, KL101, KL102, KL201, KL202, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL202, KL206.
+Tags: public.';

@@ -49,4 +49,5 @@ comment on function kl.dropped_objects(text, bigint, text) is
 moved_to: the address that the object has instead, or null if it has left the state. is_replaced:
 another object has taken the address. The caller needs the permission state:write, as the write did.
 A token that is limited to the slice p_slice gets only the objects of that slice.
-Raises: KL001, KL002, KL101, KL102, KL201, KL202, KL206.';
+Raises: KL001, KL002, KL101, KL102, KL201, KL202, KL206.
+Tags: private.';

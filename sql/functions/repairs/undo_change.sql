@@ -100,7 +100,8 @@ of the addresses, or if a removed object now has another address. Without p_appl
 and the permission state:read is enough.
 p_slice: the caller''s slice. A warning names the objects of other slices.
 Locks: state row. Raises: KL001, KL002, KL003, KL004, KL101, KL102, KL201, KL202, KL203, KL205,
-KL206, KL301, KL303, KL307.';
+KL206, KL301, KL303, KL307.
+Tags: private.';
 
 -- The numbers of all versions of the change that p_change names. Raises: KL001, KL202.
 create or replace function kl_internal.find_saves(p_state kl_internal.states, p_change text)

@@ -41,4 +41,5 @@ modules: one row for each state, in the given order.
 
 p_review_id: the "id" of the review file. p_states: the names of the states, which need not exist.
 p_slices: a slice for each state, or "". The function needs state:read, and stores nothing.
-Raises: KL001, KL002, KL101, KL102, KL206, KL310.';
+Raises: KL001, KL002, KL101, KL102, KL206, KL310.
+Tags: private.';

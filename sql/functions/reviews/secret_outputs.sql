@@ -54,7 +54,8 @@ comment on function kl.secret_outputs(text, text) is
 'Name the outputs of a state that are or were sensitive, or contain a known secret.
 
 kl plan -values masks the attributes that depend on them. The permission outputs:read is enough.
-Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL205, KL206.';
+Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL205, KL206.
+Tags: private.';
 
 -- Return the secrets that a state may ever have read with terraform_remote_state:
 -- - each value of an upstream's sensitive output, current or past, as {"secret": value};

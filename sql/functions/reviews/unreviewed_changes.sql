@@ -35,7 +35,8 @@ comment on function kl.unreviewed_changes(jsonb, jsonb) is
 'Return the positions, from 0, of the planned changes that no reviewed change allows.
 
 Both arguments have the form of a root module''s "changes" in a review file. It needs state:read,
-and stores nothing. Raises: KL001, KL101, KL102.';
+and stores nothing. Raises: KL001, KL101, KL102.
+Tags: private.';
 
 -- The changes with their positions, from 0. The invocations of each Terraform action are numbered
 -- too, because one reviewed invocation allows only one planned invocation. Inlined.

@@ -35,7 +35,8 @@ instance of the reader to the addresses that it reads. Without "keys", every ins
 whole dependency. So does an object of p_objects that has no entry in "keys". If the edges do not
 lead to a dependency that the state records for one of p_objects, that whole block is needed.
 instances: null if the whole block is needed; needed_by then names a reader that causes this.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private.';
 
 -- Return the rows of kl.dependency_closure, without its permission check.
 create or replace function kl_internal.follow_edges(

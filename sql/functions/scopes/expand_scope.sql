@@ -95,7 +95,8 @@ a description of the client''s configuration; docs/reference/http-api.md lists i
 of the response. confidence: safe, widened (perhaps more than needed), or unsafe (perhaps
 incomplete; the field culprits says why). p_require_safe: raise an error unless confidence is safe.
 p_slice: a permanent slice that must exist. It does not limit the result.
-Raises: KL001, KL002, KL004, KL101, KL102, KL201, KL205, KL206, KL401.';
+Raises: KL001, KL002, KL004, KL101, KL102, KL201, KL205, KL206, KL401.
+Tags: public.';
 
 -- Build the response's field scope_contract: group the rows of scope_rows into lists of addresses,
 -- and rate the confidence.

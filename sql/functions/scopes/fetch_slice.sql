@@ -64,7 +64,8 @@ p_addresses: exact instance addresses, so a.b does not include a.b[0]. p_outputs
 all. p_base_serial, p_version_id: the version that the client knows already. It is an error if a
 requested object has changed since. p_format: "native", or "terraform-state" for a state document.
 p_slice: a permanent slice that must exist. It does not limit the result.
-Raises: KL001, KL002, KL004, KL101, KL102, KL201, KL202, KL205, KL206, KL302, KL402.';
+Raises: KL001, KL002, KL004, KL101, KL102, KL201, KL202, KL205, KL206, KL302, KL402.
+Tags: public.';
 
 -- Return the paths of the current objects at exactly these addresses: a.b does not match a.b[0].
 -- Raises: KL402 if an address has no object.

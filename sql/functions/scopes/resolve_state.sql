@@ -29,7 +29,8 @@ comment on function kl.resolve_state(text, text) is
 
 creator: the kind of operation that wrote the state''s first version, such as import.
 p_slice: a permanent slice that must exist. The field slice repeats it.
-Raises: KL001, KL101, KL102, KL201, KL205, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL205, KL206.
+Tags: public.';
 
 create or replace function kl.capabilities()
 returns json
@@ -70,4 +71,5 @@ comment on function kl.capabilities() is
 'Show which features of the state engine protocol (the API for reserving and committing single
 resources) the caller may use, on at least one state.
 
-Raises: KL101.';
+Raises: KL101.
+Tags: public.';

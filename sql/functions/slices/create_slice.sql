@@ -68,7 +68,8 @@ p_writes. A temporary slice serves one scoped plan. Returns the name of the slic
 Once a permanent slice exists, the slice "rest" contains everything else. The permission
 state:read is enough to create a temporary slice, but not to write to it. p_hidden: the instances
 to leave out of a temporary slice, although the other addresses cover them.
-Locks: state row. Raises: KL001, KL002, KL101, KL102, KL201, KL206, KL303, KL308.';
+Locks: state row. Raises: KL001, KL002, KL101, KL102, KL201, KL206, KL303, KL308.
+Tags: public, repeatable.';
 
 -- Check that p_writes is not empty, and that all addresses are valid and have no instance keys.
 -- p_others: the addresses that the slice only reads. Raises: KL001.

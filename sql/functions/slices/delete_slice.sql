@@ -47,4 +47,5 @@ comment on function kl.delete_slice(text, text, boolean) is
 
 p_unlock: force-release its locks first. For a temporary slice (one that serves a scoped plan) that
 the caller created, the permission state:read is enough.
-Locks: state row. Raises: KL001, KL101, KL102, KL201, KL205, KL206, KL303.';
+Locks: state row. Raises: KL001, KL101, KL102, KL201, KL205, KL206, KL303.
+Tags: public, repeatable.';

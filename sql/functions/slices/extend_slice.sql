@@ -60,4 +60,5 @@ comment on function kl.extend_slice(text, text, text[]) is
 The slice keeps its objects and its lineage. The saved plans of both slices become stale, as do
 scoped plans that write the addresses. It fails while the slice or the addresses are locked, or
 while an apply has locked "rest".
-Locks: state row. Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206, KL301, KL303, KL308.';
+Locks: state row. Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206, KL301, KL303, KL308.
+Tags: public.';

@@ -78,4 +78,5 @@ did not change them. The slice''s last write kept the other client''s result.
 seen_changed: the addresses in the column seen whose values have changed since the plan. It is null
 unless an output is both skipped and superseded.
 removed_sensitive: the outputs in the column writes that were sensitive and no longer exist.
-Raises: KL001, KL002, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL002, KL101, KL102, KL201, KL206.
+Tags: public.';

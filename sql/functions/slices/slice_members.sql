@@ -32,4 +32,5 @@ comment on function kl.slice_members(text, text, text[]) is
 
 p_slice: only those of this slice. p_addresses: only those at or below these addresses. A state
 without permanent slices has no rows.
-Raises: KL001, KL002, KL004, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL002, KL004, KL101, KL102, KL201, KL206.
+Tags: private.';

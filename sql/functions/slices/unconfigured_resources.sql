@@ -51,7 +51,8 @@ comment on function kl.unconfigured_resources(text, text[], text) is
 p_addresses: the resources in the configuration, without instance keys. providers: the provider
 addresses that the state records for the resource. create_before_destroy: whether it was applied
 with that setting. dependents: the resources that depended on it when they were last written.
-Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.';
+Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.
+Tags: private.';
 
 -- The other resources whose stored dependencies include the resource p_config_path.
 create or replace function kl_internal.list_dependents(p_state_id uuid, p_config_path text)

@@ -50,4 +50,5 @@ comment on function kl.count_resources(text) is
 module: the module''s address without instance keys. version_no, changed_at: the version that last
 changed the counted resources. held_by: who has reserved them for writing. Deposed objects are not
 counted.
-Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL206.';
+Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL206.
+Tags: analysts, report.';

@@ -17,7 +17,8 @@ $$;
 comment on function kl.delete_state(text) is
 'Delete an unlocked state. Its name becomes available, and its history is kept.
 
-Locks: state row. Raises: KL001, KL101, KL102, KL201, KL206, KL303.';
+Locks: state row. Raises: KL001, KL101, KL102, KL201, KL206, KL303.
+Tags: public.';
 
 -- The deleted states whose versions kl.prune_state has all pruned. They were removed on purpose and
 -- permanently, so kl.incomplete_states does not report their history as missing. Views still list

@@ -53,7 +53,8 @@ comment on function kl.record_export(text, text, numeric) is
 
 p_location: the file''s URL or path. p_serial: the serial that it has. If the state was imported
 from that file, and is no mirror, it then appears in kl.departed_states.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private, repeatable.';
 
 -- The rows of kl.departed_states for one state.
 create or replace function kl_internal.unwritten_departures(p_state_id uuid)

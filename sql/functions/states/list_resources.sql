@@ -31,4 +31,5 @@ comment on function kl.list_resources(text, text[], text) is
 
 p_addresses: instances, resources or modules. To see attributes, use kl.resources_at. p_slice: only
 objects of this slice.
-Raises: KL001, KL002 (encrypted by the client), KL004, KL101, KL102, KL201, KL203, KL205, KL206.';
+Raises: KL001, KL002 (encrypted by the client), KL004, KL101, KL102, KL201, KL203, KL205, KL206.
+Tags: analysts, report.';

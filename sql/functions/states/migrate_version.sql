@@ -74,7 +74,8 @@ has given the argument a new value since the previous import. The document is st
 kl.write_state. p_origin: the state''s location in the other backend. p_revision: the version''s ID
 in that backend. p_after: the revision that was imported last. The state stays locked until a call
 sets p_is_latest, so that Terraform cannot plan from a partial history.
-Locks: state row. Raises: KL001, KL101, KL102, KL206, KL302, KL303, KL307.';
+Locks: state row. Raises: KL001, KL101, KL102, KL206, KL302, KL303, KL307.
+Tags: private, direct.';
 
 -- Check that p_revision, a version's ID in the backend at p_origin, may be imported next, and lock
 -- the state for the import. p_after is the revision that the client believes was imported last.
@@ -135,7 +136,8 @@ comment on function kl.imported_revisions(text) is
 'List the revisions (version IDs in another backend) that were imported into a state, oldest first.
 
 If that backend has revisions that are not in this list, an import reports them as missing history.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private.';
 
 create or replace function kl.migration_status(p_state text, p_origin text)
 returns table (
@@ -204,7 +206,8 @@ module has locked or planned it in Kilolock, so kl mirror no longer updates it. 
 refreshes of a mirror have written since the import, so the same revision may be imported again to
 overwrite their changes. was_planned and is_restorable can be true only if the import has finished
 (is_latest).
-Raises: KL001, KL101, KL102, KL206, KL310.';
+Raises: KL001, KL101, KL102, KL206, KL310.
+Tags: private.';
 
 create or replace function kl.external_state_reads()
 returns table (
@@ -288,4 +291,5 @@ are masked in this reader. arguments: the part of its config that selects the st
 credentials. For a tfe_outputs data source, backend is "tfe_outputs" and location is
 ORGANIZATION/WORKSPACE. Its linked is null, because its provider already marks the secrets as
 sensitive.
-Raises: KL101, KL102.';
+Raises: KL101, KL102.
+Tags: private, report.';

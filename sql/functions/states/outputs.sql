@@ -74,7 +74,8 @@ comment on function kl.read_outputs(text, text, text) is
 
 p_output: only the value of this output. The permission outputs:read is enough. The server offers
 the result at /v1/outputs/STATE, too.
-Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL203, KL205, KL206.';
+Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL203, KL205, KL206.
+Tags: public.';
 
 -- Return a field of a json value exactly as it was written. The operator -> fails if a NUL or half
 -- a surrogate pair is anywhere in the text, so \u escapes are disguised first and restored

@@ -134,7 +134,8 @@ null for all. instances: {ADDRESS: STATE}, or null to keep the recorded ones. p_
 configuration is applied and reads nothing else, so all other reads end. If p_complete is false,
 reads that are not listed stay active. See kl.remote_state_reads. A sensitive output that the
 configuration does not use causes no masking in the objects of this state.
-Locks: state row. Raises: KL001, KL002, KL101, KL102, KL205, KL206, KL309.';
+Locks: state row. Raises: KL001, KL002, KL101, KL102, KL205, KL206, KL309.
+Tags: private, repeatable.';
 
 -- The recorded reads of root modules that still exist. This leaves out the reads of deleted slices.
 create or replace view kl_internal.root_reads as

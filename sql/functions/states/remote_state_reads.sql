@@ -148,7 +148,8 @@ comment on function kl.output_consumers(text) is
 In the main database, this covers the environments in other databases too. outputs and slice: as in
 kl.remote_state_reads, but outputs is null unless an apply has recorded them. state: the name to
 give to commands and functions.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: analysts, report.';
 
 -- Find a state by its name, even if its environment is placed in another database.
 create or replace function kl_internal.find_anywhere(p_state text)

@@ -45,7 +45,8 @@ comment on function kl.search_resources(text, text) is
 p_text: all words must be in the address. One word with a digit or one of ":/-" is also looked up in
 IDs and ARNs, unless they are masked. Case is ignored. An empty string finds everything. p_state:
 only this state. actor, changed_at: who changed the resource last, and when.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: analysts, report.';
 
 create or replace function kl.locate_resources(
     p_text    text,
@@ -110,7 +111,8 @@ The search and the columns are those of kl.search_resources. p_partial: skip the
 an equal ID or ARN, and always search. state: the state''s name, as commands take it. exact: the row
 comes from the indexed lookup. Masked values are not found. If nothing matches, the function tries
 again without surrounding quotes, a trailing comma or [id=...].
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: analysts, report.';
 
 -- List the current resource instances of the state p_state_id, which must be in this database. If
 -- p_state_id is null, list those of all states, including the states in other databases. Inlined.

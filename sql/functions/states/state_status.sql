@@ -125,7 +125,8 @@ current_version is null during the first apply. waiting: rejected lock requests,
 queue position until they expire. last_refresh: for a state with slices, that of the least recently
 refreshed one. failed_apply, failing_checks: rows of kl.failed_applies and kl.check_results.
 imported_from is the row of kl.state_sources, if the state was imported.
-Raises: KL001, KL101, KL102, KL201, KL206, KL310.';
+Raises: KL001, KL101, KL102, KL201, KL206, KL310.
+Tags: analysts.';
 
 -- Return the last refresh that wrote a version (for slices, see slice_refreshes.sql), as a row of
 -- kl.refresh_runs in JSON.

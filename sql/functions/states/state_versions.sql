@@ -105,7 +105,8 @@ comment on function kl.raw_state(kl.state_versions) is
 
 The providers'' private data and resource identities are left out. For a pruned version, the result
 is null, with a warning.
-Raises: KL002 (encrypted by the client, or over 256 MB), KL101, KL202.';
+Raises: KL002 (encrypted by the client, or over 256 MB), KL101, KL202.
+Tags: analysts, report.';
 
 -- Return the state document of a version, with secrets masked.
 create or replace function kl_internal.masked_document(p_version kl_internal.state_versions)

@@ -102,7 +102,8 @@ comment on function kl.list_states() is
 
 name: the name to use in commands and functions. locked_by: null if the state is not locked. opaque:
 an older name for encrypted.
-Raises: KL101, KL102.';
+Raises: KL101, KL102.
+Tags: analysts, report.';
 
 create or replace function kl.state_id(p_state text)
 returns uuid
@@ -116,4 +117,5 @@ comment on function kl.state_id(text) is
 'Find the ID of a state.
 
 p_state: NAME in the default environment, or ws_.../env_.../NAME.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: analysts.';

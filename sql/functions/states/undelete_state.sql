@@ -56,7 +56,8 @@ p_state_id: selects the state if several with this name were deleted (see kl.lis
 The default is the most recently deleted state that kl.prune_state has not emptied. Returns the
 state''s ID.
 Raises: KL001, KL002, KL101, KL102, KL201, KL202 (kl prune has removed its contents), KL206, KL303,
-KL310.';
+KL310.
+Tags: public.';
 
 create or replace function kl.list_deleted_states()
 returns table (
@@ -96,4 +97,5 @@ comment on function kl.list_deleted_states() is
 
 Restore a state with kl.undelete_state. States that kl prune has emptied are left out. In SQL,
 the list covers only this database; through a server, all databases.
-Raises: KL101, KL102, KL310.';
+Raises: KL101, KL102, KL310.
+Tags: public, report.';

@@ -10,4 +10,6 @@ $$;
 comment on function kl.unqualified_name(text) is
 'Remove the prefix ws_.../env_.../ from the name of a state, as in the column state_name.
 
-The state need not exist.';
+The state need not exist.
+
+Tags: analysts.';

@@ -127,7 +127,8 @@ accept an old serial or, for a whole state, another lineage. Under the lock of t
 -migrate-state, a copy that lacks the state''s own writes is refused, and so is another state''s
 document.
 Locks: state row. Raises: KL001, KL002, KL101, KL102, KL205, KL206, KL302, KL303, KL304, KL307,
-KL308, KL310.';
+KL308, KL310.
+Tags: private, direct.';
 
 create or replace function kl.missing_objects(
     p_state   text,
@@ -165,7 +166,8 @@ comment on function kl.missing_objects(text, uuid[], text) is
 
 Returns their digests. Returns null if the state does not exist yet, so that all objects are
 missing.
-Raises: KL001, KL002, KL101, KL102, KL205, KL206, KL310.';
+Raises: KL001, KL002, KL101, KL102, KL205, KL206, KL310.
+Tags: private, direct.';
 
 -- Return the reservation of the lock p_lock_id, or a row of nulls if p_lock_id is null. Unless the
 -- client has a write lock, check that no other client has reserved the addresses that the write may

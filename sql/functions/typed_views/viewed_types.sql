@@ -100,4 +100,5 @@ comment on function kl.typed_view(text) is
 'Return the name of the typed view of a resource type, such as types.aws_instance.
 
 Null until kld views has created it. The name of a type with more than 63 characters is shortened.
-Raises: KL101, KL102.';
+Raises: KL101, KL102.
+Tags: analysts, direct.';

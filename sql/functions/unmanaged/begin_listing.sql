@@ -40,7 +40,8 @@ A list enumerates the cloud objects of one type, account and region. False means
 need not start: the run has already claimed every type in the configuration''s account, and at most
 half of those lists have failed. That account is known only if the configuration''s objects name
 exactly one. p_run_id: as for kl.begin_listing.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private, repeatable.';
 
 create or replace function kl.begin_listing(
     p_state        text,
@@ -122,7 +123,8 @@ Returns one row for each claimed list. region: a region or "global". field: the 
 an object''s import ID. arn_prefix: the service and the text before that ID in an ARN, such as
 ec2:vpc/. config: the arguments to pass to the provider. End with kl.record_listing. Needs
 state:write and state:view for the whole environment.
-Raises: KL001, KL101, KL102, KL201, KL206, KL309.';
+Raises: KL001, KL101, KL102, KL201, KL206, KL309.
+Tags: private.';
 
 -- Find the state whose provider runs the lists. Raises: KL102 unless the caller has state:write and
 -- state:view for its whole environment.

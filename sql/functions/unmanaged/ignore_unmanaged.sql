@@ -52,7 +52,8 @@ is * and p_tag is empty, kl refresh -unmanaged also stops searching the cloud fo
 types. p_environment: WORKSPACE/ENVIRONMENT, or empty for the default environment. Needs state:write
 for the whole environment. Returns the number of rows of kl.unmanaged that become ignored, or null
 if the caller lacks state:view for the whole environment.
-Raises: KL001, KL002, KL101, KL102, KL206, KL310.';
+Raises: KL001, KL002, KL101, KL102, KL206, KL310.
+Tags: private.';
 
 create or replace function kl.remove_unmanaged_rule(
     p_type        text default '*',
@@ -97,7 +98,8 @@ comment on function kl.remove_unmanaged_rule(text, text, text, text) is
 The arguments must equal those with which the rule was added: * is not a wildcard here. Returns the
 number of rows of kl.unmanaged that are no longer ignored, or null if the caller lacks state:view
 for the whole environment.
-Raises: KL002, KL101, KL102, KL203, KL206, KL310.';
+Raises: KL002, KL101, KL102, KL203, KL206, KL310.
+Tags: private.';
 
 create or replace view kl.unmanaged_rules
 with (security_barrier)
@@ -138,7 +140,8 @@ comment on function kl.list_unmanaged_rules(text) is
 'List the rows of kl.unmanaged_rules.
 
 p_environment: as for kl.list_unmanaged.
-Raises: KL101, KL102, KL206.';
+Raises: KL101, KL102, KL206.
+Tags: analysts, report.';
 
 -- The reasons of the built-in and user-defined ignore rules that match an object. Rules see only
 -- masked tags, so a rule cannot confirm a guessed secret.

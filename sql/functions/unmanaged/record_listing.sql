@@ -25,7 +25,8 @@ as for kl.begin_listing. p_lists: some or all of the claimed lists, as [{"region
 "objects": [{"id", "name", "tags"}]}]. A list without the field "objects" has failed, unless it has
 "problem": "cut" (too many objects). Only a list that has succeeded removes rows of kl.unmanaged
 that it no longer contains. A list that a later run has claimed is ignored.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private, repeatable.';
 
 create or replace function kl.record_failed_listing(p_state text, p_provider text, p_run_id uuid)
 returns void
@@ -61,7 +62,8 @@ comment on function kl.record_failed_listing(text, text, uuid) is
 The successful rows of kl.listings for its account become "failed", if they are global or in a
 region with managed objects. Rows that another provider of this run claims are the exception. The
 arguments are those of kl.begin_listing.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private, repeatable.';
 
 -- Delete from kl_internal.unmatched_objects the objects that have entered a state since the last
 -- call, as by an import. Record each state's current version, so that kl.unmanaged only has to

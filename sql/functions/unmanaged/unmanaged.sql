@@ -79,7 +79,8 @@ comment on function kl.list_unmanaged(text, boolean) is
 
 p_environment: WORKSPACE/ENVIRONMENT, empty for the default environment, or null for each one that
 the caller may view as a whole. p_all: also list the ignored objects.
-Raises: KL101, KL102, KL206.';
+Raises: KL101, KL102, KL206.
+Tags: analysts, report.';
 
 create or replace function kl.count_unmanaged(p_environment text default null)
 returns table (
@@ -118,7 +119,8 @@ p_environment: as for kl.list_unmanaged. lists: how many searches (rows of kl.li
 succeeded; if none has, a count of 0 objects proves nothing. problems: how many searches have not
 succeeded in their last attempt.
 oldest_listed_at: the time of the oldest results.
-Raises: KL101, KL102, KL206.';
+Raises: KL101, KL102, KL206.
+Tags: analysts, report.';
 
 -- Return the stored unmanaged objects (unmatched_objects), except those that have entered a state
 -- since kl.record_listing last compared them with the states.

@@ -80,7 +80,8 @@ comment on function kl.unmanaged_gaps(text) is
 'List the rows of kl.listing_gaps, and one without an environment if nothing was ever listed.
 
 p_environment: as for kl.list_unmanaged.
-Raises: KL101, KL102, KL206.';
+Raises: KL101, KL102, KL206.
+Tags: analysts, report.';
 
 -- Return the rows of kl.listing_gaps for one environment. A "list" is a provider's enumeration of
 -- one resource type in one account and region.

@@ -44,7 +44,8 @@ region. Such an object may be old, so a message should count it without naming i
 is returned only after two searches, at least an hour apart, have found it. Ignored objects are
 omitted, and so are those whose type, account and region no search has completed yet. Needs
 state:write and state:view for the whole environment.
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private, repeatable.';
 
 create or replace function kl.mark_unmanaged_announced(p_state text, p_objects jsonb)
 returns void
@@ -68,4 +69,5 @@ $$;
 comment on function kl.mark_unmanaged_announced(text, jsonb) is
 'Record that a webhook has accepted a message with p_objects, an array of kl.unmanaged_news rows.
 
-Raises: KL001, KL101, KL102, KL201, KL206.';
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private, repeatable.';

@@ -134,7 +134,8 @@ p_slice: the caller''s slice. An object that moves from it stays in that slice, 
 covers the new address, or has an object in the destination''s block or child module. A warning
 reports when objects pass to another slice.
 Locks: state rows. Raises: KL001, KL002, KL003, KL004, KL101, KL102, KL201, KL203, KL205, KL206,
-KL301, KL303.';
+KL301, KL303.
+Tags: public.';
 
 -- Return a JSON array of warnings about the data that stays in the source state p_state_id when
 -- objects move to another state.

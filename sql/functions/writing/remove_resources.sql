@@ -31,7 +31,8 @@ addresses are removed atomically, in one version. Without p_apply this is a dry 
 permission state:read is enough.
 p_slice: the caller''s slice. A warning names the removed objects that belong to other slices.
 Locks: state row. Raises: KL001, KL002, KL003, KL004, KL101, KL102, KL201, KL203, KL205, KL206,
-KL301, KL303.';
+KL301, KL303.
+Tags: public.';
 
 -- The IDs of the current objects at or below the addresses. Each address must match an object.
 -- Raises: KL001, KL004, KL203.

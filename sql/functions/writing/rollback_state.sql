@@ -114,4 +114,5 @@ string in it, or if it has moved to an address outside p_addresses. To undo one 
 later ones, use kl.undo_change.
 p_slice: the caller''s slice. A warning names the affected objects that belong to other slices.
 Locks: state row. Raises: KL001, KL002, KL003, KL004, KL101, KL102, KL201, KL202, KL203, KL205,
-KL206, KL301, KL303.';
+KL206, KL301, KL303.
+Tags: public.';
