@@ -43,6 +43,10 @@ class PlannedChange:
     untyped: frozenset[str] = frozenset()
     # `replace_triggered_by` is the reason for its replacement.
     is_triggered: bool = False
+    # The provider of a resource or a data source, as the plan spells it. It includes the source.
+    provider: str = ""
+    # The attributes of a resource or a data source that have a part which only the apply computes.
+    unknown_attributes: frozenset[str] = frozenset()
 
     @cached_property
     def node(self) -> Node:

@@ -21,11 +21,12 @@ from pyengine._workflows.configuration.addresses import node_of
 from pyengine._workflows.configuration.graph import ALL
 from pyengine._workflows.configuration.provider_graph import ProviderAddress
 from pyengine._workflows.terraform import tfplan_pb2 as proto
-from pyengine._workflows.terraform.plan import Plan, PlannedChange, differing_attributes
+from pyengine._workflows.terraform.plan import Json, Plan, PlannedChange, differing_attributes
 from pyengine._workflows.terraform.prior_state import PriorState
 from pyengine._workflows.terraform.releases import has_known_plan_file
 from pyengine._workflows.terraform.shown_plan import read_shown
 from pyengine._workflows.terraform.state_blocks import Pulled, read_sensitive_outputs
+from pyengine._workflows.terraform.state_changes import has_unknown
 
 UNREADABLE: Final = (zipfile.BadZipFile, DecodeError, LookupError, ValueError, TypeError)
 _FORMAT: Final = 3
@@ -136,7 +137,14 @@ def _read_change(entry: proto.ResourceChange) -> PlannedChange | None:
         after=values[-1],
         detail=(packed, sensitive_after),
         is_triggered=entry.reason == entry.TRIGGERED,
+        provider=entry.provider,
+        unknown_attributes=_unknown_attributes(values[-1]),
     )
+
+
+def _unknown_attributes(value: Json) -> frozenset[str]:
+    attributes = value.items() if isinstance(value, dict) else ()
+    return frozenset(name for name, part in attributes if has_unknown(part))
 
 
 def _marked_attributes(paths: Iterable[proto.Path]) -> set[tuple[bytes, str]]:

@@ -113,6 +113,10 @@ def _read_change(entry: Json, state: PriorState) -> PlannedChange | None:
         detail=change | {"replace_paths": None},  # their order is random
         untyped=frozenset(untyped),
         is_triggered=entry.get("action_reason") == "replace_by_triggers",
+        provider=entry.get("provider_name", ""),
+        unknown_attributes=frozenset(
+            str(path[0]) for path in marked(change.get("after_unknown")) if path and is_resource
+        ),
     )
 
 

@@ -1,0 +1,105 @@
+"""Find the facts about a plan's turns (turns.py) that only its configuration shows.
+
+They are a part of the manifest, because the checkout may change before a saved plan is applied.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator
+from typing import Final
+
+from msgspec import Struct
+
+from pyengine._workflows.configuration.addresses import Node, node_of, show
+from pyengine._workflows.configuration.graph import ALL, Configuration
+from pyengine._workflows.configuration.syntax import NativeFile
+from pyengine._workflows.configuration.value_flow import Read, ValueFlow, item_texts, native_texts
+from pyengine._workflows.configuration.value_parts import Part
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.terraform.plan import Plan
+
+# The actions at which a provisioner can run.
+_ACTIONS: Final = frozenset({"create", "delete"})
+
+
+class Origin(Struct, frozen=True, order=True):
+    """An attribute that the plan does not know yet, and that an argument reads."""
+
+    provider: str
+    # The plan creates or replaces the attribute's object. Otherwise it updates or reads it.
+    is_created: bool
+    attribute: str
+
+
+class TurnFacts(Struct, frozen=True):
+    """The provisioners that an apply runs, and the origins of its unknown arguments."""
+
+    # The types of the resources whose provisioners run, and of the actions that are invoked.
+    provisioned: list[str]
+    # By block and argument. An argument that only its provider computes has no entry.
+    origins: dict[str, dict[str, list[Origin]]]
+
+
+def find_turn_facts(root: RootModule, plan: Plan) -> TurnFacts:
+    """Return the facts of a plan that was just made from the root module's configuration."""
+    return TurnFacts(sorted(set(_find_provisioned(root, plan))), _find_origins(root, plan))
+
+
+def _find_provisioned(root: RootModule, plan: Plan) -> Iterator[str]:
+    for block, actions in {(change.node, change.actions) for change in plan.managed}:
+        # A `removed` block can have destroy-time provisioners.
+        for item in [block, *root.statements.about([block])]:
+            if _provisioned_actions(root.configuration, item).intersection(actions):
+                yield block.type
+    yield from (node_of(address).type for address in plan.invocations)
+
+
+def _provisioned_actions(configuration: Configuration, item: Node) -> frozenset[str]:
+    """Return the actions at which the provisioners of a block run."""
+    if item not in configuration:
+        return frozenset()
+    if not any(b"provisioner" in text for text in item_texts(configuration, item)):
+        return frozenset()
+    texts = native_texts(configuration, item)
+    if not texts:  # JSON
+        return _ACTIONS
+
+    actions = set()
+    for block in (block for text in texts for block in NativeFile(text + b"\n").elements()):
+        for member in block.members():
+            if member.name == "provisioner":
+                settings = {setting.name: setting for setting in member.members()}
+                on_destroy = "when" in settings and "destroy" in settings["when"].expression
+                actions.add("delete" if on_destroy else "create")
+    return frozenset(actions)
+
+
+def _find_origins(root: RootModule, plan: Plan) -> dict[str, dict[str, list[Origin]]]:
+    unknown: dict[Node, set[Origin]] = defaultdict(set)
+    for change in plan.changes:
+        is_created = "create" in change.actions
+        for attribute in change.unknown_attributes:
+            unknown[change.node].add(Origin(change.provider, is_created, attribute))
+
+    flow = ValueFlow(root.configuration, with_counts=False, follows_loops=True)
+    origins: dict[str, dict[str, list[Origin]]] = defaultdict(dict)
+    for block, own in unknown.items():
+        if block.kind != "resource" or block not in root.configuration:
+            continue
+        configured = flow.arguments(block)
+        for argument in {each.attribute for each in own}:
+            if argument not in configured and ALL not in configured:
+                continue
+            found = {
+                origin
+                for read in flow.reads(block, Part((argument,)))
+                if isinstance(read, Read)
+                for origin in unknown.get(read.node, ())
+                if _may_take(read, origin.attribute)
+            }
+            if found:
+                origins[show(block)][argument] = sorted(found)
+    return dict(origins)
+
+
+def _may_take(read: Read, attribute: str) -> bool:
+    return not read.path or read.path[0] in (attribute, ALL)
