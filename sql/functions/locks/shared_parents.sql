@@ -37,9 +37,17 @@ from (values
     -- Grafana. These send back a document that they have read. A mute timing does so when it is
     -- deleted, to take its name out of the policies and rules that use it.
     ('grafana_data_source', 'uid', array['grafana_data_source_config']),
-    ('grafana_notification_policy', null, array['grafana_mute_timing']),
+    ('grafana_notification_policy', null, array[
+        'grafana_contact_point',
+        'grafana_message_template',
+        'grafana_mute_timing',
+        'grafana_notification_policy'
+    ]),
     ('grafana_role', 'role_uid', array['grafana_role_assignment_item']),
     ('grafana_rule_group', null, array['grafana_mute_timing']),
+    ('grafana_rule_group', 'name', array['grafana_rule_group']),
+    ('grafana_synthetic_monitoring_check', null, array['grafana_synthetic_monitoring_probe']),
+    ('grafana_synthetic_monitoring_check', 'job', array['grafana_synthetic_monitoring_check']),
 
     -- AWS. These describe the parent, and then set a list or the settings that they found there.
     ('aws_bedrockagent_agent', 'agent_id', array['aws_bedrockagent_agent_collaborator']),
@@ -102,6 +110,8 @@ from (values
         'azurerm_lb_probe',
         'azurerm_lb_rule'
     ]),
+    ('azurerm_lb', 'name', array['azurerm_lb']),
+    ('azurerm_lb', null, array['azurerm_lb_backend_address_pool_address']),
     ('azurerm_lb_backend_address_pool', 'backend_address_pool_id', array[
         'azurerm_lb_backend_address_pool_address'
     ]),
@@ -121,6 +131,7 @@ from (values
         'azurerm_palo_alto_local_rulestack_outbound_trust_certificate_association',
         'azurerm_palo_alto_local_rulestack_outbound_untrust_certificate_association'
     ]),
+    ('azurerm_palo_alto_local_rulestack', 'name', array['azurerm_palo_alto_local_rulestack']),
     ('azurerm_private_endpoint', 'private_endpoint_id', array[
         'azurerm_private_endpoint_application_security_group_association'
     ]),
@@ -133,6 +144,12 @@ from (values
         'azurerm_virtual_hub_route_table_route'
     ]),
     ('azurerm_virtual_network', 'virtual_network_id', array['azurerm_virtual_network_dns_servers']),
+    ('azurerm_virtual_network', 'name', array['azurerm_virtual_network']),
+    ('azurerm_virtual_network', null, array[
+        'azurerm_subnet_nat_gateway_association',
+        'azurerm_subnet_network_security_group_association',
+        'azurerm_subnet_route_table_association'
+    ]),
 
     -- Azure's other services. Each of these edits one entry in a list of the parent, and sends
     -- back that list or the whole parent.
@@ -140,6 +157,8 @@ from (values
         'azurerm_active_directory_domain_service_replica_set',
         'azurerm_active_directory_domain_service_trust'
     ]),
+    ('azurerm_cdn_frontdoor_route', null, array['azurerm_cdn_frontdoor_custom_domain_association']),
+    ('azurerm_cdn_frontdoor_route', 'name', array['azurerm_cdn_frontdoor_route']),
     ('azurerm_communication_service', 'communication_service_id', array[
         'azurerm_communication_service_email_domain_association'
     ]),
@@ -179,6 +198,11 @@ from (values
     ]),
     -- Some resizes detach a disk and attach it again. No argument of the disk names its machine.
     ('azurerm_virtual_machine', null, array['azurerm_managed_disk']),
+    ('azurerm_virtual_machine', 'name', array[
+        'azurerm_linux_virtual_machine',
+        'azurerm_virtual_machine',
+        'azurerm_windows_virtual_machine'
+    ]),
 
     -- Azure's single settings. These also send back the rest of the parent. A type that patches
     -- only its own setting, such as a storage account's key, is absent.
