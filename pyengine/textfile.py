@@ -1,24 +1,10 @@
 """Decode the text files that users save: UTF-8, or UTF-16 and UTF-32 as Windows writes them."""
 
-import codecs
+import json
 from pathlib import Path
-from typing import BinaryIO, Final
+from typing import BinaryIO
 
 from pyengine.errors import KilolockError
-
-# The mark of UTF-32LE begins with the mark of UTF-16LE, so it is tested first.
-_MARKS: Final = (
-    (codecs.BOM_UTF8, "UTF-8"),
-    (codecs.BOM_UTF32_LE, "UTF-32LE"),
-    (codecs.BOM_UTF32_BE, "UTF-32BE"),
-    (codecs.BOM_UTF16_LE, "UTF-16LE"),
-    (codecs.BOM_UTF16_BE, "UTF-16BE"),
-)
-_BINARY: Final = (
-    (b"PK\x03\x04", "a zip archive, such as a saved plan"),
-    (b"\x1f\x8b", "a gzip archive"),
-    (b"PGDMP", "a PostgreSQL dump"),
-)
 
 
 def read_text(path: Path, *, code: str = "invalid_configuration") -> str:
@@ -37,33 +23,14 @@ def decode(data: bytes, name: str, *, code: str = "invalid_configuration") -> st
     Raises a KilolockError with `code` that names the cause. Legacy code pages are refused: a
     wrong guess would silently change values.
     """
-    for magic, kind in _BINARY:
-        if data.startswith(magic):
-            raise KilolockError(code, f"{name} is not a text file: it is {kind}")
-    mark, encoding = _detect(data)
-    data = data.removeprefix(mark)
     try:
-        return data.decode(encoding)
+        return data.decode(json.detect_encoding(data))
     except UnicodeDecodeError as exc:
-        line = data[: exc.start].decode(encoding).count("\n") + 1
-        message = f"{name} is not {encoding} (line {line}); save the file as UTF-8"
-        raise KilolockError(code, message) from None
+        line = exc.object[: exc.start].decode(exc.encoding).count("\n") + 1
+        problem = f"{name} is not {exc.encoding.upper()} (line {line})"
+        raise KilolockError(code, f"{problem}; use a text file that is saved as UTF-8") from None
 
 
 def decode_leniently(data: bytes) -> str:
     """Return the text of a Terraform file, whose comments may be in any code page."""
-    try:
-        return decode(data, "")
-    except KilolockError:
-        return data.decode(errors="replace")
-
-
-def _detect(data: bytes) -> tuple[bytes, str]:
-    """Return the byte order mark, which may be empty, and the encoding."""
-    for mark, encoding in _MARKS:
-        if data.startswith(mark):
-            return mark, encoding
-    # JSON, HCL, TOML and SQL begin with an ASCII character, which has one NUL byte in UTF-16.
-    if len(data) > 1 and data[:2].count(0) == 1:
-        return b"", "UTF-16BE" if data[0] == 0 else "UTF-16LE"
-    return b"", "UTF-8"
+    return data.decode(json.detect_encoding(data), "replace")

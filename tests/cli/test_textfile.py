@@ -25,9 +25,9 @@ def test_the_mark_is_optional(encoding):
     ("data", "cause"),
     [
         ("a\nZürich".encode("cp1252"), "a.toml is not UTF-8 (line 2)"),
-        (TEXT.encode("utf-16")[:-1], "a.toml is not UTF-16LE (line 2)"),
-        (gzip.compress(b"{}", mtime=0), "a gzip archive"),
-        (b"PK\x03\x04", "a saved plan"),
+        (TEXT.encode("utf-16")[:-1], "a.toml is not UTF-16-LE (line 2)"),
+        (gzip.compress(b"{}", mtime=0), "use a text file"),
+        (b"\xef\xbb\xbfa\n\xfc", "a.toml is not UTF-8 (line 2)"),
     ],
 )
 def test_other_files_are_refused_with_the_cause(data, cause):

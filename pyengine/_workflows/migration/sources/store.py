@@ -20,6 +20,7 @@ from pyengine._workflows.terraform.backend import STATE_FILE
 from pyengine.errors import KilolockError
 from pyengine.state_url import state_path
 from pyengine.statefile import is_backend_record
+from pyengine.textfile import decode_leniently
 
 _LOCAL_WORKSPACE: Final = re.compile(r"(.*/|)terraform\.tfstate\.d/([^/]+)/terraform\.tfstate")
 # A state name with a workspace, such as app@prod.
@@ -199,7 +200,7 @@ def object_entries(
 
 def has_state_content(start: bytes) -> bool:
     """Return whether a file that begins like this is a state, even a truncated or obsolete one."""
-    text = start.replace(b"\0", b"").lstrip(b"\xef\xbb\xbf\xfe\xff \t\r\n")  # any encoding
+    text = decode_leniently(start).lstrip().encode()
     if not text.startswith(b"{"):
         return False
     try:

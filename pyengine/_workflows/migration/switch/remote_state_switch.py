@@ -38,6 +38,7 @@ from pyengine._workflows.migration.switch.unswitched import (
 )
 from pyengine._workflows.terraform.backend import STATE_FILE
 from pyengine.module_directory import configuration_files
+from pyengine.textfile import decode_leniently
 
 # In the report, this stands between a file's path and a block's name.
 _BLOCK_LABEL: Final = ": data.terraform_remote_state."
@@ -212,8 +213,7 @@ class RemoteStateSwitch:
             self._add_unswitched(path, error, is_stale=is_stale)
 
         for path in chain.from_iterable(map(configuration_files, directories)):
-            # Without the zero bytes, the name is also found in UTF-16 and UTF-32.
-            if b"terraform_remote_state" not in path.read_bytes().replace(b"\0", b""):
+            if "terraform_remote_state" not in decode_leniently(path.read_bytes()):
                 continue
             try:
                 file = self._files.configuration(path)
