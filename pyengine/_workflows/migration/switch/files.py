@@ -40,7 +40,6 @@ _SWITCH: Final = re.compile(rb'[\w"-]+\s*[=:]\s*(?:true|false)\s*,?')
 # "DO NOT EDIT" in the comments at the top of a file.
 _GENERATED: Final = re.compile(rb"(?i)\s*(?:(?:#|//|/?\*).*\n\s*)*?(?:#|//|/?\*).*do not edit")
 _HTTP: Final = re.compile(rb'[=:]\s*"http"\s*\Z')
-_ENCODINGS: Final = ("UTF-8", "UTF-16LE", "UTF-16BE", "UTF-32LE", "UTF-32BE")
 
 
 class TextFile:
@@ -64,19 +63,16 @@ class TextFile:
         return bool(_GENERATED.match(self.source))
 
     def append(self, text: str) -> None:
-        """Add a paragraph, in the file's encoding and with its line endings."""
+        """Add a paragraph, with the file's line endings."""
         source = self.source
         old = decode_leniently(source)
-        # Only the end is compared, because the file may begin with a byte order mark.
-        encoding = next((name for name in _ENCODINGS if source.endswith(old.encode(name))), "UTF-8")
-
         has_appended = any(start == len(source) for start, _, _ in self.edits)
         if has_appended or old.endswith("\n"):
             text = f"\n{text}"
         elif old:
             text = f"\n\n{text}"
         text = text.replace("\n", "\r\n") if "\r\n" in old else text
-        self.edits.append((len(source), len(source), text.encode(encoding)))
+        self.edits.append((len(source), len(source), text.encode()))
 
     def diff(self, name: str) -> str:
         """Return the edits as a unified diff, without the credentials that backends may have."""

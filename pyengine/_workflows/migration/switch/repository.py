@@ -19,7 +19,7 @@ from pyengine._workflows.migration.switch.layout import Layout
 from pyengine._workflows.migration.switch.options import SwitchOptions
 from pyengine._workflows.migration.switch.remote_state_switch import RemoteStateSwitch
 from pyengine._workflows.migration.switch.roots import Roots
-from pyengine._workflows.migration.switch.tables import require_valid
+from pyengine._workflows.migration.switch.tables import Table, write_tables
 from pyengine._workflows.migration.switch.unmatched import require_matches
 from pyengine._workflows.migration.switch.variables import (
     label,
@@ -200,12 +200,11 @@ class Switch:
 
     def _write_tables(self) -> None:
         """Add the new and changed tables to the pending edits of .kl.toml."""
-        edited = set()
+        by_file: dict[TextFile, list[Table]] = {}
         for table in self._all_roots.tables:
             if table.is_changed:
                 path = table.existing.file if table.existing else find_project_file(table.directory)
                 file = self._files.text(path or self._layout.top / PROJECT_FILE)
-                table.write(file)
-                edited.add(file)
-        for file in edited:
-            require_valid(file)
+                by_file.setdefault(file, []).append(table)
+        for file, tables in by_file.items():
+            write_tables(file, tables)

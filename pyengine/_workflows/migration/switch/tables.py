@@ -1,27 +1,23 @@
 """Write the [[root]] tables of a switch to .kl.toml, and add variables to existing ones.
 
 A table tells kl the address and the variables of one state of a root module. The user's comments
-and formatting must survive, so an existing table is edited as text, with regular expressions. Those
-do not cover all of TOML, so the result is parsed again, and refused unless it has the expected
-values.
+and formatting must survive, so tomlkit edits the existing tables.
 """
 
-import re
+import json
 import tomllib
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
-import msgspec
+import tomlkit
+from tomlkit import items
 
 from pyengine._workflows.migration.switch.files import TextFile
 from pyengine.settings.project_file import DeclaredRoot, read_declared_roots
 from pyengine.settings.values import invalid
-from pyengine.textfile import decode_leniently
-
-# The line that begins a table, possibly after a byte order mark.
-_HEADER: Final = re.compile(rb"(?m)^(?:\xef\xbb\xbf)?[ \t]*\[\[[ \t]*root[ \t]*\]\]")
+from pyengine.textfile import decode
 
 
 @dataclass
@@ -60,14 +56,7 @@ class Table:
             return self != Table.of(self.existing)
         return bool(self.address or self.var_files or self.variables)
 
-    def write(self, file: TextFile) -> None:
-        """Add the edit to .kl.toml. Raises `invalid_configuration`."""
-        if self.existing:
-            self._complete(file, self.existing)
-        else:
-            file.append(self._text(file.path.parent))
-
-    def _text(self, top: Path) -> str:
+    def text(self, top: Path) -> str:
         """Return a new table for the .kl.toml in the directory `top`."""
         lines = ["[[root]]", f"directory = {_toml(self.directory.relative_to(top).as_posix())}"]
         if self.address:
@@ -77,7 +66,7 @@ class Table:
         if self.var_files:
             lines.append(f"var_files = {_toml(self.var_files)}")
         if self.variables:
-            lines.append(f"variables = {{ {', '.join(_assignments(self.variables))} }}")
+            lines.append(f"variables = {_inline(self.variables)}")
         if self.possible_files:
             files = _toml(self.possible_files)
             lines.append(f"# Add to var_files if this root module uses them: {files}")
@@ -86,99 +75,71 @@ class Table:
             lines = [f"# {line}" for line in lines]
         return "\n".join([*lines, ""])
 
-    def _complete(self, file: TextFile, existing: DeclaredRoot) -> None:
-        """Edit the text of a table, and parse the result to check that it means what it should."""
-        failure = invalid(
-            f"{file.path}: kl cannot edit the [[root]] of {self.directory} as it is written; add"
-            " its variables by hand"
-        )
+    def complete(self, table: Any) -> None:  # noqa: ANN401 - an item of tomlkit
+        """Add the new variable files and variables to the parsed form of the existing table."""
+        if "var_files" in table:
+            _rearrange(table["var_files"], self.var_files)
+        elif self.var_files:
+            _set(table, "var_files", self.var_files)
 
-        declared = read_declared_roots(existing.file)
-        starts = [header.end() for header in _HEADER.finditer(file.source)]
-        if len(starts) != len(declared):
-            raise failure
-        start = starts[declared.index(existing)]
-        following = _HEADER.search(file.source, start)
-        end = following.start() if following else len(file.source)
-        old = file.source[start:end].decode(errors="surrogateescape")
-
-        text = old.replace("\r\n", "\n")
-        expected = _parse_table(text)
-        if self.var_files != list(existing.var_files):
-            text = _with_files(text, self.var_files)
-            expected["var_files"] = self.var_files
-        added = {
-            name: value for name, value in self.variables.items() if name not in existing.variables
-        }
-        if added:
-            text = _with_variables(text, added)
-            expected["variables"] = expected.get("variables", {}) | added
-        if _parse_table(text) != expected:
-            raise failure
-
-        if "\r\n" in old:
-            text = text.replace("\n", "\r\n")
-        file.edits.append((start, end, text.encode(errors="surrogateescape")))
+        old = table.get("variables", tomlkit.inline_table())
+        added = {name: value for name, value in self.variables.items() if name not in old}
+        if added and isinstance(old, items.InlineTable):
+            _set(table, "variables", tomlkit.value(_inline({**old, **added})))
+        else:
+            for name, value in added.items():
+                _set(old, name, value)
 
 
-def require_valid(project_file: TextFile) -> None:
-    """Raise `invalid_configuration` unless the new tables leave valid TOML."""
+def write_tables(file: TextFile, tables: Sequence[Table]) -> None:
+    """Add the changed tables to the edits of a .kl.toml. Raises `invalid_configuration`."""
+    old = decode(file.source, str(file.path))
+    text = old.replace("\r\n", "\n")
+    if text and not text.endswith("\n"):
+        text += "\n"
+
+    for table in tables:
+        if table.existing:
+            document: Any = tomlkit.parse(text)
+            position = read_declared_roots(table.existing.file).index(table.existing)
+            table.complete(document["root"][position])
+            text = tomlkit.dumps(document)
+        else:
+            text += ("\n" if text else "") + table.text(file.path.parent)
     try:
-        tomllib.loads(decode_leniently(project_file.result))
+        tomllib.loads(text)
     except tomllib.TOMLDecodeError as exc:
-        raise invalid(f"{project_file.path}: cannot append a [[root]]: {exc}") from exc
+        raise invalid(f"{file.path}: cannot append a [[root]]: {exc}") from exc
+
+    if "\r\n" in old:
+        text = text.replace("\n", "\r\n")
+    file.edits.append((0, len(file.source), text.encode(json.detect_encoding(file.source))))
 
 
-def _with_files(text: str, files: list[str]) -> str:
-    """Replace or add `var_files` in the text of a table."""
-    # A list with comments in it does not match, because they would be lost.
-    if found := re.search(r"(?m)^[ \t]*var_files\s*=\s*(\[[^]#]*\])", text):
-        return text[: found.start(1)] + _toml(files) + text[found.end(1) :]
-    return _with_line(text, f"var_files = {_toml(files)}")
+def _set(table: Any, key: str, value: object) -> None:  # noqa: ANN401 - an item of tomlkit
+    """Set a key above a table's last comments, which may be a table that is commented out."""
+    body = table.value.body if isinstance(table, items.Table) else []
+    trailing = []
+    while body and isinstance(body[-1][1], items.Comment | items.Whitespace):
+        trailing.append(body.pop())
+    table[key] = value
+    body += reversed(trailing)
 
 
-def _with_variables(text: str, variables: Mapping[str, str]) -> str:
-    """Add variables in the form that the table has: inline, a subtable, or dotted keys."""
-    assignments = _assignments(variables)
-    if found := re.search(r"(?m)^[ \t]*variables\s*=\s*\{", text):
-        rest = text[found.end() :].lstrip(" ")
-        separator = " " if rest.startswith("}") else ", "
-        return f"{text[: found.end()]} {', '.join(assignments)}{separator}{rest}"
-    if found := re.search(r"(?m)^[ \t]*\[root\.variables\].*", text):
-        return "\n".join([text[: found.end()], *assignments]) + text[found.end() :]
-    if re.search(r"(?m)^[ \t]*variables\.", text):
-        return _with_line(text, "\n".join(f"variables.{assignment}" for assignment in assignments))
-    return _with_line(text, f"variables = {{ {', '.join(assignments)} }}")
+def _rearrange(array: list[str], names: Sequence[str]) -> None:
+    """Give an array new contents. The elements that stay in place keep their comments."""
+    for position, name in enumerate(names):
+        if array[position : position + 1] != [name]:
+            array.insert(position, name)
+    while len(array) > len(names):
+        array.pop()
 
 
-def _with_line(text: str, new: str) -> str:
-    """Insert a line after a table's last key. Later comments may be about the next table."""
-    lines = text.split("\n")
-    last = 0
-    for number, line in enumerate(map(str.strip, lines)):
-        if re.match(r"\[+\s*(?:root|auth)\b", line):
-            break
-        if line and not line.startswith("#"):
-            last = number
-    lines.insert(last + 1, new)
-    return "\n".join(lines)
-
-
-def _parse_table(text: str) -> dict[str, Any]:
-    """Parse the text after a [[root]] header. Invalid text gives no values."""
-    try:
-        return dict(tomllib.loads(f"[[root]]{text}")["root"][0])
-    except tomllib.TOMLDecodeError:
-        return {}
-
-
-def _assignments(variables: Mapping[str, str]) -> list[str]:
-    return [
-        f"{name if name.isascii() else _toml(name)} = {_toml(value)}"
-        for name, value in variables.items()
-    ]
+def _inline(variables: Mapping[str, object]) -> str:
+    table = tomlkit.inline_table()
+    table.update(variables)
+    return f"{{ {table.as_string()[1:-1].strip()} }}"
 
 
 def _toml(value: str | list[str]) -> str:
-    """Return a value in TOML, which writes strings and lists as JSON does."""
-    return msgspec.json.format(msgspec.json.encode(value), indent=0).decode()
+    return tomlkit.item(value).as_string()
