@@ -53,7 +53,7 @@ def test_prune_removes_deleted_states(admin: Kl, name: str) -> None:
 
 @pytest.mark.variant
 def test_the_state_can_be_named_with_the_option(admin, name, monkeypatch):
-    monkeypatch.setattr("sys.stdin", io.StringIO("an old\nkey\n"))
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"an old\nkey\n")))
     assert admin("scrub", "-state", name, "-yes").lines == [f"{name}: replaced in 1 row"]
     pruned = admin("prune", "-state", name, "-keep", "0d", "-yes")
     assert pruned.lines[0].startswith(f"{name}: removed 1 version")
@@ -79,7 +79,7 @@ def test_scrub_reads_the_text_from_standard_input(
     admin: Kl, name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def scrub(*words: str) -> tuple[int, list[str]]:
-        monkeypatch.setattr("sys.stdin", io.StringIO("an old\nkey\n"))
+        monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"an old\nkey\n")))
         done = admin("scrub", name, *words)
         return done.exit_code, done.lines
 
@@ -95,7 +95,7 @@ def test_scrub_reads_the_text_from_standard_input(
 def test_scrub_says_how_to_store_a_data_source_again(admin, service, name, monkeypatch, mode):
     kept = resource("a", instance({"id": "rotated"}), mode=mode, module='module.data["a]b"]')
     put(service.database, name, state(3, kept))
-    monkeypatch.setattr("sys.stdin", io.StringIO("rotated"))
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"rotated")))
     text = "\n".join(admin("scrub", name).lines)
     assert "the current version contains the string" in text
     assert ("run kl apply in its root module" in text) == (mode == "data")
