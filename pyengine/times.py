@@ -21,11 +21,8 @@ _UNITS: Final = {name: unit for unit in _SECONDS for name in (unit, f"{unit}s")}
     "h": "hour", "d": "day", "w": "week", "mo": "month", "y": "year",
 }  # fmt: skip
 _TERM: Final = re.compile(r"([0-9]{1,9}(?:\.[0-9]{1,2})?)\s?([a-z]+)\s?")
-_LOCAL_TIME: Final = re.compile(
-    r"(?P<year>\d{4})-(?P<month>\d\d)-(?P<day>\d\d)"
-    r"(?:(?:\s+|t)(?P<hour>\d\d?):(?P<minute>\d\d)"
-    r"(?::(?P<second>\d\d)(?:\.(?P<fraction>\d+))?)?\s*(?P<half>[ap]m)?)?"
-)
+# fromisoformat also takes 20261231 and 2026-12-31-01, which may be a serial and a tag.
+_DATE_OR_TIME: Final = re.compile(r"\d{4}-\d\d-\d\d(?:\s.*|T\d.*)?")
 
 
 def parse_seconds(text: str) -> int:
@@ -48,19 +45,21 @@ def parse_interval(text: str) -> str:
 
 
 def parse_local_time(text: str) -> datetime | None:
-    """Parse an ISO date, with an optional time but no zone, in the local time zone.
+    """Parse an ISO date with an optional time. Without an offset, it is in the local time zone.
 
-    Returns None for any other form. Raises ValueError for a date that does not exist.
+    Returns None for text that is no date, and raises ValueError for an invalid date or time.
     """
-    match = _LOCAL_TIME.fullmatch(text.strip().lower())
-    if match is None:
+    text = text.strip().upper()
+    if not _DATE_OR_TIME.fullmatch(text):
         return None
-    year, month, day, hour, minute, second = (int(part or 0) for part in match.groups()[:6])
-    if match["half"] and hour <= 12:
-        hour = hour % 12 + (12 if match["half"] == "pm" else 0)
+    try:
+        moment = datetime.fromisoformat(text)
+    except ValueError:
+        raise ValueError('not a valid time; use "2026-12-31 16:00" or 2026-12-31T16:00Z') from None
+    if moment.tzinfo:
+        return moment
     # Times are printed without fractions, so a second includes all of its fractions.
-    microsecond = int((match["fraction"] or "999999")[:6].ljust(6, "0"))
-    return datetime(year, month, day, hour, minute, second, microsecond).astimezone()
+    return (moment if "." in text else moment.replace(microsecond=999_999)).astimezone()
 
 
 def _terms(text: str, examples: str) -> dict[str, Decimal]:

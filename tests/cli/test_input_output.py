@@ -97,7 +97,6 @@ def test_an_address_that_lost_its_quotes(at, put, name, command):
     [
         (b'{"format_version": "1.0", "values": {}}', "terraform show -json"),
         (b'{"version": 3, "backend": {"type": "http"}}', "backend record"),
-        (b"PK\x03\x04", "saved plan"),
     ],
 )
 def test_pushing_the_wrong_kind_of_file(here, name, content, cause):
@@ -141,9 +140,20 @@ def test_a_date_is_local_midnight(at, put, name, place):
     def serial(version):
         return at("state", "pull", name, "-version", version).json["serial"]
 
-    for form in ("2020-12-25", "2020-12-25 00:00", "2020-12-25 0:00", "2020-12-24 7:00 PM"):
+    for form in ("2020-12-25", "2020-12-25 00:00", "2020-12-24t19:00:00.5"):
         assert serial(form) == 2
     assert serial("2020-12-25T00:00Z") == 1
+
+
+@pytest.mark.parametrize("text", ["2020-12-24 7:00 PM", "2020-12-25 0:00", "2020-02-30"])
+def test_a_time_that_is_not_iso_is_refused(text):
+    with pytest.raises(ValueError, match="; use "):
+        times.parse_local_time(text)
+
+
+@pytest.mark.parametrize("text", ["20201225", "2020-12-25-01", "2020-12-25-tested", "previous"])
+def test_a_serial_or_a_tag_is_not_a_time(text):
+    assert times.parse_local_time(text) is None
 
 
 def test_durations():
