@@ -8,13 +8,10 @@ A process cannot tell the two apart. So an idle shell in the same group serves a
 signal for the group ends it.
 """
 
-import os
 import re
 import signal
 import subprocess
-import sys
 import time
-from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -69,31 +66,17 @@ class TerraformProcess(subprocess.Popen[bytes]):
         """Signal Terraform itself. Terminate a wrapper that is not running it yet."""
         if self.poll() is not None:
             return
+        import psutil
+
         assert isinstance(self.args, list)
-        processes = list(_list_processes())
         # Search this process and its descendants, nearest first. The list grows during the loop.
         family = [self.pid]
-        for member in family:
-            for pid, parent, program in processes:
-                is_binary = program == self.args[0] or _BINARY_NAME.match(Path(program).name)
-                if pid == member and is_binary:
-                    with suppress(ProcessLookupError):
-                        os.kill(pid, sig)
+        for pid in family:
+            with suppress(psutil.Error):  # it has ended, or belongs to another user
+                member = psutil.Process(pid)
+                family += [child.pid for child in member.children()]
+                program, *_ = member.cmdline() or [""]  # of a script, this is its interpreter
+                if program == self.args[0] or _BINARY_NAME.match(Path(program).name):
+                    member.send_signal(sig)
                     return
-                if parent == member:
-                    family.append(pid)
         super().send_signal(signal.SIGTERM if sig == signal.SIGINT else sig)
-
-
-def _list_processes() -> Iterator[tuple[int, int, str]]:
-    """Yield each process's ID, parent and program. A script's program is its interpreter."""
-    if sys.platform == "darwin":
-        listing = subprocess.check_output(["/bin/ps", "-Awwo", "pid=,ppid=,comm="], text=True)
-        for pid, parent, program in re.findall(r"(\d+) +(\d+) (.*)", listing):
-            yield int(pid), int(parent), program
-        return
-    for path in Path("/proc").glob("[0-9]*"):
-        with suppress(OSError):  # it has ended
-            after_name = (path / "stat").read_bytes().rpartition(b")")[2].split()
-            arguments = (path / "cmdline").read_bytes().split(b"\0")
-            yield int(path.name), int(after_name[1]), os.fsdecode(arguments[0])
