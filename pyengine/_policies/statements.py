@@ -59,8 +59,6 @@ async def find_views_read(conn: db.Connection) -> set[str]:
 
 def _refused(statement: str, reason: str) -> KilolockError:
     line = statement.count("\n", 0, _position_to_blame(statement)) + 1
-    if advice := _statements.describe_odd_space(statement):
-        reason += f"; {advice}"
     return KilolockError("query_refused", f"line {line}: {reason}", {"line": line})
 
 

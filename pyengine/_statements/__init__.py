@@ -6,7 +6,6 @@ a parse tree.
 """
 
 import re
-import unicodedata
 from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -21,6 +20,7 @@ from pyengine import db
 from pyengine._statements.reads import Reads, find_reads
 from pyengine._statements.tree import TYPED_PREFIX
 from pyengine.errors import BY_SQLSTATE, KilolockError
+from pyengine.wording import listed
 
 EXPLAIN: Final = re.compile(r"(\s|--[^\n]*\n|/\*.*?\*/)*explain\b", re.IGNORECASE | re.DOTALL)
 _LONGEST_PARSED: Final = 10_000  # characters; the parser could run out of stack on longer input
@@ -29,12 +29,6 @@ _INCOMPLETE: Final = "01KL1"  # the SQLSTATE of a warning that a result leaves s
 _MOST_WARNINGS: Final = 10
 _MOST_STATES: Final = 10
 _MAY_HAVE_NAMES: Final = re.compile(r"properties|attributes|\btypes?\b", re.IGNORECASE)
-# Web pages have these in place of spaces, and PostgreSQL reads them as letters. The other
-# alternatives skip strings, quoted names and comments.
-_ODD_SPACE: Final = re.compile(
-    r"""'[^']*'|"[^"]*"|--[^\n]*|/\*.*?\*/|([\u00a0\u2000-\u200b\u202f\u2060\u3000\ufeff])""",
-    re.DOTALL,
-)
 
 
 class _Omission(msgspec.Struct):
@@ -163,9 +157,7 @@ def collecting_warnings(conn: db.Connection) -> Iterator[list[str]]:
         conn.remove_notice_handler(collect)
 
     for cause, states in sorted(omitted.items()):
-        named = ", ".join(sorted(states)[:_MOST_STATES])
-        more = f" and {len(states) - _MOST_STATES} more" if len(states) > _MOST_STATES else ""
-        warnings.append(f"the result leaves out {named}{more} ({cause})")
+        warnings.append(f"the result leaves out {listed(sorted(states), _MOST_STATES)} ({cause})")
 
 
 def _read_omission(notice: psycopg.errors.Diagnostic) -> _Omission | None:
@@ -260,7 +252,7 @@ def describe_error(exc: psycopg.Error, text: str, advice: str | None = None) -> 
     message = exc.diag.message_primary or "the statement returns no rows"
     if isinstance(exc, psycopg.errors.QueryCanceled):
         message += "; narrow the query, or raise KL_QUERY_SECONDS (on the server, if you use one)"
-    elif advice := advice or describe_odd_space(text):
+    elif advice:
         message += f"; {advice}"
     elif isinstance(exc, psycopg.errors.UndefinedColumn) and TYPED_PREFIX in text:
         message += (
@@ -275,18 +267,6 @@ def describe_error(exc: psycopg.Error, text: str, advice: str | None = None) -> 
         details |= {"line": line, "column": column}
     details = {key: value for key, value in details.items() if value is not None}
     return KilolockError("query_failed", message, details, sqlstate=exc.sqlstate)
-
-
-def describe_odd_space(text: str) -> str | None:
-    """Return advice about the first character that only looks like a space, if there is one."""
-    for match in _ODD_SPACE.finditer(text):
-        if char := match[1]:
-            line, column = _position_after(text[: match.start()])
-            return (
-                f"line {line}, column {column} has a {unicodedata.name(char).lower()}"
-                f" (U+{ord(char):04X}); replace each with an ordinary space"
-            )
-    return None
 
 
 def _position_after(start: str) -> tuple[int, int]:

@@ -52,9 +52,3 @@ def test_a_token_learns_no_name_from_other_states(kld, check, sign_in):
 def test_a_type_as_a_table_gets_the_view_of_policies(check):
     done = check({}, policy="select * from aws_db_instance")
     assert b"from planned_resources where type = 'aws_db_instance'" in done.out
-
-
-@pytest.mark.variant
-def test_a_no_break_space_is_named(check):
-    done = check({}, policy=TYPO.replace("as message", "as\xa0message"))
-    assert b"no-break space" in done.out

@@ -293,9 +293,9 @@ def test_another_missing_relation_gets_no_advice(server):
 
 
 @pytest.mark.variant
-def test_a_no_break_space_is_named(server):
+def test_an_error_at_a_no_break_space_has_its_position(server):
     error = error_of(server, "select '\xa0',\n1\xa0from\xa0inventory")
-    assert "line 2, column 2 has a no-break space (U+00A0)" in error
+    assert "line 2, column 1: trailing junk" in error
 
 
 @pytest.fixture(scope="module")
