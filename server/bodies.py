@@ -82,7 +82,7 @@ async def send_document(request: Request, blocks: AsyncGenerator[bytes, None]) -
     half a document must not look like a whole one.
     """
     first = await anext(blocks)
-    compressor = zlib.compressobj(1, wbits=31) if _accepts_gzip(request) else None
+    compressor = zlib.compressobj(1, wbits=31) if accepts_gzip(request) else None
     headers = {"Content-Encoding": "gzip", "Vary": "Accept-Encoding"} if compressor else {}
     response = await request.respond(content_type="application/json", headers=headers)
     assert response is not None
@@ -102,7 +102,8 @@ async def send_document(request: Request, blocks: AsyncGenerator[bytes, None]) -
         await blocks.aclose()
 
 
-def _accepts_gzip(request: Request) -> bool:
+def accepts_gzip(request: Request) -> bool:
+    """Return whether Accept-Encoding names gzip, with a weight above zero."""
     for part in request.headers.get("accept-encoding", "").split(","):
         name, _, weight = part.partition(";")
         if name.strip().lower() == "gzip":

@@ -3,11 +3,12 @@
 from collections import Counter
 from typing import Any, Final, NamedTuple
 
+from pyengine.instance_keys import without_keys
 from pyengine.wording import count
 from server.web.overview import first_readers, unlinked_readers
 from server.web.reader import Reader
 from server.web.routing import Arguments, Page
-from server.web.text import natural_key, read_number, short_module, split_address, without_keys
+from server.web.text import natural_key, read_number, short_module, split_address
 
 _MOST_BOXES: Final = 200
 _ROW: Final = 22  # px

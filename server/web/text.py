@@ -10,16 +10,16 @@ from urllib.parse import urlencode
 import msgspec
 
 from pyengine import wording
+from pyengine.instance_keys import KEY_PATTERN, without_keys
 
 ROOT: Final = "(root)"  # the label of the root module
 _LONGEST_VALUE: Final = 50_000  # characters
 _ADDRESS: Final = re.compile(
-    r"""((?:module\.[^.\["]+(?:\[(?:"(?:[^"\\]|\\.)*"|-?\d+)\])?\.?)*)  # module.a["k"].
+    rf"""((?:module\.[^.\["]+(?:{KEY_PATTERN})?\.?)*)  # module.a["k"].
         (data\.)?
         (?:([^.\[]+)\.(.+))?""",
     re.DOTALL | re.VERBOSE,
 )
-_KEY: Final = re.compile(r'\[(?:"(?:[^"\\]|\\.)*"|-?\d+)\]')
 
 _encode: Final = msgspec.json.Encoder(decimal_format="number").encode
 
@@ -55,11 +55,6 @@ def split_address(address: str) -> AddressParts:
     if match is None or not match[3]:
         return AddressParts("", "", address)
     return AddressParts(match[1], f"{match[2] or ''}{match[3]}.", match[4])
-
-
-def without_keys(address: str) -> str:
-    """Return the address that all instances share."""
-    return _KEY.sub("", address)
 
 
 def short_module(module: str | None) -> str:

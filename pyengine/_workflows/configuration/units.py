@@ -10,8 +10,9 @@ from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node, enclosing, parent, show
 from pyengine._workflows.configuration.graph import Configuration
+from pyengine.instance_keys import KEY_PATTERN
 
-_UP_TO_FIRST_KEY: Final = re.compile(r'[^\[]+\[(?:\d+|"(?:[^"\\]|\\.)*")\]')
+_UP_TO_FIRST_KEY: Final = re.compile(rf"[^\[]+{KEY_PATTERN}")
 
 
 def unit_of(configuration: Configuration, node: Node) -> Node:
