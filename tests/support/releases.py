@@ -21,7 +21,7 @@ from tests.support.terraform import environment
 ROOT = Path(__file__).parents[2]
 RECORDS = ROOT / "tests" / "compatibility" / "releases"
 FORMAT_1, FORMAT_2 = "6c6b1b9", "1be1d32"
-LATEST = "c0fd510"  # the quick tests upgrade only this release
+LATEST = "9cb378a"  # the quick tests upgrade only this release
 RELEASES = sorted(path.name.partition(".")[0] for path in RECORDS.glob("*.json.xz"))
 # Every CI run tests these on each PostgreSQL, with users' views, and from a backup.
 FULLY_TESTED = (FORMAT_1, LATEST)
@@ -39,6 +39,7 @@ FORMATS = (
     "b86680a",
     "dffd939",
     "0519b36",
+    "c0fd510",
 )
 
 _SECRET = {"name": "password", "type": "string", "optional": True, "sensitive": True}
