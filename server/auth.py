@@ -31,6 +31,7 @@ _PUBLIC: Final = (
     "/healthz",
     "/readyz",
     "/versionz",
+    "/v1/version",
     "/v1/openapi.json",
     "/ui/sign-in",
     "/ui/files/",

@@ -1,4 +1,4 @@
-"""/healthz for monitoring, /readyz for load balancers, and /versionz."""
+"""/healthz for monitoring, /readyz for load balancers, and the routes for the release."""
 
 import asyncio
 from collections.abc import Coroutine
@@ -11,6 +11,8 @@ from sanic.response import json
 from pyengine import db
 from pyengine.errors import KilolockError
 
+# An upgrade on disk does not change the release of a running server.
+_RELEASE: Final = version("kilolock")
 _POOL_SECONDS: Final = 1
 _PROBE_SECONDS: Final = 3
 # Fails as a write would, so that the pool looks for a new primary. The setting is on in a standby.
@@ -28,6 +30,8 @@ def blueprint() -> Blueprint:
     routes = Blueprint("health")
     for handler in (healthz, readyz, versionz):
         routes.add_route(handler, f"/{handler.__name__}", methods=["GET"])
+    # kl asks here, because a proxy may forward only /v1.
+    routes.add_route(versionz, "/v1/version", methods=["GET"], name="version")
     return routes
 
 
@@ -62,7 +66,7 @@ async def readyz(request: Request) -> HTTPResponse:
 
 async def versionz(_: Request) -> HTTPResponse:
     """Return the release."""
-    return json({"version": version("kilolock")})
+    return json({"version": _RELEASE})
 
 
 async def _check(database: db.Database) -> None:

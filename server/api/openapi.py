@@ -205,6 +205,13 @@ _FIXED_ROUTES: Final[dict[str, Any]] = {
             "responses": _responses({"type": "object"}),
         }
     },
+    "/v1/version": {
+        "get": {
+            "summary": "Show the release of the server",
+            "security": [],
+            "responses": _responses({"type": "object"}),
+        }
+    },
     "/v1/token": {
         "post": {
             "summary": "Exchange an OpenID Connect identity token for a short-lived token",

@@ -335,7 +335,7 @@ def test_a_folder_gets_no_token_for_its_server(
 
 def test_headers_of_the_backend_are_sent(kl: Kl, tmp_path: Path) -> None:
     """OpenTofu sends them, too."""
-    answer = b"HTTP/1.1 200 OK\r\n%sContent-Length: 2\r\n\r\n[]" % _JSON
+    answer = b"HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n"
     requests: list[bytes] = []
     with _one_answer(answer, requests) as url:
         (tmp_path / "backend.tofu").write_text(f"""terraform {{
@@ -344,7 +344,7 @@ def test_headers_of_the_backend_are_sent(kl: Kl, tmp_path: Path) -> None:
     headers = {{ authorization = "Bearer own" }}
   }}
 }}""")
-        assert kl("list").exit_code == 0
+        assert kl("list").code == "forbidden"
     assert b"\r\nauthorization: Bearer own\r\n" in requests[0]
 
 

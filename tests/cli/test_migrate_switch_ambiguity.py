@@ -7,7 +7,6 @@ from uuid import uuid4
 
 import pytest
 
-from pyengine._workflows.migration.transfer import MigrationStatus
 from tests.support.documents import instance, resource, state
 from tests.support.switching import Repository, backend, block, read, reader, tables, tree, write
 
@@ -243,13 +242,3 @@ def test_the_diff_shows_no_credential(repository, key):
     assert "Switched 1 root module and 2 readers" in shown
     assert key in shown
     assert "SECRET" not in shown
-
-
-def test_a_server_that_is_too_old(repository, monkeypatch):
-    async def without_is_empty(*_):
-        return {"app": MigrationStatus(origin="s3://sw/app")}
-
-    monkeypatch.setattr(
-        "pyengine._workflows.migration.switch.imports.read_statuses", without_is_empty
-    )
-    assert repository.run("switch", ".", "-json").code == "server_too_old"

@@ -6,7 +6,6 @@ from uuid import uuid4
 
 import pytest
 
-from pyengine._workflows.client.http_client import HttpClient
 from tests.support.documents import instance, lock_info, remote_state, resource, state
 from tests.support.mirroring import Mirror
 from tests.support.service import running_server
@@ -114,27 +113,6 @@ def test_only_a_real_comparison_is_recorded(mirror):
     lock.unlink()
     mirror.update()
     assert compared_at() > first
-
-
-@pytest.mark.usefixtures("gone")
-def test_an_older_server_imports_but_cannot_delete(mirror, monkeypatch):
-    call = HttpClient.call
-    added = {
-        "list_imports",
-        "record_comparisons",
-        "require_importable",
-        "copied_imports",
-        "delete_missing_state",
-    }
-
-    def call_older(client, function, arguments):
-        return call(client, "unknown" if function in added else function, arguments)
-
-    monkeypatch.setattr(HttpClient, "call", call_older)
-    mirror.save("new.tfstate", state())
-    mirror.update("-dry-run")
-    assert mirror.update().lines[0] == "3 states: 1 deleted, 1 imported, 1 unchanged"
-    assert "too old" in mirror.update("-delete-missing", exit_code=1).err
 
 
 def test_a_dry_run_refuses_what_the_import_does(kl, newest_cluster, monkeypatch):

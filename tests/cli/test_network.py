@@ -16,6 +16,7 @@ import pytest
 from cli.terminal import Terminal
 from pyengine._network import proxy_for
 from pyengine._workflows.client import http_client
+from pyengine._workflows.client.known_servers import KnownServers
 from pyengine.errors import KilolockError
 from pyengine.settings import load
 from tests.support.certificates import self_signed
@@ -69,7 +70,6 @@ def test_retries_honour_retry_after_and_repeat_the_body(kl, gateway, backend, wa
     front, document = gateway(), state(1, resource("a"))
     Path("s.json").write_bytes(encoded(document))
     front.script = [
-        None,
         (503, {"Retry-After": "7"}, b"<html>"),
         (429, {"Retry-After": "Wed, 21 Oct 2015 07:28:00 GMT"}, b""),
         (503, {"Retry-After": "soon"}, b""),
@@ -105,14 +105,14 @@ def test_retries_end(kl, gateway, waits, monkeypatch, response, retry_max, retri
 def test_reads_uploads_and_previews_outlive_gateway_errors(kl, gateway, backend, waits):
     front = gateway()
     Path("s.json").write_bytes(encoded(state(1, resource("a"))))
-    for words, script in (
-        (("state", "push", "s.json"), [None]),
-        (("state", "pull"), []),
-        (("history",), []),
-        (("query", "select 1"), []),
-        (("state", "rm", "-dry-run", "terraform_data.a"), []),
+    for words in (
+        ("state", "push", "s.json"),
+        ("state", "pull"),
+        ("history",),
+        ("query", "select 1"),
+        ("state", "rm", "-dry-run", "terraform_data.a"),
     ):
-        front.script = [*script, (502, {}, b"<html>"), (504, {}, b"")]
+        front.script = [(502, {}, b"<html>"), (504, {}, b"")]
         assert kl(*words, "-state-url", front.url + backend.path).exit_code == 0
     assert (waits, backend.versions()) == ([1, 2] * 5, 1)
 
@@ -131,7 +131,7 @@ def test_a_change_that_may_be_applied_is_not_repeated(kl, gateway, backend, wait
 
 def test_a_forced_upload_is_not_repeated(kl, gateway, backend, waits):
     front = gateway()
-    front.script = [None, (502, {}, b"")]
+    front.script = [(502, {}, b"")]
     Path("s.json").write_bytes(encoded(state(1)))
     done = kl("state", "push", "-force", "s.json", "-state-url", front.url + backend.path)
     assert (done.code, waits) == ("unexpected_answer", [])
@@ -140,7 +140,7 @@ def test_a_forced_upload_is_not_repeated(kl, gateway, backend, waits):
 def test_a_lost_response_is_requested_again_if_that_is_safe(service, backend, waits, tmp_path):
     async def run(proxy):
         settings = load({"state_url": proxy.url}, env={}, cwd=tmp_path)
-        async with aclosing(http_client.HttpClient(settings, set(), Terminal())) as client:
+        async with aclosing(http_client.HttpClient(settings, KnownServers(), Terminal())) as client:
             await client.call("check_health", {})
             proxy.lose += ["POST"]
             await client.call("state_history", {"state": backend.name})
@@ -276,19 +276,6 @@ def test_a_token_is_stripped_and_never_printed(kl, gateway, monkeypatch):
     assert [(done.exit_code, "hunter2" in done.err) for done in refused] == [(2, False)] * 2
 
 
-def test_a_function_or_argument_that_the_server_lacks(service, tmp_path):
-    async def code(function, **arguments):
-        settings = load({"state_url": service.url}, env={}, cwd=tmp_path)
-        with pytest.raises(KilolockError) as caught:
-            async with aclosing(http_client.HttpClient(settings, set(), Terminal())) as client:
-                await client.call(function, arguments)
-        return caught.value.code
-
-    assert asyncio.run(code("of_the_next_release")) == "server_too_old"
-    assert asyncio.run(code("state_history", state="s", newer=1)) == "server_too_old"
-    assert asyncio.run(code("state_history", state="s", limit="many")) == "invalid_request"
-
-
 @pytest.mark.slow
 def test_a_command_outlives_a_restart_of_the_server(service, tmp_path, monkeypatch):
     token = "hunter2\n"  # the server and Terraform get the same CI secret
@@ -306,7 +293,9 @@ def test_a_command_outlives_a_restart_of_the_server(service, tmp_path, monkeypat
 
         async def run():
             settings = load({"state_url": url}, env={"KL_TOKEN": token}, cwd=tmp_path)
-            async with aclosing(http_client.HttpClient(settings, set(), Terminal())) as client:
+            async with aclosing(
+                http_client.HttpClient(settings, KnownServers(), Terminal())
+            ) as client:
                 await client.call("check_health", {})
                 stack.close()
                 assert isinstance(json.loads(await client.call("list_states", {})), list)

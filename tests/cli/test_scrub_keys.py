@@ -12,8 +12,6 @@ from textwrap import indent
 
 import pytest
 
-from cli.commands import retention
-from pyengine.errors import KilolockError
 from tests.support.documents import instance, resource, state
 from tests.support.terraform import environment
 
@@ -77,20 +75,6 @@ def test_other_sensitive_attributes_are_named(scrub, backend):
     _leak(backend, id="a", pem="first encoding", openssh="second encoding", unset="")
     assert scrub("first encoding").err.endswith("kl:   terraform_data.a: openssh\n")
     assert scrub("second encoding").err == ""
-
-
-@pytest.mark.variant
-@pytest.mark.parametrize(("secret", "exit_code"), [("one line", 0), ("two\nlines", 1)])
-def test_an_old_server_may_leave_indented_copies(scrub, backend, monkeypatch, secret, exit_code):
-    def call(ctx, function, real=retention.call, **arguments):
-        if function == "secrets_beside":
-            raise KilolockError("server_too_old", "no such function")
-        return real(ctx, function, **arguments)
-
-    monkeypatch.setattr(retention, "call", call)
-    _leak(backend, text=secret)
-    assert scrub(secret).exit_code == exit_code
-    assert _remaining(backend) == {"text": "(scrubbed)"}
 
 
 @pytest.mark.slow

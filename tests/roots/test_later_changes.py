@@ -1,6 +1,5 @@
 """The apply of a review file stops if another run has changed a reviewed object since."""
 
-import hashlib
 import json
 
 import pytest
@@ -121,19 +120,6 @@ def test_a_preview_is_guarded(repository):
     repository.plan("-out ../review.json")
     apply_between(repository, 'R "a" { input = "hotfix" }')
     assert repository.kl(APPLY, 1).results == {"net": "applied", "app": "stopped"}
-
-
-def test_a_file_of_an_earlier_release_is_applied_with_a_notice(reviewed):
-    path = reviewed.top.parent / "review.json"
-    content = json.loads(path.read_text()) | {"checksum": ""}
-    del content["refresh"], content["id"], content["destroy"]
-    for root in content["roots"]:
-        del root["version_id"], root["files"]
-    encoded = json.dumps(content, separators=(",", ":")).encode()
-    path.write_text(json.dumps(content | {"checksum": hashlib.sha256(encoded).hexdigest()}))
-    done = reviewed.kl(APPLY)
-    assert done.results == {"app": "applied"}
-    assert "could not check whether another run has changed app" in done.err
 
 
 @pytest.mark.slow

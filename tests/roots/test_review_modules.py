@@ -1,6 +1,5 @@
 """A review binds a downloaded module by its configuration files and its release."""
 
-import json
 import os
 import shutil
 import time
@@ -12,7 +11,7 @@ from pyengine._workflows.configuration.installed import InstalledModule, write_i
 from pyengine._workflows.roots.reviewing.digests import module_digests
 from pyengine._workflows.roots.reviewing.releases import release_digests
 from tests.support.monorepo import git_module
-from tests.support.reviewed_values import APPLY, PLAN, review, summary
+from tests.support.reviewed_values import APPLY, PLAN, summary
 
 STOP = "these modules differ from the reviewed ones: "
 
@@ -28,7 +27,6 @@ def release(repository, tag):
 def test_only_the_reviewed_release_of_a_module_is_applied(repository):
     repository.root("app", release(repository, "v1"))
     repository.plan("-out ../review.json -summary ../plan.md")
-    assert json.loads(review(repository))["version"] == 6  # which earlier releases refuse
     assert "all values are free" in summary(repository)
     assert "all values are free" in repository.kl("show ../review.json").err
 

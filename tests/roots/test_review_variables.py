@@ -90,7 +90,6 @@ def test_a_preview_needs_its_variables_but_an_unchanged_root_does_not(repository
     review = json.loads((repository.top / "../review.json").read_text())
     recorded = {root["name"]: root.get("variables") for root in review["roots"]}
     assert recorded == {"app": ["tag"], "reader": ["tag"], "idle": None}
-    assert review["version"] == 2
 
     assert repository.kl(APPLY, 1).results == {"app": "stopped", "reader": "not run"}
     done = repository.kl(APPLY, TF_VAR_tag="v2")
@@ -98,11 +97,10 @@ def test_a_preview_needs_its_variables_but_an_unchanged_root_does_not(repository
 
 
 @pytest.mark.slow
-def test_a_review_that_needs_no_variable_keeps_the_first_format(repository):
+def test_a_review_that_needs_no_variable_lists_none(repository):
     repository.root("app", SERVICE)
     repository.plan("-var tag=latest -out ../review.json")
     review = json.loads((repository.top / "../review.json").read_text())
-    assert review["version"] == 1
     assert "variables" not in review["roots"][0]
     assert repository.kl(APPLY).results == {"app": "applied"}
 

@@ -194,7 +194,7 @@ def test_a_loop_that_may_take_more_reads_the_whole(tmp_path, body, needed):
     assert needed in reads(tmp_path, body)
 
 
-def test_an_older_review_has_the_whole_objects_of_a_loop(tmp_path):
+def test_a_loop_that_is_not_followed_reads_whole_objects(tmp_path):
     assert reads(tmp_path, f"a = [for s in {ALL} : s.id]", follows_loops=False) == {ALL}
 
 

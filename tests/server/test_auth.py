@@ -27,7 +27,7 @@ STATIC: Final = "pä:s/s@w#o%r?d \"'\\ 😀=&+"
 CHALLENGE: Final = 'Basic realm="kilolock"'
 OUTPUTS: Final = {"o": {"value": "x", "type": "string", "sensitive": True}}
 LIST: Final = "/v1/call/list_states"
-PUBLIC: Final = ("/healthz", "/readyz", "/versionz", "/v1/openapi.json")
+PUBLIC: Final = ("/healthz", "/readyz", "/versionz", "/v1/version", "/v1/openapi.json")
 
 
 @pytest.fixture(scope="module")

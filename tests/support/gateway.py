@@ -11,13 +11,15 @@ from urllib.parse import urlsplit
 def running_gateway(target, tls=None):
     """`script` has the next responses as (status, headers, body). None forwards the request.
 
-    Requests for the path `refused` get status 500.
+    Requests for the path `refused` get status 500. Those for the release are apart: they have
+    `release_script`, and are recorded in `release_requests`.
     """
     with HTTPServer(("127.0.0.1", 0), _Handler) as gateway:
         if tls:
             gateway.socket = tls.wrap_socket(gateway.socket, server_side=True)
         gateway.url = f"{'https' if tls else 'http'}://127.0.0.1:{gateway.server_port}"
         gateway.target, gateway.script, gateway.requests = target, [], []
+        gateway.release_script, gateway.release_requests = [], []
         gateway.refused = None
         thread = Thread(target=gateway.serve_forever, args=(0.01,))
         thread.start()
@@ -33,9 +35,12 @@ class _Handler(BaseHTTPRequestHandler):
         self.do_POST()
 
     def do_POST(self):
-        self.server.requests.append((self.path, self.headers))
+        script, requests = self.server.script, self.server.requests
+        if urlsplit(self.path).path.endswith(("/v1/version", "/versionz")):
+            script, requests = self.server.release_script, self.server.release_requests
+        requests.append((self.path, self.headers))
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        scripted = self.server.script.pop(0) if self.server.script else None
+        scripted = script.pop(0) if script else None
         if self.path == self.server.refused:
             scripted = (500, {}, b"")
         status, headers, content = scripted or self._forward(body)

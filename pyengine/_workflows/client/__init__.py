@@ -2,6 +2,7 @@
 
 Start with connections.py, through which a command makes all its calls. It chooses one of two
 clients, whose results are the same JSON: sql_client.py for a database, or http_client.py.
+Both refuse an earlier release, by the rule in known_servers.py.
 
 The way to a server also has http_transport.py, retries.py and token_advice.py. identity.py obtains
 the proof of identity for a sign-in, and webhook.py posts to a chat service. A process that will

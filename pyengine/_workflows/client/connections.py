@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from weakref import WeakSet
 
 from pyengine._workflows.client import ServerClient, Work, decode
+from pyengine._workflows.client.known_servers import KnownServers
 from pyengine._workflows.client.sql_client import SqlClient, open_database
 from pyengine._workflows.reporter import Reporter
 from pyengine.settings import Settings
@@ -47,8 +48,7 @@ class Connections:
         self._is_outside_ci = is_outside_ci
         self._runner: asyncio.Runner | None = None
         self._clients: list[HttpClient] = []
-        # The servers that have responded. Only for these is a failed connection retried.
-        self._reached_servers: set[str] = set()
+        self.known = KnownServers()
         # Inside `delegating`, the process that holds the connections.
         self.delegate: HttpDelegate | None = None
         if threading.current_thread() is threading.main_thread():  # no other thread forks
@@ -82,7 +82,9 @@ class Connections:
             return self.use_server(settings, work)
 
         async def connected() -> T:
-            opening = open_database(self.reporter, settings, admin=admin, create=create, pool=pool)
+            opening = open_database(
+                self.reporter, self.known, settings, admin=admin, create=create, pool=pool
+            )
             async with opening as (database, caller):
                 from pyengine.places import Places
 
@@ -146,7 +148,7 @@ class Connections:
             transport = DelegatedTransport(settings, self.delegate)
         client = HttpClient(
             settings,
-            self._reached_servers,
+            self.known,
             self.reporter,
             transport,
             is_outside_ci=self._is_outside_ci,
@@ -214,6 +216,6 @@ def _stop_delegating() -> None:
         connections.delegate = None
 
 
-# A child process shares no socket or event loop, but knows which servers have responded.
+# A child process shares no socket or event loop, but keeps what is known about the servers.
 _OF_MAIN_THREAD: Final[WeakSet[Connections]] = WeakSet()
 os.register_at_fork(before=_close_all, after_in_child=_stop_delegating)

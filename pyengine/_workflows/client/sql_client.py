@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
+from pyengine._workflows.client.known_servers import KnownServers
 from pyengine._workflows.reporter import Reporter
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings
@@ -70,7 +71,13 @@ class SqlClient:
 
 @asynccontextmanager
 async def open_database(
-    reporter: Reporter, settings: Settings, *, admin: bool, create: bool, pool: bool
+    reporter: Reporter,
+    known: KnownServers,
+    settings: Settings,
+    *,
+    admin: bool,
+    create: bool,
+    pool: bool,
 ) -> AsyncIterator[tuple["Database", "Caller"]]:
     """Connect to the database of the settings. Yield it with the caller for its transactions."""
     from pyengine import db, install
@@ -90,7 +97,16 @@ async def open_database(
             else db.SingleSession(conninfo, "kl")
         )
         await stack.enter_async_context(database)
+        if not settings.embedded:  # opening the embedded database has upgraded it
+            await known.require_release("database", conninfo, lambda: _read_release(database))
         yield database, db.Caller(actor=settings.actor)
+
+
+async def _read_release(database: "Database") -> str:
+    from pyengine import db
+
+    query = "select array_to_string(release, '.') from kl.installation where name = 'functions'"
+    return str(await database.run(lambda conn: db.fetch_value(conn, query)))
 
 
 async def embedded_conninfo(
