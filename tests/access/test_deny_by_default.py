@@ -46,7 +46,9 @@ SLICE = {
     "drift_news", "reverted_drift", "record_checkout", "last_runs", "clean_commits",
     "moved_away", "hidden_object_users", "later_runs", "turn_holders", "place_evidence",
 }  # fmt: skip
-PUBLIC = ("/healthz", "/readyz", "/versionz", "/v1/openapi.json", "/v1/token", "/ui/sign-in")
+PUBLIC = (
+    "/healthz", "/readyz", "/versionz", "/v1/version", "/v1/openapi.json", "/v1/token", "/ui/sign-in",
+)  # fmt: skip
 BY_TYPE = {
     "text": "anything", "text[]": [MINE], "uuid": RUN, "uuid[]": [], "json": {}, "jsonb": {},
     "boolean": True, "interval": "1 day", "integer": 1, "bigint": 1, "numeric": 1,
