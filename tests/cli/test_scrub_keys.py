@@ -7,6 +7,8 @@ import os
 import random
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 from textwrap import indent
 
@@ -23,7 +25,7 @@ KEY = f"-----BEGIN TEST KEY-----\n{BODY}-----END TEST KEY-----\n"
 @pytest.fixture
 def scrub(kl, backend, monkeypatch):
     def run(text):
-        monkeypatch.setattr("sys.stdin", io.StringIO(text))
+        monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(text.encode())))
         return kl("scrub", backend.name, "-yes", "-state-url", backend.server.url)
 
     return run
@@ -77,30 +79,48 @@ def test_other_sensitive_attributes_are_named(scrub, backend):
     assert scrub("second encoding").err == ""
 
 
+def _marked(text):
+    """Return a paste as a terminal with bracketed paste sends it."""
+    return "\x1b[200~" + text.replace("\n", "\r") + "\x1b[201~"
+
+
+def _read_screen(terminal):
+    screen = b""
+    with suppress(OSError):  # Linux reports the end as an error
+        while output := terminal.read(1 << 16):
+            screen += output
+    return screen
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("secret", "keys", "expected"),
+    ("secret", "keys", "kind"),
     [
-        pytest.param(KEY, KEY.replace("\n", "\r"), "(scrubbed)\n", id="key"),
-        pytest.param("first line\nlast", "first line\nlast\x04", "(scrubbed)", id="lines"),
-        pytest.param(BODY.encode().hex(), BODY.encode().hex() + "\n", "(scrubbed)", id="long"),
-        pytest.param("hunter22", "no\x15hunteré\x7f22\n", "(scrubbed)", id="corrected"),
-        pytest.param("hunter22", "hunter2\x1b[D2\n", "hunter22", id="arrow"),
+        pytest.param(KEY, _marked(KEY) + "\r", "xterm", id="marked key"),
+        pytest.param(KEY, KEY.replace("\n", "\r"), "dumb", id="unmarked key"),
+        pytest.param("first line\n\tlast", "first line\n\tlast\n", "xterm", id="lines"),
+        pytest.param("first line\nlast", "first line\nlast\x04", "xterm", id="ctrl-d"),
+        pytest.param(BODY.encode().hex(), BODY.encode().hex() + "\n", "xterm", id="long"),
+        pytest.param("hunter22", "no\x15hunteré\x7f22\n", "xterm", id="corrected"),
+        pytest.param("hunter23", "hunter3\x1b[D2\n", "xterm", id="arrow"),
     ],
 )
-def test_the_prompt_reads_everything_or_fails(backend, secret, keys, expected):
+def test_the_prompt_reads_everything_and_shows_nothing(backend, secret, keys, kind):
     _leak(backend, text=secret)
     ours, theirs = os.openpty()
     command = [Path(sys.executable).with_name("kl"), "scrub", backend.name, "-yes"]
-    variables = environment(KL_STATE_URL=backend.server.url)
+    variables = environment(KL_STATE_URL=backend.server.url, TERM=kind)
     with (
         subprocess.Popen(command, stdin=theirs, stderr=theirs, env=variables) as process,
         os.fdopen(ours, "r+b", buffering=0) as terminal,
+        ThreadPoolExecutor() as pool,
     ):
         os.close(theirs)
-        assert b"String to search for" in terminal.read(100)
+        prompt = b""
+        while b"String to search for" not in prompt:
+            prompt += terminal.read(1000)
+        screen = pool.submit(_read_screen, terminal)
         terminal.write(keys.encode())
-        has_failed = process.wait(timeout=60) != 0
-        assert secret[:6].encode() not in terminal.read(1000)
-    assert has_failed == (expected == secret)
-    assert _remaining(backend) == {"text": expected}
+        assert process.wait(timeout=60) == 0
+        assert secret[:6].encode() not in screen.result()
+    assert _remaining(backend) == {"text": "(scrubbed)\n" if secret == KEY else "(scrubbed)"}
