@@ -35,7 +35,7 @@ def client_options(url: httpx.URL, env: Mapping[str, str] = os.environ) -> dict[
     }
 
 
-def is_untrusted(error: Exception) -> bool:
+def is_untrusted(error: BaseException) -> bool:
     """Return whether a request has failed because of the server's certificate."""
     return "CERTIFICATE_VERIFY_FAILED" in str(error)
 

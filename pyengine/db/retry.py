@@ -1,15 +1,18 @@
 """Repeat a transaction that PostgreSQL rolled back because of a conflict with another one."""
 
-import asyncio
 import random
 import time
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
 import psycopg
 
 from pyengine.db.errors import CONFLICTS
 from pyengine.errors import KilolockError
+from pyengine.retrying import retry_async
+
+if TYPE_CHECKING:
+    from tenacity import RetryCallState
 
 T = TypeVar("T")
 Failure = psycopg.Error | KilolockError
@@ -35,15 +38,16 @@ async def retried(
     `when` selects the errors to retry. It must accept only errors that imply a rollback. If
     `seconds` is given, the retries last that long instead, however few attempts that allows.
     """
-    started, attempts = time.monotonic(), 0
-    while True:
-        attempts += 1
-        try:
-            return await transaction()
-        except (psycopg.Error, KilolockError) as exc:
-            elapsed = time.monotonic() - started
-            is_exhausted = attempts >= _ATTEMPTS and elapsed >= _SECONDS
-            is_last = is_exhausted if seconds is None else elapsed >= seconds
-            if is_last or not when(exc):
-                raise
-        await asyncio.sleep(random.uniform(*_PAUSE_SECONDS))  # noqa: S311 - not a secret
+    started = time.monotonic()
+
+    def is_last(state: "RetryCallState") -> bool:
+        elapsed = time.monotonic() - started
+        is_exhausted = state.attempt_number >= _ATTEMPTS and elapsed >= _SECONDS
+        return is_exhausted if seconds is None else elapsed >= seconds
+
+    return await retry_async(
+        transaction,
+        lambda error: isinstance(error, Failure) and when(error),
+        stop=is_last,
+        wait=lambda _: random.uniform(*_PAUSE_SECONDS),  # noqa: S311 - not a secret
+    )

@@ -159,7 +159,7 @@ def test_the_detailed_exit_status(estate, monkeypatch):
 @pytest.mark.parametrize("mode", ["-all", "app"])
 def test_a_failure_is_announced_when_it_begins(estate, chat, monkeypatch, mode):
     url, texts = chat
-    monkeypatch.setattr(webhook, "PAUSES", (0,))
+    monkeypatch.setattr(webhook, "PAUSES", ())
 
     def job():
         return estate.kl("refresh", mode, f"-webhook={url}")

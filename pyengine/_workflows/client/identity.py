@@ -8,7 +8,6 @@ accepted and which permissions that token has.
 import queue
 import secrets
 import threading
-import time
 import webbrowser
 from collections.abc import Mapping
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -23,6 +22,7 @@ from pyengine._variables import read_trimmed
 from pyengine._workflows.reporter import Reporter
 from pyengine.errors import KilolockError
 from pyengine.pkce import challenge_of
+from pyengine.retrying import pausing, retry
 from pyengine.settings.values import invalid, parse_token
 from pyengine.textfile import read_text
 
@@ -47,30 +47,25 @@ def find_id_token(audience: str, file: Path | None, env: Mapping[str, str]) -> s
         )
     try:
         url = httpx.URL(address).copy_set_param("audience", audience)
-        response = _request_token(url, bearer, env)
-        if response.is_success:
-            return str(response.json()["value"])
-        problem = f"(status {response.status_code}); run the job again"
+        headers = {"Authorization": f"Bearer {bearer}"}
+        with httpx.Client(headers=headers, timeout=30, **client_options(url, env)) as client:
+            response = retry(
+                lambda: client.get(url).raise_for_status(), _is_temporary, **pausing(_PAUSES)
+            )
+        return str(response.json()["value"])
+    except httpx.HTTPStatusError as exc:
+        problem = f"(status {exc.response.status_code}); run the job again"
     except (httpx.HTTPError, httpx.InvalidURL, ValueError, LookupError, TypeError) as exc:
         reason = describe_failure(exc)
         problem = f"because {reason}" if is_untrusted(exc) else f"({reason}); run the job again"
     raise KilolockError("sign_in_failed", f"GitHub Actions issued no identity token {problem}")
 
 
-def _request_token(url: httpx.URL, bearer: str, env: Mapping[str, str]) -> httpx.Response:
-    """Return the response of GitHub Actions. A failure that may be temporary is retried."""
-    headers = {"Authorization": f"Bearer {bearer}"}
-    with httpx.Client(headers=headers, timeout=30, **client_options(url, env)) as client:
-        for pause in _PAUSES:
-            try:
-                response = client.get(url)
-                if not response.is_server_error and response.status_code != 429:
-                    return response
-            except (httpx.NetworkError, httpx.RemoteProtocolError, httpx.TimeoutException) as exc:
-                if is_untrusted(exc):
-                    raise
-            time.sleep(pause)
-        return client.get(url)
+def _is_temporary(error: BaseException) -> bool:
+    if isinstance(error, httpx.HTTPStatusError):
+        return error.response.is_server_error or error.response.status_code == 429
+    network_errors = (httpx.NetworkError, httpx.RemoteProtocolError, httpx.TimeoutException)
+    return isinstance(error, network_errors) and not is_untrusted(error)
 
 
 def authorize(reporter: Reporter, server: str, rule: str) -> dict[str, str]:

@@ -6,7 +6,6 @@ and passes each state name and address through `literal`.
 
 import html
 import re
-import time
 from typing import Final
 
 import httpx
@@ -15,8 +14,9 @@ from pyengine._network import client_options, describe_failure, is_untrusted
 from pyengine._variables import trimmed
 from pyengine._workflows.text import escaped
 from pyengine.errors import KilolockError
+from pyengine.retrying import pausing, retry
 
-PAUSES: Final = (0, 0.1, 1, 10, 60)  # seconds before each attempt to reach the webhook
+PAUSES: Final = (0.1, 1, 10, 60)  # seconds between the attempts to reach the webhook
 _NAME_CHARACTERS: Final = 200
 # Chat services read these as mentions, emphasis, code, emoji or links, except inside backticks.
 _MARKUP: Final = re.compile(r"[@*~`:]|\]\(")
@@ -38,7 +38,8 @@ def post(webhook: str, text: str, advice: str) -> None:
     raises `webhook_failed`, whose message ends with `advice`.
     """
     try:
-        _send(httpx.URL(trimmed(webhook)), text)
+        url = httpx.URL(trimmed(webhook))
+        retry(lambda: _send(url, text), _is_temporary, **pausing(PAUSES))
     except (httpx.HTTPError, httpx.InvalidURL, KilolockError) as exc:
         reason = exc.message if isinstance(exc, KilolockError) else describe_failure(exc)
         raise KilolockError(
@@ -47,21 +48,13 @@ def post(webhook: str, text: str, advice: str) -> None:
 
 
 def _send(url: httpx.URL, text: str) -> None:
-    """Raise the error of the last attempt."""
-    options = client_options(url)
-    for attempt, pause in enumerate(PAUSES, 1):
-        time.sleep(pause)
-        try:
-            httpx.post(url, json={"text": text}, timeout=10, **options).raise_for_status()
-        except httpx.HTTPError as exc:
-            if attempt == len(PAUSES) or _is_permanent(exc):
-                raise
-        else:
-            return
+    httpx.post(url, json={"text": text}, timeout=10, **client_options(url)).raise_for_status()
 
 
-def _is_permanent(error: Exception) -> bool:
-    """Return whether the URL is wrong, revoked or untrusted, so that a retry cannot help."""
+def _is_temporary(error: BaseException) -> bool:
+    """Return whether a retry can help. It cannot if the URL is wrong, revoked or untrusted."""
     if isinstance(error, httpx.HTTPStatusError):
-        return error.response.status_code in (401, 403, 404, 410)
-    return isinstance(error, httpx.UnsupportedProtocol) or is_untrusted(error)
+        return error.response.status_code not in (401, 403, 404, 410)
+    if isinstance(error, httpx.UnsupportedProtocol):
+        return False
+    return isinstance(error, httpx.HTTPError) and not is_untrusted(error)

@@ -6,7 +6,6 @@ itself a secret. So this module follows redirects itself, and no error quotes a 
 
 import math
 import re
-import time
 import weakref
 from collections.abc import Mapping
 from decimal import Decimal
@@ -22,6 +21,7 @@ from pyengine._workflows.migration.sources.kinds import Kind
 from pyengine._workflows.migration.sources.service_locations import normal_host
 from pyengine._workflows.migration.sources.store import UnusableError
 from pyengine.errors import KilolockError
+from pyengine.retrying import pausing, retry
 from pyengine.settings.values import invalid
 
 T = TypeVar("T")
@@ -40,6 +40,13 @@ _LOCATION: Final = re.compile(
 
 class HiddenError(UnusableError):
     """The service has refused a request. It may give the same response for what does not exist."""
+
+
+class _ThrottledError(Exception):
+    """The service asks for a pause before the next request."""
+
+    def __init__(self, seconds: float) -> None:
+        self.seconds = seconds
 
 
 def split_location(location: str, kind: Kind) -> tuple[str, str]:
@@ -130,27 +137,25 @@ class Service:
 
     def _send_patiently(self, url: httpx.URL, body: object) -> httpx.Response:
         """Repeat a request after a rate limit, a server error or a network error."""
-        pauses = list(PAUSES)
-        throttled = 0
-        while True:
-            try:
-                response = self._send(url, body)
-            except (httpx.HTTPError, httpx.InvalidURL) as exc:
-                if not pauses or is_untrusted(exc):
-                    reason = describe_failure(exc)
-                    raise service_error(f"cannot reach {url.netloc.decode()}: {reason}") from None
-                time.sleep(pauses.pop(0))
-                continue
-            if response.status_code == httpx.codes.TOO_MANY_REQUESTS:
-                throttled += 1
-                seconds = _requested_wait(response)
-                if throttled > _MOST_THROTTLED or seconds > _LONGEST_WAIT_SECONDS:
-                    raise service_error(f"{self.host} keeps limiting the requests; try again later")
-                time.sleep(seconds)
-            elif response.is_server_error and pauses:
-                time.sleep(pauses.pop(0))
-            else:
-                return response
+        try:
+            return retry(lambda: self._send_in_turn(url, body), _is_temporary, **pausing(PAUSES))
+        except _ThrottledError:
+            message = f"{self.host} keeps limiting the requests; try again later"
+            raise service_error(message) from None
+        except httpx.HTTPStatusError as exc:
+            return exc.response
+        except (httpx.HTTPError, httpx.InvalidURL) as exc:
+            reason = describe_failure(exc)
+            raise service_error(f"cannot reach {url.netloc.decode()}: {reason}") from None
+
+    def _send_in_turn(self, url: httpx.URL, body: object) -> httpx.Response:
+        """Wait as long as a rate limit asks for."""
+        return retry(
+            lambda: self._send(url, body),
+            lambda exc: isinstance(exc, _ThrottledError) and exc.seconds <= _LONGEST_WAIT_SECONDS,
+            stop=lambda state: state.attempt_number > _MOST_THROTTLED,
+            wait=lambda state: state.outcome.exception().seconds,
+        )
 
     def _send(self, url: httpx.URL, body: object) -> httpx.Response:
         with self._mutex:
@@ -160,7 +165,15 @@ class Service:
                 self._clients[url.netloc] = client
                 weakref.finalize(self, client.close)
         headers = {"Authorization": f"Bearer {self._token}"} if self.is_own(url) else {}
-        return client.request("GET" if body is None else "POST", url, json=body, headers=headers)
+        method = "GET" if body is None else "POST"
+        response = client.request(method, url, json=body, headers=headers)
+        if response.status_code == httpx.codes.TOO_MANY_REQUESTS:
+            raise _ThrottledError(_requested_wait(response))
+        return response.raise_for_status() if response.is_server_error else response
+
+
+def _is_temporary(error: BaseException) -> bool:
+    return isinstance(error, httpx.HTTPError) and not is_untrusted(error)
 
 
 def _requested_wait(response: httpx.Response) -> float:
