@@ -139,7 +139,7 @@ def pull(number, repository="app"):
         ({"job": "default"}, {"job": "default"}, "bob", (False, True)),
         ({"job": "default"}, {"job": "unknown"}, "bob", (False, False)),
         ({"job": "branch"}, {"job": "branch"}, "bob", (False, False)),
-        (pull(1), None, "ann", (True, True)),
+        (pull(1), None, "ann", (False, True)),
     ],
 )
 def test_whose_run_it_is(backend, earlier, later, actor, expected):
@@ -149,8 +149,16 @@ def test_whose_run_it_is(backend, earlier, later, actor, expected):
     assert (run["is_own"], run["only_warns"]) == expected
 
 
+@pytest.mark.parametrize("work", [{"pull_request": {"number": "7"}}, {"job": "default"}])
+def test_a_caller_that_names_no_work_may_be_another_pull_request(backend, work):
+    applied = State(backend)
+    applied.apply("bot", A, source={"work": work}, a=2)
+    (run,) = applied.rows(actor="bot")
+    assert not run["is_own"]
+
+
 @pytest.mark.variant
-def test_a_job_of_an_earlier_release_counts_for_the_default_branch(backend):
+def test_a_job_without_recorded_work_counts_for_the_default_branch(backend):
     applied = State(backend)
     applied.apply("runner", A, source={"base": COMMIT}, job=True, a=2)
     (run,) = applied.rows(work={"job": "default"})

@@ -98,7 +98,9 @@ begin
     from by_run
     cross join lateral kl_internal.run_of(v_state_id, by_run.run_id) as run
     cross join lateral kl_internal.whose_run(
-        run, v_person, p_actor, p_is_unnamed_job, p_work::jsonb
+        run, v_person, p_actor, p_is_unnamed_job,
+        -- A caller that does not say what it works on may be another pull request of one actor.
+        coalesce(p_work::jsonb, '{"pull_request": {"number": "unknown"}}')
     ) as whose
     where run.git_commit is not null
     order by by_run.version_no desc, by_run.is_certain desc;
