@@ -34,8 +34,8 @@ def views(context: click.Context, patterns: tuple[str, ...]) -> int:
     if unknown := [each.type for each in renewals if each.outcome == "no schema"]:
         print_line(
             f"Warning: no view for {', '.join(unknown)}, because no schema with types is known."
-            " Run this in a root module that uses the provider, even if an older kl has imported"
-            " it, and repeat kld views: terraform providers schema -json | kl provider import -"
+            " Run this in a root module that uses the provider, even if its schema was imported"
+            " before, and repeat kld views: terraform providers schema -json | kl provider import -"
         )
     counts = Counter(renewal.outcome for renewal in renewals)
     print_line(

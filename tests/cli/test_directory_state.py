@@ -104,16 +104,15 @@ class Project:
         record = {"version": 3, "backend": {"type": kind, "config": config}}
         write({f"{directory}/.terraform/terraform.tfstate": json.dumps(record)})
 
-    def select(self, name, *, marked=True):
-        """Set the variables of kl env. Releases before 0.15 did not mark their address."""
+    def select(self, name):
+        """Set the variables of kl env."""
         anchor = "-var-file=.terraform/kl/repeat-kl-env-here-0.tfvars.json"
         self.variables = dict.fromkeys(ADDRESSES, self.address(name)) | {
             "TF_DATA_DIR": ".terraform",
             "TF_CLI_ARGS_plan": anchor,
             "KL_ADDED_ARGS": json.dumps({"TF_CLI_ARGS_plan": anchor}),
+            "KL_ENV_ADDRESS": self.address(name),
         }
-        if marked:
-            self.variables["KL_ENV_ADDRESS"] = self.address(name)
 
     def kl(self, directory, line, **variables):
         with chdir(directory), patch.dict(os.environ, self.variables | variables):
@@ -242,10 +241,9 @@ def test_a_table_gets_no_token_for_a_server_that_the_user_has_not_named(project)
     assert token_sent(KL_TOKEN="secret") == "secret"
 
 
-@pytest.mark.parametrize("marked", [True, pytest.param(False, marks=pytest.mark.variant)])
-def test_kl_env_stops_only_the_commands_that_would_follow_it_elsewhere(project, marked):
+def test_kl_env_stops_only_the_commands_that_would_follow_it_elsewhere(project):
     project.store("app/prod", "net/dev", "own")
-    project.select("app/prod", marked=marked)
+    project.select("app/prod")
     assert project.kl("net", "state rm terraform_data.a").exit_code == 2
     assert project.kl("app", "-chdir=../net output").exit_code == 2
     assert project.kl("net", "output", KL_STATE_URL=project.server.url).exit_code == 2

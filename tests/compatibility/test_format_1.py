@@ -24,6 +24,25 @@ RESERVE = """
             'native', r.id, 'ann', '1 h', '[{"address_glob": "*", "mode": "write"}]', '{}'
         )
 """
+# Today's drift under the column names that format 1 has recorded.
+FINDINGS = """
+    select
+        drift.state_id, drift.state_name, drift.address, drift.deposed_key, drift.type,
+        drift.drift_kind, drift.refresh_run_id, drift.previous_attributes, drift.settled_version_no,
+        found.version_no as found_version_no, found.version_id as found_version_id,
+        drift.detected_at_serial as found_serial, drift.detected_at as found_at,
+        found.actor as found_by, drift.current_attributes as found_attributes,
+        replace(drift.settled_by, 'accepted', 'acknowledgement') as cleared_by,
+        drift.settled_at as cleared_at, drift.reason as acknowledged_reason,
+        case drift.settled_by when 'accepted' then drift.settled_actor end as acknowledged_by,
+        case drift.settled_by when 'accepted' then drift.settled_at end as acknowledged_at,
+        settled.source as settled_by, settled.actor as settled_actor,
+        settled.run_id as settled_run_id
+    from kl.drift_history as drift
+    join kl.state_versions as found on found.version_id = drift.detected_at_version_id
+    left join kl.state_versions as settled
+        on settled.state_id = drift.state_id and settled.version_no = drift.settled_version_no
+"""
 
 
 @pytest.fixture
@@ -56,7 +75,7 @@ def test_kld_serve_upgrades_without_a_superuser_and_keeps_drift(old, conn, capfd
     schemas = rows(conn, "select nspname from pg_namespace where nspname like 'kl%' order by 1")
     assert [row["nspname"] for row in schemas] == ["kl", "kl_internal"]
 
-    found = {row["address"]: row for row in rows(conn, "table kl.drift_findings")}
+    found = {row["address"]: row for row in rows(conn, FINDINGS)}
     assert len(found) == len(record(FORMAT_1)["findings"]) == 7
     for before in record(FORMAT_1)["findings"]:
         expected = before | {"drift_kind": before["drift_kind"].replace("upgraded", "normalized")}

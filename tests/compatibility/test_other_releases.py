@@ -23,6 +23,10 @@ pytestmark = pytest.mark.slow
 # The last commit of 0.16, an earlier minor release than this one.
 EARLIER = "9cb378a"
 REFUSAL = f"has release 0.16.1, and kl has {version('kilolock')}; upgrade kld"
+WITHOUT_ARGUMENT = """
+create function kl.parent_arguments() returns boolean return false;
+comment on function kl.parent_arguments() is 'Return false.\nTags: private.'
+"""
 WAITING = """
 resource "terraform_data" "a" {
   provisioner "local-exec" { command = "touch HERE/begun; cat HERE/go" }
@@ -99,14 +103,7 @@ def test_the_jobs_of_many_roots_do_not_ask_for_the_release(service, tmp_path):
 
 @pytest.mark.parametrize(
     ("change", "problem"),
-    [
-        ("", 'unknown function "parent_arguments"'),
-        (
-            "create function kl.parent_arguments() returns boolean return false;"
-            " grant execute on function kl.parent_arguments() to kl_server",
-            'unknown argument "types"',
-        ),
-    ],
+    [("", 'unknown function "parent_arguments"'), (WITHOUT_ARGUMENT, 'unknown argument "types"')],
 )
 def test_an_earlier_kl_applies_nothing_if_a_guard_is_gone(
     newest_cluster, earlier, root, change, problem

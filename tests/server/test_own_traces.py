@@ -103,15 +103,6 @@ def test_other_values_show(backend, holder, value):
     assert shown(backend, value, holder) == value
 
 
-@pytest.mark.variant
-@pytest.mark.parametrize(("secret", "stops"), [("new", False), ("other", True)])
-def test_an_older_review_still_binds_its_checksum(backend, secret, stops):
-    reviewed = {"after": {"a": md5("new")}}
-    holder = parameter("new"), parameter(secret)
-    found = review(backend, md5("new"), md5(secret), holder, reviewed=reviewed)
-    assert bool(found["unreviewed"]) is stops
-
-
 @pytest.mark.parametrize("version", ["1.5.7", "1.15.0"])
 def test_a_secret_outside_the_plan_counts(backend, version):
     store(backend, "4711", terraform_version=version)
@@ -153,12 +144,6 @@ def test_a_variable_that_only_locates_a_secret_is_none(backend, value, is_secret
     plan = {"state": backend.name, "variables": {"db_secret": value}, "review_id": ""}
     [last] = backend.server.client.post("/v1/plan-values", json=plan).json()
     assert last["secrets"]["variables"] == (["db_secret"] if is_secret else [])
-
-
-def test_an_older_review_with_a_sensitive_part_stops_and_shows_no_value(backend):
-    reviewed = {"after": {"a": "v2 (new sensitive part)"}}
-    [difference] = review(backend, None, "v2 qz7x", reviewed=reviewed)["unreviewed"]
-    assert difference["planned"] == MASK
 
 
 @pytest.mark.slow

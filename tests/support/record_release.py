@@ -19,7 +19,7 @@ from pyengine import programs
 from tests.support import releases, surface
 from tests.support.clusters import running_cluster
 from tests.support.documents import ENCRYPTED, encoded, instance, lock_info, resource, state
-from tests.support.releases import FORMAT_1, RECORDS, ROOT
+from tests.support.releases import RECORDS, ROOT
 from tests.support.service import Server
 
 _CASES = ("01", "03", "05", "08", "11", "12", "13", "19")
@@ -45,68 +45,50 @@ _QUERIES = [
     "select address, attributes from kl.resource_history where state_name in ('prod', 'widgets')",
 ]
 _PLUGINS = "--provider-search-path plugins"
-# Each line runs with JSON output. {...} is spelled differently in format 1.
+# Each line runs with JSON output.
 _COMMANDS = f"""
     kl list
     kl status prod
     kl status locked
     kl status widgets
     kl history prod
-    kl diff prod {{v1 v3|-from v1 -to v3}}
-    kl {{resource show|state show -state}} prod terraform_data.a --version v1
-    kl {{resource history|state history -state}} prod terraform_data.a
-    kl graph {{|-state}} prod
-    kl graph {{|-state}} prod terraform_data.a --dependents
+    kl diff prod -from v1 -to v3
+    kl state show -state prod terraform_data.a --version v1
+    kl state history -state prod terraform_data.a
+    kl graph -state prod
+    kl graph -state prod terraform_data.a --dependents
     kl tag list prod
-    kl tag set {{|-state}} prod other v2
-    kl tag unset {{|-state}} prod other
+    kl tag set -state prod other v2
+    kl tag unset -state prod other
     kl query 'select 1 as one'
     kl verify prod
-    kl drift widgets {{--limit 5|}}
-    kl drift {{ack|accept -state}} widgets widget_thing.w --reason known
-    kl {{import state.json --name|state push state.json -state}} new
-    kl {{export|state pull}} new
-    kl state mv {{new --from|-state new}} terraform_data.a {{--to|}} terraform_data.b
-    kl state rm {{new --address|-state new}} terraform_data.b
-    kl rollback {{resource new --address|-state new}} terraform_data.a --to v1
+    kl drift widgets
+    kl drift accept -state widgets widget_thing.w --reason known
+    kl state push state.json -state new
+    kl state pull new
+    kl state mv -state new terraform_data.a terraform_data.b
+    kl state rm -state new terraform_data.b
+    kl rollback -state new terraform_data.a --to v1
     kl delete new --yes
     kl unlock locked
     kl provider list widgets
-    kl provider get {{|-state}} widgets acme/widget
+    kl provider get -state widgets acme/widget
     kl provider verify widgets {_PLUGINS}
     kl refresh widgets {_PLUGINS}
-    kl provider remove {{|-state}} widgets acme/widget
-    kl provider configure {{|-state}} widgets acme/widget --from-json config.json {_PLUGINS}
-    kld token create other --{{scope|permission}} state:read
+    kl provider remove -state widgets acme/widget
+    kl provider configure -state widgets acme/widget --from-json config.json {_PLUGINS}
+    kld token create other --permission state:read
     kld token list
     kld workspace list
     kld environment list
-    {{|kl list -deleted}}
-    {{|kl undelete new}}
-    {{|kl state list -state prod}}
-    {{|kl output -state prod}}
-    {{|kl slice create -state new -name part terraform_data.a}}
-    {{|kl slice list new}}
-    {{|kl slice delete -state new part}}
-    {{|kl prune new -keep 1d}}
-"""
-_ADMIN_REQUESTS = """
-    GET states
-    GET status?name=locked
-    GET export?name=prod&version=v1
-    GET history?name=prod&limit=2
-    GET history?name=encrypted
-    GET diff?name=prod&from=v1&to=v3
-    GET resource?name=prod&address=terraform_data.a
-    GET timeline?name=prod&address=terraform_data.a
-    GET graph?name=prod&dependents=false
-    PUT tags?name=prod&tag=third
-    GET tags?name=prod
-    DELETE tags?name=prod&tag=third
-    POST verify?name=prod
-    GET drift?name=widgets
-    PUT drift?name=prod&address=terraform_data.a&reason=known
-    POST unlock?name=unwritten
+    kl list -deleted
+    kl undelete new
+    kl state list -state prod
+    kl output -state prod
+    kl slice create -state new -name part terraform_data.a
+    kl slice list new
+    kl slice delete -state new part
+    kl prune new -keep 1d
 """
 
 
@@ -129,30 +111,14 @@ def main(commit, directory):
             database.connect("postgres") as conn,
         ):
             server = Server(url, database, client, conn, conn)
-            record = _fill(server, commit, lambda line: run(_spelled(commit, line)))
+            record = _fill(server, run)
             record["rows"] = {query: releases.rows(conn, query) for query in _QUERIES}
             record["catalog"] = sorted(surface.catalog(database))
-            if commit == FORMAT_1:
-                record["findings"] = releases.rows(conn, "table kl.drift_findings")
             _save_database(release, commit, database)
-            record["requests"] = [
-                (method, path, client.request(method, path).raise_for_status().json())
-                for line in _lines(_ADMIN_REQUESTS if commit == FORMAT_1 else "")
-                for method, path in [line.replace(" ", " /v1/admin/").split()]
-            ]
-            lines = _lines(_spelled(commit, _COMMANDS))
-            lines = [_spelled(commit, line + " --{format json|json}") for line in lines]
+            lines = [f"{line.strip()} --json" for line in _COMMANDS.strip().splitlines()]
             record["commands"] = [(line, json.loads(run(line))) for line in lines]
     text = json.dumps(record, indent=1).encode()
     (RECORDS / f"{commit}.json.xz").write_bytes(lzma.compress(text))
-
-
-def _spelled(commit, text):
-    return re.sub(r"\{(.*?)\|(.*?)\}", r"\1" if commit == FORMAT_1 else r"\2", text)
-
-
-def _lines(text):
-    return [" ".join(line.split()) for line in text.splitlines() if line.strip()]
 
 
 def _prod(serial, schema_version=0, **sizes):
@@ -175,11 +141,11 @@ def _prod(serial, schema_version=0, **sizes):
     return encoded(state(serial, *resources, outputs=outputs))
 
 
-def _fill(server, commit, run):
+def _fill(server, run):
     """Create a little of everything. Return the documents, a token and protocol responses."""
 
     def push(name, body, source="import"):
-        path = _spelled(commit, f"/v1/{{admin/import?name={name}&|states/{name}?}}source={source}")
+        path = f"/v1/states/{name}?source={source}"
         headers = {"Kilolock-Actor": f"{source}@ci"}
         server.client.post(path, content=body, headers=headers).raise_for_status()
 
@@ -192,15 +158,15 @@ def _fill(server, commit, run):
     prod.post(_prod(3, e=2), lock["ID"]).raise_for_status()
     prod.unlock(lock).raise_for_status()
     push("prod", _prod(4, 1, a=2, b=2, c=None, e=2, f="1"), "refresh")
-    run("kl drift {ack|accept -state} prod terraform_data.b --reason resized")
-    run("kl tag set {|-state} prod good v3")
+    run("kl drift accept -state prod terraform_data.b --reason resized")
+    run("kl tag set -state prod good v3")
 
     # Only the provider's schema marks these values as sensitive.
     values = {"id": "w", "size": "S", "password": "s3cret-4", "login": [{"password": "s3cret-5"}]}
     provider = 'provider["registry.terraform.io/acme/widget"]'
     widget = resource("w", instance(values), type="widget_thing", provider=provider)
     push("widgets", encoded(state(1, widget)))
-    run(f"kl provider configure {{|-state}} widgets acme/widget --from-json config.json {_PLUGINS}")
+    run(f"kl provider configure -state widgets acme/widget --from-json config.json {_PLUGINS}")
     for _ in range(2):  # the second version has the content of the first
         run(f"kl refresh widgets {_PLUGINS}")
 
@@ -212,7 +178,7 @@ def _fill(server, commit, run):
     environment = run("kld environment create team staging").strip()
     push(f"{environment}/prod", _prod(9))
     server.rows("select kl.limit_analyst('kl_secrets', array[%(name)s])", name=environment)
-    create = "kld token create --{scope|permission} state:read"
+    create = "kld token create --permission state:read"
     token = run(f"{create} reader --environment {environment}").strip()
     run(f"{create} revoked --state-prefix case- --expires '90 days'")
     run("kld token revoke revoked")
@@ -231,8 +197,8 @@ def _fill(server, commit, run):
         "select s.state, v.version_no from kl.states as s join kl.state_versions as v"
         " using (state_id) order by 1, 2"
     ):
-        path = f"/v1/{{admin/export?name={name}&|states/{name}?}}version=v{number}"
-        response = server.client.get(_spelled(commit, path)).raise_for_status()
+        path = f"/v1/states/{name}?version=v{number}"
+        response = server.client.get(path).raise_for_status()
         documents.append((name, number, response.text))
     return {"documents": documents, "deleted": deleted, "token": token, "protocol": protocol}
 
@@ -242,16 +208,15 @@ def _save_database(release, commit, database):
     dump = subprocess.run([pg_dump, conninfo], check=True, stdout=subprocess.PIPE).stdout
     dump = re.sub(rb"(?m)^\\(un)?restrict .*\n", b"", dump)  # older psql lacks these commands
     (RECORDS / f"{commit}.sql.xz").write_bytes(lzma.compress(dump))
-    if commit != FORMAT_1:
-        kld = release.python(
-            "from pyengine import programs;"
-            f" programs.find_client = lambda *_, **__: {pg_dump!r};"
-            " from server.commands import main; main()"
-        )
-        with tempfile.TemporaryDirectory() as directory:
-            file = Path(directory, "backup")
-            subprocess.run([*kld, "backup", "--database-url", conninfo, file], check=True)
-            (RECORDS / f"{commit}.backup.xz").write_bytes(lzma.compress(file.read_bytes()))
+    kld = release.python(
+        "from pyengine import programs;"
+        f" programs.find_client = lambda *_, **__: {pg_dump!r};"
+        " from server.commands import main; main()"
+    )
+    with tempfile.TemporaryDirectory() as directory:
+        file = Path(directory, "backup")
+        subprocess.run([*kld, "backup", "--database-url", conninfo, file], check=True)
+        (RECORDS / f"{commit}.backup.xz").write_bytes(lzma.compress(file.read_bytes()))
 
 
 if __name__ == "__main__":
