@@ -146,6 +146,13 @@ def test_a_saved_plan_is_stale_after_other_source_code_was_applied(
     assert causes(plan) == ([("text", "t.a", None)] if is_stale else [])
 
 
+def test_a_plan_that_names_no_source_code_differs_from_every_run(backend):
+    plan = create_plan(backend, "plan", "t.a")
+    apply_as_colleague(backend, OLD_TEXT)
+    begin_apply(plan, blocks=["t.a"])
+    assert apply_is_stale(plan)
+
+
 def test_source_code_that_was_applied_before_the_plan_does_not_count(backend, neighbor):
     create_plan(neighbor, "plan", "t.a")
     apply_as_colleague(backend)
