@@ -45,7 +45,7 @@ def test_a_state_in_use_is_never_deleted(mirror, gone, use):
         gone.post(state(2)).raise_for_status()
     elif use == "plan":
         gone.lock(lock_info("1")).raise_for_status()
-        gone.unlock(None)
+        gone.unlock(lock_info("1"))
     elif use == "slice":
         gone.slice("part", "terraform_data.a")
     else:
