@@ -96,7 +96,7 @@ def _read_screen(terminal):
 @pytest.mark.parametrize(
     ("secret", "keys", "kind"),
     [
-        pytest.param(KEY, _marked(KEY) + "\r", "xterm", id="marked key"),
+        pytest.param(KEY, _marked(KEY) + "\r", "xterm", id="marked key", marks=pytest.mark.quick),
         pytest.param(KEY, KEY.replace("\n", "\r"), "dumb", id="unmarked key"),
         pytest.param("first line\n\tlast", "first line\n\tlast\n", "xterm", id="lines"),
         pytest.param("first line\nlast", "first line\nlast\x04", "xterm", id="ctrl-d"),
