@@ -1,4 +1,4 @@
-"""Applies that rewrite one parent take turns, on real Vault and Consul."""
+"""Applies that may rewrite one object take turns, with real providers and services."""
 
 from contextlib import ExitStack
 
@@ -41,7 +41,7 @@ def test_the_second_apply_waits_and_loses_no_member(groups):
     members = groups.live()["members"]
     assert (members["red-amy"], members["red-ben"], members["red-cat"]) == (True, False, True)
     assert done.out.count("kl: waiting for ann (run ") == 1
-    assert "both applies may rewrite the same vault_identity_group. If that run was" in done.out
+    assert "both applies may rewrite the same object of the provider vault. If" in done.out
 
 
 def test_only_a_turn_of_the_same_parent_is_waited_for(groups):
@@ -55,7 +55,7 @@ def test_only_a_turn_of_the_same_parent_is_waited_for(groups):
 
     with groups.hanging(ann, APPLY):
         other.kl("apply -lock-timeout=0s plan.log")
-        assert "holds vault_identity_group (turn)" in same.kl("apply -lock-timeout=0s plan.log", 1)
+        assert "holds provider vault (turn)" in same.kl("apply -lock-timeout=0s plan.log", 1)
         # This apply needs the turn too, but its ordinary conflict fails at once.
         assert 'holds vault_identity_group.all["red"] (read)' in parent.kl("apply plan.log", 1)
     assert groups.live()["members"]["blue-cat"]
@@ -112,10 +112,10 @@ R "x" {{
 output "size" {{ value = T.x.triggers_replace }}
 -- .kl.toml --
 take_turns = ["terraform_*"]
+independent_types = ["terraform_data"]
 """
 
 
-@pytest.mark.quick
 def test_take_turns_adds_types(folder, backend):
     team = Team(folder, backend, MODULES)
     ann, bob = team.clone("ann"), team.clone("bob")
@@ -130,3 +130,56 @@ def test_take_turns_adds_types(folder, backend):
     assert "may rewrite the same terraform_*" in done.out
     assert team.has("new-a")
     assert team.has("new-b")
+
+
+SCRIPTS = f"""
+R "a" {{
+  triggers_replace = "old-a"
+  {PAUSE}
+}}
+R "created" {{
+  input            = "old-input"
+  triggers_replace = "old-trigger"
+  provisioner "local-exec" {{ command = "true" }}
+}}
+R "destroyed" {{
+  count = 1
+  provisioner "local-exec" {{
+    when    = destroy
+    command = "true"
+  }}
+}}
+-- .kl.toml --
+# No type is independent.
+"""
+
+
+@pytest.mark.quick
+@pytest.mark.opentofu
+def test_provisioners_share_one_turn(folder, backend):
+    team = Team(folder, backend, SCRIPTS)
+    ann, bob = team.clone("ann"), team.clone("bob")
+    ann.commit("main.tf", "old-a", "new-a")
+    bob.commit("main.tf", "old-trigger", "new-trigger")
+    bob.kl(SAVE)
+    bob.edit("main.tf", 'provisioner "local-exec" { command = "true" }', "")  # too late
+    with ExitStack() as stack:
+        with ann.applying():
+            waiting = start_waiting(stack, bob, "apply plan.log")
+            assert not team.has("new-trigger")
+        done = waiting.finish()
+    assert done.exit_code == 0, done.out
+    assert "because both applies run provisioners. If" in done.out
+    assert "independent_types in .kl.toml" in done.out
+
+
+def test_only_a_provisioner_that_runs_takes_the_turn(folder, backend):
+    team = Team(folder, backend, SCRIPTS)
+    ann, bob, carol = team.clone("ann"), team.clone("bob"), team.clone("carol")
+    ann.commit("main.tf", "old-a", "new-a")
+    bob.commit("main.tf", "old-input", "new-input")
+    bob.commit("main.tf", "count = 1", "count = 2")
+    carol.commit("main.tf", "count = 1", "count = 0")
+    with ann.applying():
+        assert "holds provisioners (turn)" in carol.kl(f"{APPLY} -lock-timeout=0s", 1)
+        bob.kl(f"{APPLY} -lock-timeout=0s")

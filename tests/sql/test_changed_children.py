@@ -154,3 +154,53 @@ def test_a_destroyed_object_has_the_rule_for_new_dependents_instead(backend):
     backend.server.call("record_destroyed", **place, blocks=["t.role"], objects=[SHOP])
     write(backend, 2, {"other": "wiki"})
     assert causes(backend) == {}
+
+
+WEB = {"id": "default/web", "metadata": [{"name": "web", "uid": "1"}]}
+
+
+def of_provider(resource_type, name, attributes, source=None):
+    source = source or f"registry.terraform.io/hashicorp/{resource_type.partition('_')[0]}"
+    members = {"type": resource_type, "provider": f'provider["{source}"]'}
+    return resource(name, instance(attributes), **members)
+
+
+@pytest.mark.parametrize(
+    ("parent_type", "entry_type", "entry", "is_child"),
+    [
+        ("vault_role", "vault_grant", {"role": "web"}, True),
+        ("vault_role", "vault_grant", {"role": "arn:vault:role/Web"}, True),
+        ("vault_role", "vault_grant", {"roles": ["shop", "web"]}, True),
+        ("vault_role", "vault_grant", {"metadata": [{"name": "web"}]}, True),
+        ("vault_role", "vault_grant", {"role": "web-2", "policy": '{"a":"/web'}, False),
+        ("vault_role", "vault_grant", {"id": "web", "name": "web", "project": "web"}, False),
+        ("vault_role", "vault_grant", {"role": "web", "tags": None}, False),
+        ("vault_role", "vault_grant", WEB, False),
+        ("vault_role", "consul_grant", {"role": "web"}, False),
+        ("acme_role", "acme_grant", {"project": "web"}, True),
+        ("random_pet", "random_id", {"prefix": "web"}, False),
+    ],
+)
+@pytest.mark.parametrize("is_removed", [False, True], ids=["written", "removed"])
+def test_an_entry_of_the_provider_needs_no_reference(
+    each_service, parent_type, entry_type, entry, is_child, is_removed
+):
+    backend = each_service.backend()
+    parent, child = of_provider(parent_type, "p", WEB), of_provider(entry_type, "e", entry)
+    versions = [[parent, child], [parent]] if is_removed else [[parent], [parent, child]]
+    backend.post(state(1, *versions[0])).raise_for_status()
+    create_plan(backend, "p", f"{parent_type}.p")
+    backend.post(state(2, *versions[1])).raise_for_status()
+    expected = {f"{entry_type}.e": f"{parent_type}.p"} if is_child else {}
+    assert causes(backend, [f"{parent_type}.p"]) == expected
+
+
+def test_an_entry_of_another_registry_may_hold_a_number(each_service):
+    backend = each_service.backend()
+    parent = of_provider("google_group", "p", {"id": "7"})
+    beta = "registry.opentofu.org/hashicorp/google-beta"
+    backend.post(state(1, parent)).raise_for_status()
+    create_plan(backend, "p", "google_group.p")
+    entries = [of_provider("google_member", name, {name: 7}, beta) for name in ("group_id", "port")]
+    backend.post(state(2, parent, *entries)).raise_for_status()
+    assert causes(backend, ["google_group.p"]) == {"google_member.group_id": "google_group.p"}

@@ -89,28 +89,15 @@ def test_a_lock_trusts_only_the_keys_that_edges_explain(backend, read, edges, is
     ("repo", "source", "is_stale"),
     [
         (IDS["b"], "import", True),
-        (f"{IDS['b']}-push", "import", True),
-        (f'{{"repo":"{NAMES["b"]}"}}', "import", True),
-        (f"one\n{NAMES['b']}", "import", True),
-        (IDS["a"], "import", False),
-        ("web.ui-new webxui", "import", False),
+        (NAMES["b"].upper(), "import", True),
         (IDS["b"], "refresh", False),
     ],
 )
-def test_a_dependent_that_gains_an_identifier_is_new(backend, repo, source, is_stale):
+def test_a_written_dependent_with_unknown_keys_is_new(backend, repo, source, is_stale):
     place = plan(backend, "plan", [REPO, 't.repo["b"]'])
     backend.server.call("record_destroyed", **place, blocks=["t.repo"], objects=['t.repo["b"]'])
     write(backend, 2, source=source, repo=repo)
-    write(backend, 3, repo=repo, level="push")
     assert backend.server.call("new_dependents", **place) == ([GRANT] if is_stale else [])
-
-
-def test_an_earlier_use_of_the_same_word_hides_no_new_reader(backend):
-    write(backend, 2, user=NAMES["b"], repo=NAMES["a"])
-    place = plan(backend, "plan", ['t.repo["b"]'])
-    backend.server.call("record_destroyed", **place, blocks=["t.repo"])
-    write(backend, 3, user=NAMES["b"], repo=NAMES["b"])
-    assert backend.server.call("new_dependents", **place) == [GRANT]
 
 
 def test_a_reader_between_the_probe_and_the_final_plan_is_new(backend):
@@ -118,58 +105,3 @@ def test_a_reader_between_the_probe_and_the_final_plan_is_new(backend):
     place = plan(backend, "plan", ['t.repo["b"]'])
     backend.server.call("record_destroyed", **place, blocks=["t.repo"], version_no=1)
     assert backend.server.call("new_dependents", **place) == [GRANT]
-
-
-KEY = "".join(f"{number}+/\n" for number in range(3000))
-TEAMS = {
-    "busy": {"id": "1", "slug": "busy-slug", "privacy": "closed"},
-    "empty": {
-        "id": "2",
-        "slug": "empty-slug",
-        "privacy": "closed",
-        "members": 0,
-        "short": "qa",
-        "nested": [{"number": 4711, "motto": 'say "no"', "key": KEY}],
-    },
-}
-
-
-def write_teams(backend, serial, in_module, **member):
-    """Store the teams as the instances of a resource or of a module, and one dependent."""
-    if in_module:
-        teams = [
-            resource("team", instance(values), type="t", module=f'module.m["{key}"]')
-            for key, values in TEAMS.items()
-        ]
-    else:
-        instances = [instance(values, index_key=key) for key, values in TEAMS.items()]
-        teams = [resource("team", *instances, type="t")]
-    block = "module.m.t.team" if in_module else "t.team"
-    reader = resource("member", instance(member, dependencies=[block]), type="t")
-    backend.post(state(serial, *teams, reader)).raise_for_status()
-    return block
-
-
-@pytest.mark.parametrize(
-    ("gained", "in_module", "is_stale"),
-    [
-        ("empty-slug", False, True),
-        ("empty-slug", True, True),
-        (4711, False, True),
-        ('say "no"', False, True),
-        pytest.param(KEY, False, True, id="long"),
-        ("qa", False, True),
-        ("10.0.0.0/16", False, False),
-        ("busy-slug", False, False),
-        ("closed", False, False),
-        ("closed", True, False),
-    ],
-)
-def test_a_value_that_no_survivor_has_shows_a_new_reader(backend, gained, in_module, is_stale):
-    block = write_teams(backend, 2, in_module, teams=["busy-slug"])
-    place = {"state": backend.name, "slice": "plan"}
-    empty = 'module.m["empty"].t.team' if in_module else 't.team["empty"]'
-    backend.server.call("create_slice", **place, writes=[block], permanent=False)
-    backend.server.call("record_destroyed", **place, blocks=[block], objects=[empty])
-    write_teams(backend, 3, in_module, teams=["busy-slug", gained])
-    assert backend.server.call("new_dependents", **place) == (["t.member"] if is_stale else [])

@@ -74,9 +74,14 @@ def apply_grant(backend, grant, reads=("t.repo",), edges=None):
         pytest.param([dependent(needs=None)], dependent(), True, id="new dependency"),
         pytest.param([dependent(name="other")], dependent(), True, id="in place of another"),
         pytest.param([], dependent(needs="t.other"), False, id="of another block"),
-        pytest.param([dependent()], dependent("website"), True, id="gains a shared name"),
-        pytest.param([dependent()], dependent("org/doomed-slug"), True, id="gains a slug"),
-        pytest.param([dependent()], dependent("team-1"), False, id="gains another block's ID"),
+        pytest.param([dependent()], dependent("DOOMED-SLUG"), True, id="any other value"),
+        pytest.param([dependent()], dependent(), False, id="the same values"),
+        pytest.param(
+            [dependent(needs="module.m.t.repo")],
+            dependent("changed", "module.m.t.repo"),
+            True,
+            id="of a module",
+        ),
         pytest.param(
             [dependent(needs="t.single")],
             dependent("single-1", "t.single"),
@@ -111,13 +116,23 @@ def test_a_dependency_that_came_and_went_does_not_count(backend):
     assert not has_new_dependent(plan)
 
 
-def test_a_gained_value_counts_only_if_no_survivor_of_its_block_has_it(backend):
-    needs = {"of_team": "t.team", "by_slug": "t.repo", "of_repo": "t.repo"}
-    gains = {"of_team": "closed", "by_slug": "doomed-slug", "of_repo": "closed"}
-    write(backend, 1, *(dependent("none", needs[name], name) for name in needs))
-    plan = plan_to_destroy(backend)
-    write(backend, 2, *(dependent(gains[name], needs[name], name) for name in needs))
-    assert call(plan, "new_dependents") == ['t.by_slug["g"]', 't.of_team["g"]']
+@pytest.mark.parametrize(("keys", "is_stale"), [([], True), ([KEPT], False)])
+def test_a_changed_dependent_counts_if_its_keys_are_unknown(backend, keys, is_stale):
+    write(backend, 1, dependent())
+    plan = plan_to_destroy(backend, readers=[GRANT])
+    apply_grant(backend, dependent("changed"), edges=[edge("t.repo", *keys)])
+    assert has_new_dependent(plan) == is_stale
+
+
+@pytest.mark.parametrize(
+    ("value", "is_stale"),
+    [("repo-2 and repo-2", True), ("repo-2\nrepo-2", True), ("repo-2 and repo-20", False)],
+)
+def test_a_known_reader_counts_if_it_gains_an_identifier(backend, value, is_stale):
+    write(backend, 1, dependent("repo-2"))
+    plan = plan_to_destroy(backend, readers=[GRANT])
+    apply_grant(backend, dependent(value), edges=[edge("t.repo", DOOMED)])
+    assert has_new_dependent(plan) == is_stale
 
 
 THROUGH_A_HOOK = [edge("t.hook"), edge("t.repo", DOOMED, reader="t.hook")]

@@ -1,15 +1,13 @@
-"""Which applies take turns: those of listed types that name the same parent."""
-
-import uuid
+"""Which applies take turns: those that may rewrite the same object of a service."""
 
 import pytest
 
-from tests.support.documents import lock_info, resource, state
-from tests.support.plans import begin_apply, call, create_plan
-from tests.support.scoped_plans import block_of
+from tests.support.documents import instance, lock_info, resource, state
+from tests.support.plans import call, create_plan
 
-MEMBERS, POLICIES = "vault_identity_group_member_entity_ids", "vault_identity_group_policies"
-PERMISSION = "aws_lambda_permission"
+VAULT = 'provider["registry.terraform.io/hashicorp/vault"]'
+MEMBERS = "vault_group_member"
+HOLDS = "holds provider vault (turn)"
 
 
 @pytest.fixture
@@ -19,15 +17,48 @@ def backend(each_service):
     return made
 
 
-def member(name, resource_type=MEMBERS, argument="group_id"):
-    return {"type": resource_type, "argument": argument, "name": name}
+def provider_of(resource_type):
+    return f"registry.terraform.io/hashicorp/{resource_type.partition('_')[0]}"
 
 
-def plan(backend, name, *parents, added=(), writes=None):
+def member(value, resource_type=MEMBERS, argument="group_id", **more):
+    """Return a row for any of the arrays of kl.request_turns."""
+    kind = {"provider": provider_of(resource_type), "type": resource_type}
+    return kind | {"argument": argument, "value": value} | more
+
+
+def update(value, resource_type="vault_identity_group"):
+    return member(value, resource_type, "id")
+
+
+def unknown(*origins, **more):
+    return member(None, origins=origins, **more)
+
+
+def origin(attribute="id", provider=VAULT, is_created=True):
+    return {"provider": provider, "is_created": is_created, "attribute": attribute}
+
+
+def changed(resource_type, **more):
+    """Return a changed type whose objects name nothing."""
+    return member(None, resource_type, None, **more)
+
+
+def provisioner(resource_type, **more):
+    return {"type": resource_type, "argument": None, "is_provisioned": True} | more
+
+
+def plan(backend, name, *rows, writes=None, reads=()):
     """Create the slice of a plan, request its turns, and return whether it may wait for them."""
-    place = {"state": backend.name, "slice": name}
-    backend.server.call("create_slice", **place, writes=writes or [f"t.{name}"], permanent=False)
-    return backend.server.call("request_turns", **place, parents=parents, added_types=added)
+    members = {"writes": writes or [f"t.{name}"], "reads": reads}
+    call(backend.slice(name), "create_slice", **members, permanent=False)
+    return request(backend, name, *rows)
+
+
+def request(backend, name, *rows):
+    names = [row for row in rows if row["argument"] not in ("id", None)]
+    updates = [row for row in rows if row["argument"] == "id"]
+    return call(backend.slice(name), "request_turns", types=rows, names=names, updates=updates)
 
 
 def lock(backend, name, operation="OperationTypeApply"):
@@ -36,55 +67,119 @@ def lock(backend, name, operation="OperationTypeApply"):
     return None if response.is_success else response.json()["ID"]
 
 
-def permission(name):
-    return member(name, PERMISSION, "function_name")
+def second_waits(backend, first, second):
+    plan(backend, "ann", first)
+    assert lock(backend, "ann") is None
+    plan(backend, "bob", second)
+    return bool(lock(backend, "bob"))
+
+
+GOOGLE_BETA = "registry.opentofu.org/hashicorp/google-beta"
+FORK = "registry.terraform.io/acme/vault"
 
 
 @pytest.mark.parametrize(
     ("first", "second", "waits"),
     [
-        (member("g1"), member("g1"), True),
-        (member("g1"), member("g1", POLICIES), True),
+        (member("g1"), member("g1", "vault_other", "group"), True),
         (member("g1"), member("g2"), False),
-        (member("g1"), member(None), True),
-        (member(""), member("g2"), True),
-        (member("/groups/G1/"), member("g1"), True),
-        (permission("arn:aws:lambda:eu-west-1:1:function:api"), permission("api"), True),
-        (permission("g1"), member("g1"), False),
-        (permission(None), member(None), False),
-        (member("g1", "acme_member"), member("g1", "acme_member"), False),
+        (member("g1"), member(None), False),
+        (member(""), member(""), False),
+        (member("/groups/G1/"), member("arn:vault:g1"), True),
+        (member("g1", "aws_member"), member("g1"), False),
+        (member('{"a": "b"}'), member('{"a": "b"}'), False),
+        (member("a\nb"), member("a\nb"), False),
+        (member("g1"), member("g1", provider=f"{VAULT}.west"), True),
+        (member("r", "google_nat"), member("r", "google_nat", provider=GOOGLE_BETA), True),
+        (member("r", "google_nat"), member("s", "google_nat", provider=GOOGLE_BETA), False),
+        (member("g1"), update("groups/g1"), True),
+        (update("g1"), member("g1"), True),
+        (update("g1"), member("g2"), False),
+        (update("g1"), update("g1", "vault_policy"), False),
     ],
 )
-def test_only_the_same_parent_of_one_family_waits(backend, first, second, waits):
-    plan(backend, "ann", first)
-    plan(backend, "bob", second)
-    assert lock(backend, "ann") is None
-    assert bool(lock(backend, "bob")) == waits
+def test_only_the_entries_and_the_update_of_one_parent_wait(backend, first, second, waits):
+    assert second_waits(backend, first, second) == waits
 
 
 @pytest.mark.parametrize(
-    ("added", "other", "waits"),
+    ("first", "second", "waits"),
     [
-        ("acme_member", {"added": ["acme_policy"]}, True),
-        ("acme_member", {"added": ["other_member"]}, False),
-        (POLICIES, {}, True),
+        (changed("acme_a"), changed("acme_b"), True),
+        (changed("acme_a"), changed("other_a"), False),
+        (changed("acme_a"), changed("other_a", provider=provider_of("acme_a")), True),
+        (changed("acme_a"), changed("acme_b", is_independent=True), False),
+        (changed("acme_a"), update("b", "acme_b") | {"is_independent": True}, True),
+        (changed(MEMBERS), changed(MEMBERS), False),
+        (changed(MEMBERS, provider=FORK), changed(MEMBERS, provider=FORK), True),
+        (changed(MEMBERS, provider=FORK), member("g1"), True),
+        (changed(MEMBERS, provider="example.com/hashicorp/vault"), member("g1"), True),
+        (changed("null_resource"), changed("null_resource"), False),
+        (provisioner("null_resource"), provisioner("aws_instance"), True),
+        (provisioner("null_resource"), provisioner("null_resource", is_independent=True), False),
+        (provisioner("acme_a"), changed("acme_b"), False),
+        (changed("null_a", is_added=True), changed("null_b", is_added=True), True),
+        (changed("null_a", is_added=True), changed("tls_a", is_added=True), False),
     ],
 )
-def test_an_added_type_takes_a_whole_family(backend, added, other, waits):
-    plan(backend, "ann", added=[added])
-    plan(backend, "bob", member("g1"), **other)
+def test_what_nobody_has_examined_takes_one_turn(backend, first, second, waits):
+    assert second_waits(backend, first, second) == waits
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "waits"),
+    [
+        (unknown(origin()), unknown(origin()), False),
+        (unknown(origin()), member("g1"), True),
+        (unknown(origin()), member("g1", argument="group_name"), True),
+        (unknown(origin()), member("g1", argument="entity_id"), False),
+        (unknown(origin()), update("g1"), False),
+        (member("g1"), unknown(origin()), False),
+        (member("g1"), unknown(origin(), origin(is_created=False)), True),
+        (update("g1"), unknown(origin("parent_id")), True),
+        (update("g1"), unknown(origin(provider=provider_of("random_id"))), True),
+        (update("g1"), unknown(), True),
+        (update("g1"), unknown(argument="policy"), False),
+    ],
+)
+def test_an_unknown_parent_is_any_parent_unless_the_plan_creates_it(backend, first, second, waits):
+    assert second_waits(backend, first, second) == waits
+
+
+def test_an_entry_of_a_locked_parent_does_not_wait_for_a_new_parent(backend):
+    backend.post(state(2, resource("group", instance({"id": "g1"}), type="t"))).raise_for_status()
+    plan(backend, "ann", unknown(origin()))
     assert lock(backend, "ann") is None
-    assert bool(lock(backend, "bob")) == waits
+    plan(backend, "bob", member("g1"), reads=["t.group"])
+    plan(backend, "carol", member("g2"), reads=["t.group"])
+    assert lock(backend, "bob") is None
+    assert lock(backend, "carol").endswith(HOLDS)
+
+
+def test_a_listed_type_also_takes_the_turn_of_its_family(backend):
+    (row,) = backend.rows(
+        "select named.type, named.argument, whole.type as sibling"
+        " from kl.shared_parents as named join kl.shared_parents as whole using (family)"
+        " where named.argument is not null and whole.argument is null order by 1, 3 limit 1"
+    )
+    named, argument, sibling = row
+    plan(backend, "ann", member("p1", named, argument))
+    plan(backend, "bob", member("p2", named, argument))
+    plan(backend, "carol", changed(sibling))
+    plan(backend, "dan", member(None, named, argument))
+    assert (lock(backend, "ann"), lock(backend, "bob")) == (None, None)
+    assert lock(backend, "dan").endswith("(turn)")
+    assert lock(backend, "carol").endswith("(turn)")
 
 
 def test_a_turn_has_the_queue_and_the_release_of_its_lock(backend):
     for name in ("ann", "bob", "carol"):
         assert plan(backend, name, member("secret-name"))
     assert lock(backend, "ann") is None
-    assert lock(backend, "bob").endswith("holds vault_identity_group (turn)")
+    assert lock(backend, "bob").endswith(HOLDS)
     assert backend.server.call("turn_holders", state=backend.name, slice="bob") == [
         {
-            "family": "vault_identity_group",
+            "family": "provider vault",
             "actor": "ann",
             "apply_id": None,
             "lock_id": "ann",
@@ -103,7 +198,7 @@ def test_a_retry_waits_only_for_its_present_turns(backend):
     plan(backend, "bob", member("g1"))
     assert lock(backend, "ann") is None
     assert lock(backend, "bob")
-    backend.server.call("request_turns", state=backend.name, slice="bob", parents=[member("g2")])
+    request(backend, "bob", member("g2"))
     assert lock(backend, "bob") is None
 
     backend.slice("ann").unlock(lock_info("ann")).raise_for_status()
@@ -142,58 +237,42 @@ def test_an_ordinary_conflict_comes_first_and_allows_no_wait(backend):
 def test_a_plan_a_permanent_slice_and_the_rest_take_no_turn(backend):
     backend.slice("team", f"{MEMBERS}.team", "t.ann", "t.bob")
     backend.slice("other", f"{MEMBERS}.other")
-    plan(backend, "ann", member(None))
-    plan(backend, "bob", member(None))
+    plan(backend, "ann", unknown())
+    plan(backend, "bob", unknown())
     assert lock(backend, "ann") is None
     assert lock(backend, "bob", "OperationTypePlan") is None
     assert lock(backend, "other") is None
     assert lock(backend, "rest") is None
 
-    arguments = {"state": backend.name, "slice": "team", "parents": []}
+    arguments = {"state": backend.name, "slice": "team", "types": [], "names": [], "updates": []}
     response = backend.server.client.post("/v1/call/request_turns", json=arguments)
     assert "only the temporary slice of a plan" in response.text
 
 
 @pytest.mark.parametrize(
-    ("written", "changed", "waits"),
+    ("written", "waits"),
     [
-        (f'module.m["a.b"].{MEMBERS}.all["c.d"]', None, True),
-        (f"module.m.{MEMBERS}.all", [f"module.m.{MEMBERS}.all"], True),
-        (f"{MEMBERS}.all", ["t.other"], False),
-        (f"{MEMBERS}.all", [], False),
-        (f"data.{MEMBERS}.all", None, False),
+        ("module.m.terraform_data.all", True),
+        ("module.m", True),
+        ("module.m.data.t.all", False),
+        ("output.all", False),
     ],
 )
-def test_a_client_that_names_no_parent_takes_the_whole_family(backend, written, changed, waits):
-    plan(backend, "ann", member("g1"))
+def test_a_client_that_says_nothing_takes_all_turns(backend, written, waits):
+    plan(backend, "ann", provisioner("null_resource"))
     assert lock(backend, "ann") is None
-    place = {"state": backend.name, "slice": "old"}
-    blocks = [block_of(written), "t.other"]
-    backend.server.call("create_slice", **place, writes=blocks, permanent=False)
-    backend.server.call("narrow_slice", **place, writes=[written, "t.other"], reads=[])
-    if changed is not None:
-        run = {"apply_id": str(uuid.uuid4()), "lane": "native-slice", "actor": "old", "who": "old"}
-        backend.server.call("begin_scoped_apply", **place, **run, blocks=changed)
+    call(backend.slice("old"), "create_slice", writes=[written], permanent=False)
     assert bool(lock(backend, "old")) == waits
 
 
-def test_the_runs_of_other_plans_do_not_say_what_an_apply_changes(backend):
-    plan(backend, "ann", member("g1"))
+def test_only_an_apply_with_a_turn_waits_for_one_that_has_all(backend):
+    call(backend.slice("old"), "create_slice", writes=["t.old"], permanent=False)
+    assert lock(backend, "old") is None
+    create_plan(backend, "ann", "t.ann")
+    plan(backend, "bob", member("g1"))
     assert lock(backend, "ann") is None
-    create_plan(backend, "old", f"{MEMBERS}.all")
-    begin_apply(create_plan(backend, "other", "t.other"), blocks=["t.other"])
-    begin_apply(create_plan(backend.server.backend(), "old", "t.other"), blocks=["t.other"])
-    assert lock(backend, "old").endswith("holds vault_identity_group (turn)")
-
-
-def test_a_finished_run_does_not_say_what_the_next_apply_changes(backend):
-    plan(backend, "ann", member("g1"))
-    assert lock(backend, "ann") is None
-    run = begin_apply(create_plan(backend, "old", "t.other"), blocks=["t.other"])
-    backend.server.call("finish_scoped_apply", state=backend.name, apply_id=run, status="failed")
-    call(backend.slice("old"), "delete_slice")
-    create_plan(backend, "old", f"{MEMBERS}.all")
-    assert lock(backend, "old").endswith("holds vault_identity_group (turn)")
+    assert lock(backend, "bob").endswith("holds every parent (turn)")
+    assert [row["family"] for row in call(backend.slice("bob"), "turn_holders")] == ["*"]
 
 
 def test_a_plan_of_the_same_name_in_another_state_has_its_own_turns(backend):
@@ -206,9 +285,9 @@ def test_a_plan_of_the_same_name_in_another_state_has_its_own_turns(backend):
     assert lock(backend, "bob")
 
 
-def test_a_plan_without_a_listed_parent_has_no_turn_to_wait_for(backend):
+def test_a_plan_without_a_parent_has_no_turn_to_wait_for(backend):
     assert not plan(backend, "ann")
-    assert not plan(backend, "bob", member("g1", argument="unlisted"))
+    assert not plan(backend, "bob", member(None))
 
 
 def test_only_a_slice_that_is_still_queued_waits_for_a_holder(backend):
@@ -233,9 +312,42 @@ def test_only_a_slice_that_is_still_queued_waits_for_a_holder(backend):
     assert holders("bob") == []
 
 
-def test_a_client_learns_the_arguments_of_only_its_types(each_service):
-    found = each_service.call("parent_arguments", types=[MEMBERS, "acme_member"])
-    assert found == [{"type": MEMBERS, "argument": "group_id"}]
+ARGUMENTS = ["id", "name", "region", "key_type", "tenant_id", "role", "group_id"]
+
+
+@pytest.mark.parametrize(
+    ("kind", "more", "names", "if_required"),
+    [
+        (changed(MEMBERS), [], ["group_id"], ["role"]),
+        (
+            changed(MEMBERS),
+            ["metadata.0.name", "metadata.0.x_id"],
+            ["group_id", "metadata.0.name"],
+            ["role"],
+        ),
+        (changed(MEMBERS), ["tags"], [], []),
+        (changed(MEMBERS), ["effective_labels"], [], []),
+        (changed(MEMBERS), ["metadata.0.name", "metadata.0.uid"], [], []),
+        (changed(MEMBERS, is_independent=True), [], [], []),
+        (changed("aws_route53_record"), [], [], []),
+        (changed(MEMBERS, provider=FORK), [], [], []),
+        (changed("local_file"), [], [], []),
+    ],
+)
+def test_a_client_sends_only_what_an_entry_names(each_service, kind, more, names, if_required):
+    (row,) = each_service.call("turn_arguments", types=[kind | {"arguments": ARGUMENTS + more}])
+    assert (row["names"], row["if_required"]) == (names, if_required)
+    assert bool(row["identifiers"]) == (kind["type"] != "local_file")
+
+
+def test_no_value_is_stored(backend):
+    plan(backend, "ann", member("secret-name"), update("secret-id"))
+    (row,) = backend.server.rows(
+        "select turns::text from kl_internal.slices where state_id = %(state_id)s",
+        state_id=backend.server.call("state_id", state=backend.name),
+    )
+    assert "provider" in str(row)
+    assert "secret" not in str(row)
 
 
 def test_a_state_without_a_version_has_turns(each_service):
@@ -245,9 +357,3 @@ def test_a_state_without_a_version_has_turns(each_service):
     assert lock(backend, "ann") is None
     assert lock(backend, "bob")
     assert backend.server.call("turn_holders", state=backend.name, slice="bob")
-
-
-def test_analysts_read_the_list_which_has_each_row_once(analyst_conn):
-    rows = analyst_conn.execute("select type, family, argument from kl.shared_parents").fetchall()
-    assert (MEMBERS, "vault_identity_group", "group_id") in rows
-    assert len({row[:2] for row in rows}) == len(rows)

@@ -21,6 +21,8 @@ PAUSE = """provisioner "local-exec" {
 _AUTHOR = {"NAME": "t", "EMAIL": "t@example.com"}
 # The helpers keep these files in each root module.
 _IGNORED = ".terraform*\n.cache\ncli.tfrc\n*.log\n"
+# An apply that waits in PAUSE would otherwise stop every other one with a provisioner.
+_INDEPENDENT = 'independent_types = ["terraform_data"]\n'
 _BACKEND = """terraform {{
   backend "http" {{
     address        = "{0}"
@@ -104,6 +106,8 @@ class Team:
         self.main.terraform.write(_BACKEND.format(backend.address), "backend.tf")
         for service in services:
             service.configure(self.main.terraform)
+        if PAUSE in text:  # the text may overwrite this file
+            self.main.terraform.write(_INDEPENDENT, ".kl.toml")
         write_version(self.main.terraform, text, 1)
         self.main.terraform("init")
         self.main.terraform.apply()

@@ -13,10 +13,16 @@ def call(plan: Backend, function: str, **arguments: Any) -> Any:  # noqa: ANN401
 
 
 def create_plan(backend: Backend, name: str, *writes: str, **members: Any) -> Backend:  # noqa: ANN401
-    """Create a temporary slice, and return its client."""
+    """Create a temporary slice whose apply needs no turn, and return its client."""
     plan = backend.slice(name)
     call(plan, "create_slice", writes=writes, permanent=False, **members)
+    need_no_turn(plan)
     return plan
+
+
+def need_no_turn(plan: Backend) -> None:
+    """Say that a plan rewrites no parent. Otherwise its apply takes all turns."""
+    call(plan, "request_turns", types=[], names=[], updates=[])
 
 
 def begin_apply(plan: Backend, **details: Any) -> str:  # noqa: ANN401 - any JSON

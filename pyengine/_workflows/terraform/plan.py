@@ -45,8 +45,9 @@ class PlannedChange:
     is_triggered: bool = False
     # The provider of a resource or a data source, as the plan spells it. It includes the source.
     provider: str = ""
-    # The attributes of a resource or a data source that have a part which only the apply computes.
-    unknown_attributes: frozenset[str] = frozenset()
+    # The parts of a resource or a data source that only the apply computes, such as "tags.owner"
+    # or "metadata.0.uid". `show -json` leaves them out of `after`.
+    unknown_paths: frozenset[str] = frozenset()
 
     @cached_property
     def node(self) -> Node:
@@ -73,6 +74,11 @@ class PlannedChange:
         """Return the attributes that dependents must consider changed, or ALL."""
         is_plain = self.actions == ("update",) and not (self.moved_from or self.is_import)
         return self.updated | self.untyped if is_plain and self.is_managed else frozenset([ALL])
+
+    @property
+    def unknown_attributes(self) -> set[str]:
+        """Return the top-level attributes that have an unknown part."""
+        return {path.partition(".")[0] for path in self.unknown_paths}
 
     @property
     def can_be_ignored(self) -> bool:

@@ -7,7 +7,7 @@ So kl falls back to that command (see `shown_plan`) for the plan of an untested 
 """
 
 import zipfile
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
@@ -26,7 +26,6 @@ from pyengine._workflows.terraform.prior_state import PriorState
 from pyengine._workflows.terraform.releases import has_known_plan_file
 from pyengine._workflows.terraform.shown_plan import read_shown
 from pyengine._workflows.terraform.state_blocks import Pulled, read_sensitive_outputs
-from pyengine._workflows.terraform.state_changes import has_unknown
 
 UNREADABLE: Final = (zipfile.BadZipFile, DecodeError, LookupError, ValueError, TypeError)
 _FORMAT: Final = 3
@@ -138,13 +137,16 @@ def _read_change(entry: proto.ResourceChange) -> PlannedChange | None:
         detail=(packed, sensitive_after),
         is_triggered=entry.reason == entry.TRIGGERED,
         provider=entry.provider,
-        unknown_attributes=_unknown_attributes(values[-1]),
+        unknown_paths=frozenset(_unknown_paths(values[-1]) if isinstance(values[-1], dict) else ()),
     )
 
 
-def _unknown_attributes(value: Json) -> frozenset[str]:
-    attributes = value.items() if isinstance(value, dict) else ()
-    return frozenset(name for name, part in attributes if has_unknown(part))
+def _unknown_paths(value: dict[str, Json] | list[Json]) -> Iterator[str]:
+    for step, part in value.items() if isinstance(value, dict) else enumerate(value):
+        if isinstance(part, msgpack.ExtType):
+            yield str(step)
+        elif part and isinstance(part, dict | list):
+            yield from (f"{step}.{path}" for path in _unknown_paths(part))
 
 
 def _marked_attributes(paths: Iterable[proto.Path]) -> set[tuple[bytes, str]]:

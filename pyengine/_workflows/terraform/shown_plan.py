@@ -99,6 +99,7 @@ def _read_change(entry: Json, state: PriorState) -> PlannedChange | None:
             kind, value = _infer_type(after, change.get("after_unknown"))
         after = [msgspec.json.encode(kind), value]
 
+    unknown = marked(change.get("after_unknown"))
     return PlannedChange(
         address=entry["address"],
         deposed=entry.get("deposed", ""),
@@ -114,9 +115,7 @@ def _read_change(entry: Json, state: PriorState) -> PlannedChange | None:
         untyped=frozenset(untyped),
         is_triggered=entry.get("action_reason") == "replace_by_triggers",
         provider=entry.get("provider_name", ""),
-        unknown_attributes=frozenset(
-            str(path[0]) for path in marked(change.get("after_unknown")) if path and is_resource
-        ),
+        unknown_paths=frozenset(".".join(map(str, path)) for path in unknown if is_resource),
     )
 
 

@@ -106,7 +106,7 @@ end;
 $$;
 
 -- The ranges of other holders that block a request: active ones first, then those in the queue.
--- Turns come last. They have the mode "turn", and their family as the address.
+-- Turns come last. They have the mode "turn", and the first part of their path as the address.
 -- p_slice: null unless the request comes from Terraform. p_who: the user who makes the request.
 create or replace function kl_internal.find_conflicts(
     p_state_id uuid,
@@ -127,7 +127,7 @@ as $$
     select
         case
             when blocking.mode = 'turn'
-                then split_part(lower(blocking.range), kl_internal.path_dot(), 1)
+                then split_part(coalesce(lower(blocking.range), '*'), kl_internal.path_dot(), 1)
             -- Report "*" for a range that does not start at an address. That is the whole state, or
             -- a range of the slice "rest" that starts where another slice's range ends.
             when lower(blocking.range) is null
@@ -150,7 +150,7 @@ as $$
         union all
         select 'turn', held.range
         from unnest(other.turns) as held (range)
-        where held.range && p_turns
+        where other.turns && p_turns and held.range && p_turns
     ) as blocking (mode, range)
     where other.state_id = p_state_id and other.holder <> p_holder
         and (other.expires_at is null or other.expires_at > clock_timestamp())
@@ -306,6 +306,7 @@ as $$
         end,
         case
             when p_conflict.address <> '*' then p_conflict.address
+            when p_conflict.mode = 'turn' then 'every parent'
             when p_conflict.slice <> '' then format('slice "%s"', p_conflict.slice)
             else 'the whole state'
         end,

@@ -70,8 +70,9 @@ Tags: private, repeatable.';
 -- 1. It does not count if its run is known to have read only instances that are not destroyed.
 -- 2. It counts if the object newly depends on the block, and the keys that it reads are unknown.
 -- 3. It does not count if kl refresh made it.
--- 4. It counts if the object has begun to read a destroyed instance (has_begun_to_read).
--- 5. It counts if the object has gained a value that only a destroyed instance has, such as a slug.
+-- 4. It counts if it has changed the object's values, and the keys that it reads are unknown. The
+--    object may store any value that is computed from a destroyed instance, such as upper(slug).
+-- 5. It counts if the object has begun to read a destroyed instance (has_begun_to_read).
 create or replace function kl_internal.dependents_since_plan(p_state_id uuid, p_slice text)
 returns table (address text, version_no bigint)
 language plpgsql stable
@@ -126,25 +127,20 @@ begin
     -- and instance is module.m["a"].
     destroyed as materialized (
         select
-            object.path, object.body, kl_internal.config_path(object.address) as block,
+            object.path, kl_internal.config_path(object.address) as block,
             split_part(object.address, '[', 1) as unit,
             kl_internal.first_instance(object.address) as instance,
-            kl_internal.id_arn_and_name(object.body) as identifiers
+            kl_internal.own_identifiers(object.body) as identifiers
         from kl_internal.open_objects(
             p_state_id, kl_internal.instance_paths(p_state_id, v_objects)
         ) as object
         where strpos(object.address, '[') > 0
     ),
-    -- Find their strings and numbers.
-    destroyed_values as materialized (
-        select distinct
-            destroyed.block, scalar.value, kl_internal.searchable_value(scalar.value) as searchable
-        from destroyed
-        cross join lateral kl_internal.scalar_values(destroyed.body) as scalar (value)
+    units as materialized (
+        select distinct destroyed.block, destroyed.unit from destroyed
     ),
-    -- Apply rules 1 to 4. counts is null if none of them matches.
     judged as materialized (
-        select writes.*, dependent.before, dependent.after, case
+        select writes.address, writes.opened_no, case
             -- Rule 1, in two tests. unread_keys has the instances that the run does not depend on,
             -- and module_reads has the single instances that it locked for reading.
             when run.unread_keys @> (
@@ -155,16 +151,9 @@ begin
             when kl_internal.reads_other_instances(
                 p_state_id, run.module_reads, writes.block, v_objects
             ) then false
-            when writes.earlier_body is null and not exists (
-                -- Rule 2: this subquery finds a row only if the keys that the object reads are
-                -- known. If the client could not evaluate a key, dependent.reads lists the resource
-                -- or module without a key, which equals destroyed.unit.
-                select
-                from destroyed
-                where destroyed.block = writes.block
-                    and not (dependent.reads -> destroyed.unit) ? destroyed.unit
-            ) then true
+            when writes.earlier_body is null and keys.are_known is not true then true
             when version.source = 'refresh' then false
+            when not keys.are_known and dependent.before <> dependent.after then true
             when exists (
                 select
                 from destroyed
@@ -196,95 +185,21 @@ begin
             -- Compute these values once for each write, instead of once for each destroyed object.
             offset 0
         ) as dependent
-    ),
-    -- Rule 5: find the values that the other writes have gained, and search the survivors once for
-    -- each of those values.
-    gained as materialized (
-        select judged.address, judged.opened_no, own.block, own.value
-        from judged
-        join destroyed_values as own on own.block = judged.block
-        where judged.counts is null and case
-            when strpos(judged.after, own.searchable) = 0 then false
-            -- A short value must be a whole attribute: 0 is also a word in "10.0.0.0/16".
-            when length(own.searchable) < 4 then kl_internal.count_value(judged.body, own.value)
-                > kl_internal.count_value(judged.earlier_body, own.value)
-            else kl_internal.count_identifier(judged.after, own.searchable)
-                > kl_internal.count_identifier(judged.before, own.searchable)
-        end
-    ),
-    distinct_gains as materialized (
-        select distinct gained.block, gained.value from gained
-    ),
-    only_destroyed as materialized (
-        select gain.block, gain.value
-        from distinct_gains as gain
-        where not kl_internal.survivor_has(p_state_id, gain.block, v_objects, gain.value)
+        cross join lateral (
+            -- This is null if no destroyed object of the block has a key. If the client could not
+            -- evaluate a key, dependent.reads lists the resource or module without one.
+            select bool_and(coalesce(not (dependent.reads -> units.unit) ? units.unit, false))
+            from units
+            where units.block = writes.block
+        ) as keys (are_known)
     )
-    select judged.address, judged.opened_no from judged where judged.counts
-    union
-    select gained.address, gained.opened_no
-    from gained
-    join only_destroyed as own on own.block = gained.block and own.value = gained.value;
+    select distinct judged.address, judged.opened_no from judged where judged.counts;
 end;
 $$;
 
--- Whether an object of a block, other than those in p_destroyed, has a string or a number.
--- p_block: a path without instance keys.
-create or replace function kl_internal.survivor_has(
-    p_state_id  uuid,
-    p_block     text,
-    p_destroyed text[],
-    p_value     jsonb
-)
-returns boolean
-language plpgsql stable
-set search_path = pg_catalog, pg_temp
-set jit = off
-as $$
-declare
-    v_survivors constant kl_internal.paths
-        := kl_internal.config_instances(p_state_id, array[p_block])
-            - kl_internal.instance_paths(p_state_id, p_destroyed);
-    -- A value that needs no escaping occurs literally in the JSON text of each object that has it.
-    -- Searching that text is much faster than parsing it. Every text contains the empty string.
-    v_literal   constant text := coalesce(substring(p_value::text, '^["A-Za-z0-9 _.:/@-]+$'), '');
-begin
-    return exists (
-        select
-        from kl_internal.open_objects(p_state_id, v_survivors) as object
-        where case when strpos(object.body::text, v_literal) > 0
-            then p_value in (select kl_internal.scalar_values(object.body))
-        end
-    );
-end;
-$$;
-
--- Return the numbers and the non-empty strings in an object's attributes, at any depth.
-create or replace function kl_internal.scalar_values(p_body json)
-returns setof jsonb
-language sql immutable
-set search_path = pg_catalog, pg_temp
-as $$
-    select jsonb_path_query(
-        kl_internal.projected(p_body) -> 'attributes',
-        'strict $.** ? (@.type() == "string" && @ != "" || @.type() == "number")'
-    );
-$$;
-
--- How often an object's attributes have exactly this number or string.
-create or replace function kl_internal.count_value(p_body json, p_value jsonb)
-returns bigint
-language sql immutable
-set search_path = pg_catalog, pg_temp
-as $$
-    select count(*)
-    from kl_internal.scalar_values(p_body) as scalar (value)
-    where scalar.value #>> '{}' = p_value #>> '{}';
-$$;
-
--- Whether a write has made a dependent start to use an object. p_identifiers: the object's ID, ARN
--- and name. p_before, p_after: the dependent's attributes before and after the write. The result is
--- true in two cases:
+-- Whether a write has made a dependent start to use an object. p_identifiers: the object's.
+-- p_before, p_after: the dependent's attributes before and after the write. The result is true in
+-- two cases:
 -- - An identifier occurs more often in p_after than in p_before.
 -- - The run reported that the dependent reads the object by its instance key (p_has_key), and
 --   p_before contains no identifier.

@@ -9,7 +9,7 @@ plugin that may fail those checks is not relayed, which leaves the decision to T
 
 import operator
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -30,6 +30,7 @@ RELAYED: Final = {
     "hashicorp/google": "GOOGLE_|GCLOUD_|GCP_|CLOUDSDK_",
     "hashicorp/azurerm": "ARM_|AZURE",
 }
+_NO_VARIABLE: Final = "(?!)"
 
 _NUMBER: Final = r"(?:0|[1-9][0-9]*)"
 _RELEASE: Final = re.compile(rf"{_NUMBER}\.{_NUMBER}\.{_NUMBER}")
@@ -69,15 +70,18 @@ def is_enabled(environ: Mapping[str, str]) -> bool:
 
 
 def find_plugins(
-    binary: TerraformBinary, directory: Path, configuration: Callable[[], Configuration]
+    binary: TerraformBinary,
+    directory: Path,
+    configuration: Callable[[], Configuration],
+    wanted: Container[str] = RELAYED,
 ) -> list[Plugin]:
-    """Return the plugins to relay. Terraform starts the others, or reports their problems.
+    """Return the verified plugins of some sources. Terraform reports the problems of the others.
 
     Terraform runs in `directory`, which may be a copy of the root module. Raises KilolockError and
     OSError if the root module is not initialized.
     """
     locked = read_lock_file(directory) or {}
-    sources = [source for source in locked if without_default_host(source) in RELAYED]
+    sources = [source for source in locked if without_default_host(source) in wanted]
     if not sources or binary.has_development_providers:
         return []
     found = []
@@ -94,7 +98,7 @@ def find_plugins(
         if not is_allowed_package:
             continue
         if allows_version(configuration(), source, version):
-            found.append(Plugin(source, executable, digest, RELAYED[name]))
+            found.append(Plugin(source, executable, digest, RELAYED.get(name, _NO_VARIABLE)))
     return found
 
 

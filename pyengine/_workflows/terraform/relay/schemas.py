@@ -22,12 +22,14 @@ import msgspec
 from msgspec import Struct
 
 from pyengine._workflows.terraform.relay.plugins import Plugin
+from pyengine.codec.schema import Attribute, Schema
 from pyengine.provider._turns import taking_turns
 from pyengine.provider.client import Provider
 from pyengine.provider.discovery import user_cache
 from pyengine.provider.lockfile import write_cache_file
 from pyengine.provider.process import ProviderProcess
 from pyengine.provider.proto import tfplugin_pb2 as tfplugin
+from pyengine.provider.schemas import schema_json
 
 _FORMAT: Final = 1  # of the cache
 _MOST_FILES: Final = 24  # of up to 10 MB each
@@ -74,6 +76,14 @@ class PluginSchemas:
     def is_call_optional(self) -> bool:
         """Return whether a process works without a preceding schema call."""
         return bool(self._schema.server_capabilities.get_provider_schema_optional)
+
+    def attributes(self, resource_type: str) -> list[Attribute]:
+        """Return the top-level attributes of a resource type, or none if the plugin lacks it."""
+        message = self._schema.resource_schemas.get(resource_type)
+        if message is None:
+            return []
+        text = schema_json(tfplugin.Schema.FromString(message), self.protocol)
+        return list(msgspec.json.decode(text, type=Schema).block.attributes)
 
     def cut(self, texts: Iterable[bytes]) -> None:
         """Remove the types that no text names. Functions and unknown protobuf fields stay.
