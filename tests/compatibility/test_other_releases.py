@@ -114,7 +114,7 @@ def test_an_earlier_kl_applies_nothing_if_a_guard_is_gone(
         root.apply('resource "terraform_data" "a" { input = 1 }')
         root.write('resource "terraform_data" "a" { input = 2 }')
         with database.connect("postgres") as conn:
-            conn.execute(f"alter function kl.parent_arguments rename to renamed; {change}")
+            conn.execute(change)
         old_kl = replace(kl_in(root), program=earlier.kl)
         done = old_kl.attempt("apply", "-f", "main.tf", "-auto-approve")
         assert (done.exit_code, backend.versions()) == (1, 1)
