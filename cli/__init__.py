@@ -5,7 +5,7 @@ It parses, calls and renders. The work itself is in pyengine/_workflows.
 A command line enters at `main.py`, which runs a command from the package `commands`. The other
 files in this directory serve those commands:
 
-- `compatibility.py` rewrites old spellings of commands.
+- `spellings.py` rewrites commands from the spelling of the specifications.
 - `options.py` and `state_options.py` define the shared options, and select the state.
   `root_selection.py` finds the [[root]] table of -root, and `option_help.py` writes the options in
   the help.

@@ -18,9 +18,9 @@ from typing import Final
 
 import click
 
-from cli.compatibility import translate
 from cli.options import Group, format_of, with_formats
 from cli.output import print_notice
+from cli.spellings import translate
 from pyengine._workflows.text import cell
 from pyengine.errors import EXIT_FAILED, EXIT_USAGE, KilolockError
 
@@ -141,7 +141,7 @@ class Commands(Group):
     ) -> tuple[str | None, click.Command | None, list[str]]:
         """Find the command that the first argument names, or suggest a similar one."""
         if not ctx.resilient_parsing:
-            args = translate(ctx, args)  # from an older spelling of a kl command
+            args = translate(ctx, args)  # from the spelling of a specification
         name = args[0]
         if name in _MODULES or name.startswith("-") or ctx.resilient_parsing:
             return super().resolve_command(ctx, args)
@@ -167,10 +167,7 @@ class Commands(Group):
 
 
 def _change_directory(ctx: click.Context, _: click.Parameter, directory: str | None) -> None:
-    """Apply -chdir, and remember the directory of the user's shell.
-
-    This runs while options are parsed, because `translate` can depend on the root module.
-    """
+    """Apply -chdir, and remember the directory of the user's shell."""
     if directory is not None and not ctx.resilient_parsing:
         ctx.ensure_object(dict)["started_in"] = Path.cwd()
         os.chdir(directory)

@@ -10,23 +10,9 @@ from server.commands.options import Command
 
 
 def as_json(command: Command) -> Command:
-    """Add --json, and its hidden older spelling --format json."""
-
-    def set_default(context: click.Context, _: click.Parameter, value: str | None) -> None:
-        if value == "json":
-            context.default_map = {"as_json": True}
-
-    older = click.option(
-        "--format",
-        type=click.Choice(["table", "json"]),
-        hidden=True,
-        is_eager=True,
-        expose_value=False,
-        callback=set_default,
-    )
-    return older(
-        click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")(command)
-    )
+    """Add --json."""
+    option = click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
+    return option(command)
 
 
 def print_json(value: object) -> None:

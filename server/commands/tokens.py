@@ -31,10 +31,8 @@ def token() -> None:
     """
 
 
-# --scope is an older spelling of --permission.
 @token.command(
     "create",
-    context_settings={"token_normalize_func": lambda name: {"scope": "permission"}.get(name, name)},
     epilog=examples(
         "kld token create ci --permission state:read --permission state:write",
         "kld token create dns --permission outputs:read --state-prefix net/ \\",

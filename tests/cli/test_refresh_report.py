@@ -42,7 +42,7 @@ def test_drift_addresses_and_counters(here, stub):
     assert (run["id"], run["created_at"]) == (run["refresh_run_id"], run["started_at"])
     for flag in ("-n", "--limit"):
         found = here("drift", stub.name, flag, "2", "-json").json
-        assert [(d["state"], d["acknowledged_reason"]) for d in found] == [(stub.name, None)] * 2
+        assert [row["state"] for row in found] == [stub.name] * 2
 
 
 @pytest.mark.variant
@@ -64,11 +64,8 @@ def test_a_pushed_refresh_is_drift(here, stub):
     stub.put(resource("a"))
     Path("a").write_bytes(encoded(state(2, resource("a", instance({"id": "a", "size": 2})))))
     assert here("state", "push", "a", "-state", stub.name, "--source=refresh").exit_code == 0
-    [row] = stub.rows(
-        "select address, acknowledged_reason, acknowledged_by, acknowledged_at"
-        " from kl.current_resource_drift where state_name = %(name)s"
-    )
-    assert list(row.values()) == ["terraform_data.a", None, None, None]
+    [row] = stub.rows("select address from kl.current_resource_drift where state_name = %(name)s")
+    assert row["address"] == "terraform_data.a"
 
 
 @pytest.mark.slow

@@ -39,7 +39,7 @@ SCALARS = {
     "kl token": "-id-token-file",
     "kl undelete": "-id",
     "kl unmanaged": "-environment -reason -tag",
-    "kld": "--data-dir --database-url --format",
+    "kld": "--data-dir --database-url",
     "kld policy add": "--query-url",
     "kld rule create": "--audience --client-id --client-secret-file --expires --issuer --keys",
     "kld serve": (

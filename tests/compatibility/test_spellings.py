@@ -1,4 +1,4 @@
-"""The commands and SQL names of the specification and of format 1 act like the current ones."""
+"""The commands and SQL names of the specifications work as they are spelled there."""
 
 import shlex
 
@@ -6,8 +6,8 @@ import click
 import psycopg
 import pytest
 
-from cli.compatibility import translate
 from cli.main import kl as root
+from cli.spellings import translate
 from tests.support.documents import encoded, instance, resource, state
 from tests.support.releases import rows
 
@@ -41,7 +41,7 @@ def test_the_commands_of_the_refresh_specification(run):
     assert run(f"refresh ack STATE {A}").exit_code == 0
     assert [row["address"] for row in run("drift -json").json] == [B]
     assert run(f"refresh ack STATE {B} --reason resized").exit_code == 0
-    query = "select acknowledged_reason from drift_history('STATE')"
+    query = "select reason from drift_history where state_name = 'STATE' order by address"
     assert run(f'--format csv query "{query}"').lines[1:] == ["acknowledged", "resized"]
 
 
@@ -67,17 +67,9 @@ def test_an_incomplete_or_ambiguous_command_changes_nothing(run, backend):
     [
         ("export prod --output=-", "state pull -o - -- prod"),
         ("import - --name prod", "state push -state prod -- -"),
-        ("diff --actor ann prod @1", "diff -actor ann -state prod -from @1 --"),
-        ("graph my_state --format table", "graph -format=tree -state my_state --"),
-        ("tag set prod good", "tag set -state prod -- good"),
-        ("tag unset -- -odd good", "tag unset -state -odd -- good"),
-        ("tag set good v1 -state prod", None),
-        ("tag set good v1 -state-url http://127.0.0.1/v1/states/prod", None),
-        ("graph aws_vpc -state-url http://127.0.0.1/v1/states/prod", None),
         ("diff prod -from v1 -o json", None),
         ("state mv -to-state other a.b a.c", None),
         ("refresh ack -timeout 5", None),
-        ("drift ack", None),
         ("provider configure acme/widget -var a=1 -from-json -", None),
     ],
 )
@@ -86,38 +78,12 @@ def test_only_other_spellings_are_rewritten(line, expected):
     assert " ".join(translate(click.Context(root), line.split())) == (expected or line)
 
 
-def test_the_state_of_chdir_decides_what_two_words_mean(kl, backend, tmp_path):
-    backend.post(state(1, resource("a")))
-    (tmp_path / "root").mkdir()
-    block = f'terraform {{\n  backend "http" {{\n    address = "{backend.address}"\n  }}\n}}\n'
-    (tmp_path / "root" / "main.tf").write_text(block)
-    assert kl("-chdir=root", "tag", "set", "good", "v1").lines == [f"{backend.name}: good is v1"]
-
-
 @pytest.mark.usefixtures("run")
-def test_sql_names(backend):
-    name = backend.name
-    with backend.server.database.connect() as conn:
-        for call in ("rollback_resource(%s, null, 'v1', true, null)", "ack_drift(%s, null, 'x')"):
-            with pytest.raises(psycopg.DatabaseError) as raised:
-                conn.execute(f"select kl.{call}", [name])
-            assert raised.value.sqlstate.startswith("KL")
-        (done,) = rows(conn, f"select * from rollback_resource('{name}', '{A}', 'v1', true, 'bo')")
-        assert rows(
-            conn,
-            "select v.actor, name_state(s.id) = s.state as is_named from states as s join"
-            f" state_versions as v on v.state_id = s.id where v.id = '{done['new_version_id']}'",
-        ) == [{"actor": "bo", "is_named": True}]
+def test_the_drift_function_of_the_refresh_specification(backend):
+    query = "select address from list_current_drift('{}', {})"
     with backend.server.database.connect("kl_query") as conn:
-        assert rows(conn, f"select address from list_current_drift('{name}', 9)") == [
-            {"address": A},  # a rollback does not repair the object
-            {"address": B},
-        ]
-        assert rows(conn, f"select cleared_by from drift_history('{name}', '{A}')") == [
-            {"cleared_by": None}
-        ]
-        assert conn.execute(
-            "select old_create_version_no, old_delete_version_no, new_create_version_no,"
-            " new_delete_version_no from resource_changes"
-            f" where state_name = '{name}' and path = known_path('{name}', '{A}') order by 3"
-        ).fetchall() == [(None, None, 1, 2), (1, 2, 2, 3), (2, 3, 3, None)]
+        assert rows(conn, query.format(backend.name, 9)) == [{"address": A}, {"address": B}]
+        assert rows(conn, query.format(backend.name, 1)) == [{"address": A}]
+        with pytest.raises(psycopg.DatabaseError) as raised:
+            rows(conn, query.format("unknown", 9))
+    assert raised.value.sqlstate == "KL201"

@@ -1,12 +1,11 @@
-"""Accept alternative spellings of commands, so that existing scripts keep working.
+"""Accept the commands of Kilolock's specifications as they are spelled there.
 
-The spellings come from Kilolock's original specification, and from the releases with database
-format 1 (commit 6c6b1b9). Most of them name the state by position, instead of with -state:
+Most of them name the state by position, instead of with -state:
 
-    kl resource show prod aws_vpc.main    becomes    kl state show -state prod -- aws_vpc.main
+    kl state rm prod --address aws_vpc.main    becomes    kl state rm -state prod -- aws_vpc.main
 
-`translate` rewrites a command line before Click parses it. A command line that is valid in the
-current spelling is never changed.
+`translate` rewrites a command line before Click parses it. A command line that is valid as it
+stands is never changed.
 """
 
 from collections.abc import Callable, Mapping
@@ -49,7 +48,7 @@ class Spelling:
     leading: tuple[str, ...] = ()
     # Required flags whose values become the positional arguments, one of each flag in turn.
     trailing: tuple[str, ...] = ()
-    # The new names of flags, and of their values (as NAME=VALUE).
+    # The new names of flags.
     renamed: Mapping[str, str] = field(default_factory=dict)
     # Flags that are put first, so that the command line can override them.
     defaults: tuple[str, ...] = ()
@@ -135,9 +134,7 @@ def _rewrite(spelling: Spelling, line: _Line) -> list[str]:
 
     args = list(spelling.defaults)
     for name, tokens in line.flags:
-        if setting := spelling.renamed.get(f"{name}={tokens[-1]}"):
-            args.append(f"-{setting}")
-        elif name in spelling.renamed:
+        if name in spelling.renamed:
             args += [f"-{spelling.renamed[name]}", tokens[-1]]
         elif name not in spelling.trailing:
             args += tokens
