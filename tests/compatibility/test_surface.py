@@ -1,13 +1,11 @@
-"""What a release offered, every later release offers. test_releases.py checks JSON fields."""
-
-import re
+"""What the manual shows, later releases offer. test_releases.py checks JSON fields."""
 
 from tests.support import releases, surface
 
 
 def test_no_public_name_is_removed_or_changes_its_type(newest_cluster):
     lost = surface.recorded() - surface.current(newest_cluster.shared_database)
-    assert sorted(line for line in lost if not surface.is_importable(line)) == []
+    assert sorted(lost) == []
 
 
 def test_no_released_migration_is_edited():
@@ -16,17 +14,13 @@ def test_no_released_migration_is_edited():
     assert released <= surface.migrations(), "restore the file, and add a new migration"
 
 
-def test_sql_names_of_format_1_work_or_are_listed_as_exceptions(newest_cluster):
-    page = (releases.ROOT / "docs/operate/upgrade-format-1.md").read_text(encoding="utf-8")
-    first_cells = re.findall(r"(?m)^\|(.*?)\|", page.partition("\n### SQL\n")[2])
-    listed = set(re.findall(r"`([\w.]+)`", " ".join(first_cells)))
-    old = set(releases.record(releases.FORMAT_1)["catalog"])
-    unlisted = []
-    for line in sorted(old - surface.catalog(newest_cluster.shared_database)):
-        _, name, *rest = line.replace("kl.", "").split()
-        if name not in listed and not (rest[0] == "column" and f"{name}.{rest[1]}" in listed):
-            unlisted.append(line)
-    assert unlisted == []
+def test_only_what_the_manual_shows_is_recorded(newest_cluster):
+    lines = surface.current(newest_cluster.shared_database)
+    assert "function kl.state_history is granted to analysts" in lines
+    assert "route POST /v1/state-engine/resource-move/apply" in lines
+    assert "command kld token create --permission VALUE" in lines
+    assert "setting KL_DATABASE_URL" in lines
+    assert not [line for line in lines if "begin_scoped_apply" in line or "plan-values" in line]
 
 
 def test_only_removed_or_retyped_json_fields_count_as_lost():
