@@ -2,7 +2,7 @@
 -- the installer (pyengine/install) calls this.
 -- p_statements: [{kind, name, signature, text}], in dependency order. Users' views on top of ours
 -- survive. If one uses a function or view that must be dropped, the deployment fails with an error
--- that names the user's view.
+-- that names all such views.
 create or replace function kl_internal.deploy_objects(p_statements json)
 returns void
 language plpgsql volatile
@@ -12,6 +12,7 @@ declare
     v_statement  record;
     v_object     record;
     v_progress   boolean := true;
+    v_detail     text;
     v_dependents text;
 begin
     for v_statement in
@@ -69,7 +70,8 @@ begin
                 if v_object.kind = 'function' and kl_internal.keep_function(v_object.id) then
                     v_progress := true;
                 elsif v_object.name not like '% (kept %)' then
-                    get stacked diagnostics v_dependents = pg_exception_detail;
+                    get stacked diagnostics v_detail = pg_exception_detail;
+                    v_dependents := concat_ws(E'\n', v_dependents, v_detail);
                 end if;
             end;
         end loop;
