@@ -286,10 +286,17 @@ def test_rights(cluster: Cluster) -> None:
         "create or replace view kl.v as select kl_internal.f() as f;",
         _function("kl.g()", "integer", "1"),
         _function("kl.reveal()", "integer", "1"),
+        "comment on function kl.reveal() is 'Reveal.\nTags: secrets.';",
+        _function("kl.h()", "integer", "1"),
+        "comment on function kl.h() is 'List.\nTags: analysts, report.';",
+        _function("kl.i()", "integer", "1"),
+        "comment on function kl.i() is 'Not for analysts.\nTags: public, analysts.';",
     )
     allowed = {
         "select f from kl.v": {"kl_server", "kl_query"},
         "select kl.g()": {"kl_server"},
+        "select kl.h()": {"kl_server", "kl_query"},
+        "select kl.i()": {"kl_server"},
         "select kl.reveal()": {"kl_server", "kl_secrets"},
         "select kl_internal.f()": {"kl_server"},
         "insert into kl_internal.staged_chunks (chunk_no, bytes) values (1, '')": {"kl_server"},

@@ -24,6 +24,7 @@ def test_the_comment_of_the_schema_lists_the_functions_of_an_analyst(cluster: Cl
     with cluster.shared_database.connect("kl_query") as conn:
         [(comment,)] = conn.execute("select obj_description('kl'::regnamespace, 'pg_namespace')")
         listed = [name for name, _, _ in conn.execute(comment.split("\n\n", 2)[2])]
+    with cluster.shared_database.connect("postgres") as conn:
         documented = [each.name for each in functions.read_functions(conn) if each.is_for_analysts]
     assert listed == documented
     assert "diff_versions" in listed

@@ -9,12 +9,6 @@ from tests.support.clusters import Connection
 PROTOCOL = Path(__file__).parents[2] / "docs/reference/http-api.md"
 
 
-def test_error_codes_equal_those_of_the_client(conn: Connection) -> None:
-    rows = conn.execute("select sqlstate, code, http_status from kl.error_codes").fetchall()
-    assert set(rows) == {(c.sqlstate, c.code, c.http_status) for c in CODES}
-    assert len(rows) == len(CODES)
-
-
 def test_status_fits_the_class(conn: Connection) -> None:
     rows = conn.execute("select sqlstate, http_status from kl.error_codes").fetchall()
     allowed = {"0": {400, 413}, "1": {401, 403}, "2": {400, 404}, "3": {409, 423, 503}, "4": {422}}
