@@ -51,17 +51,6 @@ as $$
     select case when kl_internal.is_large(p_body) then kl_internal.projected(p_body) end;
 $$;
 
--- Backfill objects.abbreviated for the objects that earlier releases stored.
-create or replace function kl_internal.abbreviate_stored()
-returns void
-language sql volatile
-set search_path = pg_catalog, pg_temp
-as $$
-    update kl_internal.objects as o
-    set abbreviated = kl_internal.projected(o.body)
-    where o.abbreviated is null and kl_internal.is_large(o.body);
-$$;
-
 -- Convert json to jsonb without abbreviating it. If the cast fails, the escapes of NULs and
 -- surrogates become literal text, and numbers that may overflow numeric become strings. Fails
 -- beyond 256 MiB, the limit of jsonb.

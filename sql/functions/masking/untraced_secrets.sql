@@ -139,49 +139,6 @@ as $$
     ) as resource;
 $$;
 
--- Set the flag untraced in the history that an earlier Kilolock release stored, by replaying the
--- versions. That release did not record which paths each client could write, so a flag is cleared
--- only by the upload or import of a whole state that has no slices.
-create or replace function kl_internal.flag_stored_untraced()
-returns void
-language plpgsql volatile
-set search_path = pg_catalog, pg_temp
-as $$
-declare
-    v_old_states constant uuid[] := array(
-        select distinct version.state_id
-        from kl_internal.state_versions as version
-        where kl_internal.omits_copies(version.terraform_version) is not false
-    );
-    v_version kl_internal.state_versions;
-begin
-    for v_version in
-        select version.*
-        from kl_internal.state_versions as version
-        where v_old_states <> '{}' and version.state_id in (
-            select unnest(v_old_states)
-            union
-            select move.state_id from kl_internal.state_versions as move where move.source = 'move'
-        )
-        -- Sort by the running maximum of created_at, which keeps each state's versions in order. An
-        -- imported version keeps its time from the old backend, which may be earlier than its
-        -- predecessor's.
-        order by
-            max(version.created_at) over (
-                partition by version.state_id order by version.version_no
-            ),
-            version.version_no
-    loop
-        perform kl_internal.flag_untraced(v_version, case
-            when v_version.source in ('http_backend', 'import') and not exists (
-                select from kl_internal.slices as slice where slice.state_id = v_version.state_id
-            ) then kl_internal.all_paths()
-            else '{}'
-        end);
-    end loop;
-end;
-$$;
-
 -- Whether a Terraform version is older than 0.15 or unrecognized, so that copies of secrets may
 -- lack marks. Null if the version is null. Inlined.
 create or replace function kl_internal.omits_copies(p_terraform_version text)

@@ -296,34 +296,3 @@ as $$
     from fields as field
     where jsonb_typeof(field.value) = 'string';
 $$;
-
--- Apply the rule at the top of this file to the history that an earlier Kilolock release stored. No
--- mark is removed. Returns whether it found objects with incomplete marks.
-create or replace function kl_internal.review_stored_secrets()
-returns boolean
-language plpgsql volatile
-set search_path = pg_catalog, pg_temp
-as $$
-declare
-    v_state   record;
-    v_flagged boolean := false;
-    v_ids     bigint[];
-begin
-    for v_state in select state.id, state.version_no from kl_internal.states as state loop
-        v_flagged := kl_internal.flag_unmarked(v_state.id, 1, v_state.version_no) or v_flagged;
-        v_ids := array(
-            select object.id from kl_internal.objects as object where object.state_id = v_state.id
-        );
-        perform kl_internal.find_upstreams(v_state.id, v_ids);
-        perform kl_internal.learn_secrets(v_state.id, v_ids);
-    end loop;
-    -- Earlier releases stored no output name. Delete such a row if another row now has the same
-    -- string with an output name, unless that would turn a secret into a non-secret.
-    delete from kl_internal.output_secrets as unnamed
-    using kl_internal.output_secrets as named
-    where (named.state_id, named.value) = (unnamed.state_id, btrim(unnamed.value, E' \t\r\n'))
-        and named.is_secret >= unnamed.is_secret and unnamed.output = '' and named.output <> '';
-    perform kl_internal.mark_secrets(state.id) from kl_internal.states as state;
-    return v_flagged;
-end;
-$$;

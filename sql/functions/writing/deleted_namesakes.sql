@@ -8,16 +8,3 @@ join kl_internal.states as deleted on deleted.name = later.name or deleted.origi
 where deleted.environment_id = later.environment_id
     and deleted.deleted_at < coalesce(later.deleted_at, 'infinity')
     and exists (select from kl_internal.blocks as block where block.state_id = deleted.id);
-
--- Copy each state's existing sensitive marks to its deleted namesakes. This is a backfill for the
--- marks that earlier releases stored without copying them.
-create or replace function kl_internal.mark_stored_namesakes()
-returns void
-language sql volatile
-set search_path = pg_catalog, pg_temp
-as $$
-    select kl_internal.share_marks(mark.state_id, array_agg(mark.config_path))
-    from kl_internal.sensitive_marks as mark
-    where mark.state_id in (select namesake.state_id from kl_internal.deleted_namesakes as namesake)
-    group by mark.state_id;
-$$;

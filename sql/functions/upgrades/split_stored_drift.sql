@@ -1,5 +1,5 @@
--- These functions convert the rows of kl_internal.drift that earlier releases wrote. Two columns
--- give a row's status:
+-- These functions split the rows of kl_internal.drift that cover a whole object or argument. Two
+-- columns give a row's status:
 --
 --     settled_at  settled_no  status
 --     null        null        open
@@ -10,9 +10,8 @@
 -- ingress (shared_arguments.sql).
 
 -- Split each open or accepted row of the kind changed or ignored into one finding for each changed
--- argument, or for each changed element of a shared collection. Before release 0.10, a row was
--- about a whole object. Then end the accepted findings that no longer apply. The installer calls
--- this once.
+-- argument, or for each changed element of a shared collection. Each such row is about a whole
+-- object. Then end the accepted findings that have ceased to apply.
 create or replace function kl_internal.split_stored_drift()
 returns void
 language plpgsql volatile
@@ -80,10 +79,10 @@ begin
 end;
 $$;
 
--- Split each open or accepted finding about a whole argument, as release 0.10 wrote them, into one
--- finding for each changed value or element inside it: tags may become tags.owner and tags.team.
+-- Split each open or accepted finding about a whole argument into one finding for each changed
+-- value or element inside it: tags may become tags.owner and tags.team.
 -- Shared arguments are skipped, because their findings are never split by nested value. The new
--- rows inherit is_announced, so the webhook does not repeat them. The installer calls this once.
+-- rows inherit is_announced, so the webhook does not repeat them.
 create or replace function kl_internal.split_stored_arguments()
 returns void
 language plpgsql volatile
@@ -135,7 +134,7 @@ begin
 end;
 $$;
 
--- Whether a finding that was accepted in an earlier release still applies. If the state no longer
+-- Whether a finding that was accepted before the split still applies. If the state no longer
 -- has the object, only a deletion (a finding of the kind "deleted") applies. If the state has the
 -- object, the first matching case decides:
 --
