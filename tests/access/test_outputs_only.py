@@ -69,7 +69,6 @@ def test_a_writer_gets_the_state_or_nothing(guarded, grants, name, expected):
         "/v1/states/global/net?version=current",
         "/v1/states/global/net?version=v1",
         "/v1/states/global/net?version=current&slice=theirs",
-        "/v1/admin/export?name=global/net",
     ],
 )
 def test_an_export_is_complete_or_refused(guarded, grants, path):

@@ -143,12 +143,16 @@ def test_only_a_missing_schema_is_unhealthy(server: Server) -> None:
     ]
 
 
+def notices_of(conn, *, history=False):
+    return [notice for (notice,) in conn.execute("select kl.incomplete_notices(%s)", [history])]
+
+
 @pytest.mark.parametrize(("prefix", "notice"), [("team/", NOTICE.format(OLD)), ("clear", None)])
 def test_a_token_learns_only_of_its_states(server: Server, prefix: str, notice: str | None) -> None:
     token = Guarded(server).token("state:view", state_prefix=prefix)
     with server.database.rolled_back("kl_server") as conn:
         conn.execute("select set_config('kl.token', %s, true)", (token,))
-        assert conn.execute("select kl.incomplete_notice(true)").fetchall() == [(notice,)]
+        assert notices_of(conn, history=True) == ([notice] if notice else [])
 
 
 @pytest.mark.variant
@@ -170,17 +174,16 @@ def test_hidden_history_concerns_only_queries_of_the_past(database: Database) ->
     put(database, "cleaned", without_schema("a"), state(2, resource("b")))
     put(database, "decrypted", ENCRYPTED, state(4, resource("b")))
     put(database, "deleted", without_schema("a", "b"))
-    hidden = (
-        "decrypted (encrypted in history),"
-        " nor cleaned, deleted (no schema in history, 3 objects of acme_widget)"
-    )
-    notices = "select kl.incomplete_notice(), kl.incomplete_notice(p_history => true)"
+    hidden = [
+        NOTICE.format("decrypted (encrypted in history)"),
+        NOTICE.format("cleaned, deleted (no schema in history, 3 objects of acme_widget)"),
+    ]
     with database.connect("postgres") as conn:
         conn.execute("select kl.delete_state('deleted')")
-        assert conn.execute(notices).fetchone() == (None, NOTICE.format(hidden))
+        assert (notices_of(conn), notices_of(conn, history=True)) == ([], hidden)
         while conn.execute("select kl.fill_cache()").fetchone() != (0,):
             pass
-        assert conn.execute(notices).fetchone() == (None, NOTICE.format(hidden))
+        assert (notices_of(conn), notices_of(conn, history=True)) == ([], hidden)
 
 
 @pytest.mark.slow
@@ -192,14 +195,14 @@ def test_very_many_objects_are_not_counted(database: Database) -> None:
         put(database, name, without_schema("widget"))
     with database.connect("postgres") as conn:
         settle(conn)
-        (notice,) = conn.execute("select kl.incomplete_notice()").fetchone()
+        (notice,) = notices_of(conn)
         assert notice == NOTICE.format("a, b, c (no schema, 3 objects of acme_widget)")
 
         gadget = without_schema("gadget")
         gadget["resources"][0]["type"] = "acme_gadget"
         put(database, "d", gadget)
         settle(conn)
-        (notice,) = conn.execute("select kl.incomplete_notice()").fetchone()
+        (notice,) = notices_of(conn)
     words = r"[abc], d and perhaps more \(no schema, some objects of acme_gadget, acme_widget\)"
     assert re.fullmatch(NOTICE.format(words), notice)
 
@@ -286,8 +289,8 @@ def test_states_in_another_database_count(newest_cluster: Cluster) -> None:
         assert server.rows("select count(*) from kl.placed_databases()") == [(1,)]
         notice = NOTICE.format(f"{far}/old (no schema, 1 object of acme_widget)")
         assert warnings_of(server, "table resources") == [notice]
-        assert server.call("incomplete_notice", environment="acme/far") == notice
-        assert server.call("incomplete_notice", environment="") is None
+        assert server.call("incomplete_notices", environment="acme/far") == [notice]
+        assert server.call("incomplete_notices", environment="") == []
         (typo,) = warnings_of(server, "select from resources where attributes ? 'sizee'") or ()
         assert typo.endswith("the nearest name is size")
 

@@ -44,11 +44,10 @@ def test_the_log_names_the_state_whose_secrets_were_read(newest_cluster, capfd):
         server.backend("shop/db").post(state(1, resource("a")))
         for path, body in reads.items():
             server.client.post(path, json=body)
-        server.client.get("/v1/admin/export?name=shop/db")
         for odd in ("two\nlines", 7):
             server.client.post("/v1/call/read_outputs", json={"state": odd})
     log = capfd.readouterr().err
-    for path in (*reads, "/v1/admin/export"):
+    for path in reads:
         assert f" {path} 200 state=shop/db\n" in log
     assert " state=two%0Alines\n" in log
     assert " state=7\n" in log

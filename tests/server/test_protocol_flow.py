@@ -110,26 +110,14 @@ def test_operations_take_one_address(run):
         assert ask(run.backend, f"resource-{name}/apply", **fields)["committed_serial"] == serial
 
 
-def test_reservations_have_the_fields_of_format_1(run):
+def test_a_lease_lists_its_reservations(run):
     for held in (run.acquire(A), run.ask("reservations/renew")):
-        older = {"expires_at": held["expires_at"], "widened": False, "note": None}
-        assert held["reservations"] == [{"address_glob": A, "mode": "write"} | older]
-    query = "select widened from kl.resource_reservations where state_name = %(name)s"
-    assert run.backend.rows(query) == [(False,)]
+        expected = {"address_glob": A, "mode": "write", "expires_at": held["expires_at"]}
+        assert held["reservations"] == [expected]
 
 
 @pytest.mark.variant
-def test_a_move_has_the_fields_of_format_1(run):
-    moved = ask(run.backend, "resource-move/preview", address=A, to="terraform_data.c")
-    assert (moved["to_committed_serial"], moved["to_version_id"]) == (None, None)
-
-
-@pytest.mark.variant
-def test_scopes_have_the_fields_of_format_1(run):
-    selectors = [{"kind": "resource_address", "value": value} for value in (A, "aws_x.typo")]
-    counts = ask(run.backend, "scope/expand", selectors=selectors)["diagnostics"]
-    assert counts.pop("milliseconds") >= 0
-    assert counts == {"writes": 1, "reads": 1, "to_create": 0, "unknown": 1, "culprits": 1}
+def test_a_slice_has_the_flags_of_each_instance(run):
     flags = {"status": "tainted", "create_before_destroy": True}
     run.backend.post(state(48, resource("a", instance(flags)), resource("b", instance(**flags))))
     fetched = ask(run.backend, "state/slice", addresses=[A, B])["slice"]["resources"]

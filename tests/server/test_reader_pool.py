@@ -41,7 +41,7 @@ def blocked_readers(server):
 @pytest.mark.variant
 @pytest.mark.parametrize(
     ("method", "path"),
-    [("GET", "/ui"), ("POST", "/v1/call/list_states"), ("GET", "/v1/admin/states")],
+    [("GET", "/ui"), ("POST", "/v1/call/list_states")],
 )
 def test_terraform_works_while_readers_hang(service, backend, method, path):
     backend.post(state(1, resource())).raise_for_status()
@@ -158,13 +158,12 @@ def test_pages_and_reports_have_a_statement_timeout(newest_cluster):
         blocked_readers(server),
         ThreadPoolExecutor() as threads,
     ):
-        paths = ("/ui", "/v1/call/list_states", "/v1/admin/states")
-        page, *reports = threads.map(server.client.request, ("GET", "POST", "GET"), paths)
+        paths = ("/ui", "/v1/call/list_states")
+        page, report = threads.map(server.client.request, ("GET", "POST"), paths)
     assert page.status_code == 503
     assert "KL_QUERY_SECONDS" in page.text
-    for report in reports:
-        assert (report.status_code, report.json()["error"]) == (400, "query_failed")
-        assert "KL_REPORT_SECONDS" in report.text
+    assert (report.status_code, report.json()["error"]) == (400, "query_failed")
+    assert "KL_REPORT_SECONDS" in report.text
 
 
 @pytest.mark.variant

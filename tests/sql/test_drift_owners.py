@@ -243,11 +243,11 @@ def test_a_plan_can_show_that_a_dynamic_block_is_empty(team, key):
     team.apply(group(key, port(22)))
     team.refresh(group(key, port(22), port(23)))
     team.apply(group(key, port(22), port(23)), aws("aws_vpc.other"))
-    wanted = team.call("drift_to_plan", blocks=team.blocks)
-    assert wanted == [{"address": "aws_security_group.web", "attributes": {"ingress": []}}]
-    team.refresh(plan={"objects": {"aws_security_group.web": {"ingress": []}}})
+    [wanted] = team.call("findings_to_plan")
+    assert (wanted["address"], wanted["earlier"]) == ("aws_security_group.web", {"ingress": []})
+    team.sort(lambda start: start | {"ingress": []})
     assert team.findings() == [SSH, f"ingress + tcp 23 {ANYWHERE}"]
-    team.refresh(plan={"objects": {"aws_security_group.web": {"ingress": [port(23)]}}})
+    team.sort(lambda start: start | {"ingress": [port(23)]})
     assert team.findings() == [SSH]
 
 
@@ -282,7 +282,7 @@ def test_a_block_adopts_an_element_only_with_its_fields(team, key, planned, is_l
     team.apply(aws(address, id=key, route=[]))
     team.refresh(drifted)
     team.apply(drifted)
-    team.refresh(plan={"objects": {address: {"route": [target | planned]}}})
+    team.sort(lambda start: start | {"route": [target | planned]})
     assert bool(team.findings()) == is_listed
 
 

@@ -193,22 +193,3 @@ def test_findings_and_rules_follow_a_move(backend, is_other_state):
     assert server.rows("select * from kl.verify_state(%(name)s)", name=target) == []
     if is_other_state:
         assert kinds(backend) == []
-
-
-@pytest.mark.variant
-def test_drift_origins_respect_slices_and_rules(backend):
-    def origins(slice_name=""):
-        rows = backend.server.call(
-            "drift_origins", state=backend.name, addresses=[ADDRESS], slice=slice_name
-        )
-        return [row["previous_attributes"] for row in rows]
-
-    push(backend, 1, {}, "import")
-    push(backend, 2, TAGS | {"disk": [{"gb": 2, "io": 1}]})
-    (origin,) = origins()
-    assert origin.keys() == {"disk", "tags"}
-    assert origin["disk"] == [{"gb": 1, "io": 1}]
-    backend.server.call("create_slice", state=backend.name, slice="other", writes=["module.other"])
-    assert origins("other") == []
-    ignore(backend, "*", "*")
-    assert origins() == []

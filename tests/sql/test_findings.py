@@ -145,28 +145,13 @@ def test_a_deletion_ends_when_its_block_is_gone(team):
     assert team.findings() == [A]
 
 
-@pytest.mark.variant
-@pytest.mark.parametrize(
-    ("planned", "findings"),
-    [(2, []), (1, ["size 1 -> 2"]), (3, ["size 1 -> 2"]), (UNKNOWN, ["size 1 -> 2"])],
-)
-def test_only_a_plan_for_the_drifted_value_adopts_it(team, planned, findings):
-    team.refresh(thing(size=2))
-    assert team.call("drift_to_plan", blocks=team.blocks) == []
-    team.apply(thing(size=2), thing(B))
-    wanted = team.call("drift_to_plan", blocks=team.blocks)
-    assert wanted == [{"address": A, "attributes": {"size": 1}}]
-    team.refresh(plan={"objects": {A: {"size": planned}}})
-    assert team.findings() == findings
-
-
-@pytest.mark.parametrize(("operation", "count"), [("Plan", 0), ("Apply", 1)])
-def test_adoption_waits_for_an_apply_even_one_without_changes(team, operation, count):
+@pytest.mark.parametrize(("operation", "kind"), [("Plan", "changed"), ("Apply", "settled")])
+def test_adoption_waits_for_an_apply_even_one_without_changes(team, operation, kind):
     team.refresh(thing(size=2))
     lock = lock_info("other", f"OperationType{operation}")
     team.backend.lock(lock).raise_for_status()
     team.backend.unlock(lock).raise_for_status()
-    assert len(team.call("drift_to_plan", blocks=team.blocks)) == count
+    assert team.sort(lambda start: start | {"size": 2}) == {A: kind}
 
 
 @pytest.mark.slow
@@ -181,24 +166,8 @@ def test_a_plan_adopts_a_list_only_in_its_new_order(team, planned, is_listed):
     team.call("cache_provider_schema", source=source, hash="1", provider={}, resources=schemas)
     team.apply(thing(rules=rules("ab")), thing(B))
     team.refresh(thing(rules=rules("ba")))
-    team.refresh(plan={"objects": {A: {"rules": rules(planned)}}})
-    assert bool(team.findings()) == is_listed
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(("is_on", "is_listed"), [(True, False), (False, True)])
-def test_a_plan_need_not_give_the_fields_that_a_provider_fills_in(team, is_on, is_listed):
-    fields = [
-        {"name": "on", "type": "bool", "required": True},
-        {"name": "days", "type": "number", "optional": True, "computed": True},
-    ]
-    block = {"type_name": "backup", "nesting": "LIST", "block": {"attributes": fields}}
-    schemas = {"x_thing": {"version": 0, "block": {"block_types": [block]}}}
-    source = "registry.terraform.io/hashicorp/aws"
-    team.call("cache_provider_schema", source=source, hash="1", provider={}, resources=schemas)
-    team.apply(thing(backup=[{"on": False, "days": 0}]), thing(B))
-    team.refresh(thing(backup=[{"on": is_on, "days": 35}]))
-    team.refresh(plan={"objects": {A: {"backup": [{"on": is_on, "days": 0}]}}})
+    team.apply(thing(rules=rules("ba")), thing(B))
+    team.sort(lambda start: start | {"rules": rules(planned)})
     assert bool(team.findings()) == is_listed
 
 
@@ -209,8 +178,9 @@ def test_a_plan_adopts_a_policy_in_another_order(team):
 
     team.apply(thing(note=policy("get")), thing(B))
     team.refresh(thing(note=policy("get", "put")))
+    team.apply(thing(note=policy("get", "put")), thing(B))
     assert len(team.findings()) == 1
-    team.refresh(plan={"objects": {A: {"note": policy("put", "get")}}})
+    team.sort(lambda start: start | {"note": policy("put", "get")})
     assert team.findings() == []
 
 

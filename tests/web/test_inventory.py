@@ -195,7 +195,6 @@ def test_a_token_sees_only_its_states(filled: Server) -> None:
 def test_the_query_page_lists_the_columns(filled: Server) -> None:
     text = filled.client.get("/ui/ask").text
     assert text.index("<code>tags_status</code>") < text.index("Operational views")
-    assert text.index("<code>drift_findings</code>") > text.index("Outdated views")
 
 
 def test_every_column_for_analysts_has_a_comment(filled: Server) -> None:

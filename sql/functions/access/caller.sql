@@ -35,8 +35,8 @@ begin
             -- array.
             return array[v_sent::kl_internal.access_grant];
         exception when invalid_text_representation then
-            -- Append null for slice and identity, which the foreign servers created by release 0.1
-            -- do not send.
+            -- The grant is stored in the options of the foreign server, which no upgrade rewrites.
+            -- If it has no fields for slice and identity, append nulls.
             return array[(left(v_sent, -1) || ',,)')::kl_internal.access_grant];
         end;
     end if;

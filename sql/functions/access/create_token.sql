@@ -90,7 +90,7 @@ $$;
 comment on function kl.list_tokens() is
 'List all tokens without their secret values, including revoked and expired tokens.
 
-hint: the first characters of the token. scopes: an older name for permissions. identity: for a
+hint: the first characters of the token. scopes: the same as permissions. identity: for a
 token from a rule, the claims that the identity provider verified, and an unverified username.
 grants: as in kl.create_token. With several grants, permissions is their union, and environment,
 state_prefix and slice are null unless all grants agree.

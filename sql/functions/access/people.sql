@@ -2,8 +2,8 @@
 -- job has a verified name too, but that only says who started the job, so the token belongs to no
 -- person.
 
--- The person in a token's or a version's identity, or null for a job. Releases before 0.14 did not
--- record is_job, so ci_run and repository also indicate a job. Inlined.
+-- The person in a token's or a version's identity, or null for a job. Some stored identities lack
+-- is_job, so ci_run and repository also indicate a job. Inlined.
 create or replace function kl_internal.person_of(p_identity jsonb)
 returns text
 language sql immutable parallel safe

@@ -48,13 +48,7 @@ Tags: private.';
 -- shared: the type's arguments that other resources can manage (kl_internal.shared_arguments_of).
 -- applied: the IDs of the findings that an apply has left in place, or that predate the last apply.
 -- needs_first_plan: some finding is about neither a deletion nor a shared argument.
--- p_blocks: the arguments that each resource block sets, such as {"aws_vpc.main": ["tags"]}. If it
--- is null, they are read from kl_internal.block_arguments.
-create or replace function kl_internal.objects_to_plan(
-    p_state_id uuid,
-    p_slice    text,
-    p_blocks   jsonb default null
-)
+create or replace function kl_internal.objects_to_plan(p_state_id uuid, p_slice text)
 returns table (
     address          text,
     reading          bigint,
@@ -73,15 +67,7 @@ as $$
             kl_internal.shared_arguments_of(
                 kl_internal.type_of(p_state_id, min(finding.before_id))
             ) as shared,
-            case
-                when p_blocks is null
-                    then kl_internal.arguments_set_for(p_state_id, finding.address)
-                when p_blocks ? kl_internal.without_keys(finding.address) then array(
-                    select jsonb_array_elements_text(
-                        p_blocks -> kl_internal.without_keys(finding.address)
-                    )
-                )
-            end as names
+            kl_internal.arguments_set_for(p_state_id, finding.address) as names
         from kl_internal.drift as finding
         where finding.open_state = p_state_id and finding.deposed is null
             and finding.kind in ('changed', 'tolerated', 'deleted')

@@ -171,8 +171,8 @@ declare
     v_argument  constant text := p_finding.argument;
     v_is_shared constant boolean := (p_shared ? v_argument) is true;
     v_has_first constant boolean := p_values ? 'from_live' and not v_is_shared;
-    -- Choose what to compare with the plans. Without the first plan, compare the whole argument
-    -- instead of the finding's nested field. Clients of release 0.10 never send that plan.
+    -- Choose what to compare with the plans. Without the first plan, as for a shared argument,
+    -- compare the whole argument instead of the finding's nested field.
     v_part      constant kl_internal.drift := kl_internal.planned_part(
         p_finding, p_shared, p_is_whole => not v_has_first
     );

@@ -74,9 +74,7 @@ addresses of that slice for writing, and cannot change the outputs of other slic
 Locks: state row. Raises: KL001, KL004, KL101, KL102, KL201, KL205, KL206, KL306, KL308.
 Tags: public, repeatable.';
 
--- Return the response to a granted or renewed reservation. The fields widened and note exist only
--- for older clients. They are constant, because a reservation is never widened beyond the requested
--- address.
+-- Return the response to a granted or renewed reservation.
 create or replace function kl_internal.describe_lease(p_expires_at timestamptz, p_scopes json)
 returns json
 language sql stable
@@ -84,8 +82,7 @@ set search_path = pg_catalog, pg_temp
 as $$
     select json_build_object('ok', true, 'expires_at', lease.expires_at, 'reservations', array(
         select json_build_object(
-            'address_glob', scope.address_glob, 'mode', scope.mode, 'expires_at', lease.expires_at,
-            'widened', false, 'note', null
+            'address_glob', scope.address_glob, 'mode', scope.mode, 'expires_at', lease.expires_at
         )
         from json_to_recordset(p_scopes) as scope (address_glob text, mode text)
     ))

@@ -24,8 +24,7 @@ begin
     from kl_internal.provider_schemas as p
     where p.source = p_source and p.hash = p_hash
         -- With p_state, ignore a row that lacks the plugin's capability flag
-        -- get_provider_schema_optional, so that the refresh fetches the schema again. Earlier
-        -- releases did not cache that flag.
+        -- get_provider_schema_optional, so that the refresh fetches the schema again.
         and (p_state is null or p.provider ? 'get_provider_schema_optional');
     if not found then
         return query

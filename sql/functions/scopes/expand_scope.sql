@@ -34,7 +34,6 @@ set enable_seqscan = off  -- the table grows
 set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
-    v_started  timestamptz := clock_timestamp();
     v_state    kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:read');
     v_current  kl_internal.state_versions%rowtype := kl_internal.current_version(v_state.id);
     v_contract json;
@@ -66,7 +65,7 @@ begin
         'serial', v_current.serial,
         'version_id', v_current.id, 'contract_source', 'backend_authoritative',
         'scope_contract', v_contract,
-        -- Early clients of the protocol expect these fields of scope_contract at the top level.
+        -- The protocol's specification repeats these fields of scope_contract at the top level.
         'fetch_addresses', v_contract -> 'fetch_addresses',
         'realized_write_closure', v_contract -> 'write_addresses',
         'realized_read_closure', v_contract -> 'read_addresses',
@@ -74,15 +73,7 @@ begin
         'undeployed_candidates', v_contract -> 'undeployed_candidates',
         'unknown_missing_from_state', v_contract -> 'unknown_missing_from_state',
         'reservation_candidates', v_contract -> 'reservation_candidates',
-        'confidence', v_contract -> 'confidence', 'notes', v_contract -> 'notes',
-        'diagnostics', json_build_object(
-            'writes', json_array_length(v_contract -> 'write_addresses'),
-            'reads', json_array_length(v_contract -> 'read_addresses'),
-            'to_create', json_array_length(v_contract -> 'undeployed_candidates'),
-            'unknown', json_array_length(v_contract -> 'unknown_missing_from_state'),
-            'culprits', json_array_length(v_contract -> 'culprits'),
-            'milliseconds', round(1000 * extract(epoch from clock_timestamp() - v_started), 3)
-        )
+        'confidence', v_contract -> 'confidence', 'notes', v_contract -> 'notes'
     );
 end;
 $$;

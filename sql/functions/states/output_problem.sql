@@ -29,8 +29,8 @@ begin
 end;
 $$;
 
--- List the current outputs that Terraform cannot load. Earlier releases of Kilolock stored outputs
--- without checking them.
+-- List the current outputs that Terraform cannot load. A write refuses such outputs, but a state
+-- may already have them.
 create or replace function kl_internal.unreadable_outputs(p_state_id uuid)
 returns table (version_no bigint, address text, deposed_key text, problem text)
 language sql stable

@@ -10,8 +10,8 @@ select
     case when k.was_killed then 'the client was killed' else r.error_summary end as error_summary,
     r.actor, r.folder, r.providers, r.id, r.started_at as created_at,
     nullif(r.slice, '') as slice,
-    -- Also count a successful run that wrote no version as a dry run. A client before 0.10 does not
-    -- set dry_run at the start, but reports a dry run only when it commits.
+    -- Also count a successful run that wrote no version as a dry run: some stored dry runs lack
+    -- the flag.
     r.dry_run or (r.status = 'succeeded' and r.to_no is null) as dry_run
 from kl_internal.permitted_states as s
 join kl_internal.refresh_runs as r on r.state_id = s.id

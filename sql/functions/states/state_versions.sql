@@ -30,7 +30,7 @@ comment on view kl.state_versions is
 comment on column kl.state_versions.version_no is
 'Kilolock''s version number: 1, 2, 3 and so on for each state.';
 comment on column kl.state_versions.id is 'The same as version_id.';
-comment on column kl.state_versions.opaque is 'An older name for encrypted.';
+comment on column kl.state_versions.opaque is 'The same as encrypted.';
 comment on column kl.state_versions.pruned is
 'Whether kl prune has removed the version''s contents.';
 comment on column kl.state_versions.serial is

@@ -46,7 +46,7 @@ comment on column kl.states.short_name is
 'The name that kl list shows: the column state_name in the default environment, and the column state
 in any other.';
 comment on column kl.states.id is 'The same as state_id.';
-comment on column kl.states.opaque is 'An older name for encrypted.';
+comment on column kl.states.opaque is 'The same as encrypted.';
 comment on column kl.states.state_id is 'The ID of the state. Join views on it.';
 comment on column kl.states.state_name is 'The name of the state within its environment.';
 comment on column kl.states.state is 'The qualified name, ws_.../env_.../NAME.';
@@ -76,8 +76,7 @@ returns table (
     actor       text,
     written_at  timestamptz,
     encrypted   boolean,
-    locked_by   text,
-    opaque      boolean
+    locked_by   text
 )
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -91,7 +90,7 @@ begin
             select string_agg(coalesce(nullif(l.who, ''), l.lock_id), ', ' order by l.acquired_at)
             from kl.state_locks as l
             where l.state_id = s.state_id
-        ), s.encrypted
+        )
     from kl_internal.secured_states as s
     order by s.short_name = s.state, 1;
 end;
@@ -100,8 +99,7 @@ $$;
 comment on function kl.list_states() is
 'List all states that the caller may read, with their current version and lock holder.
 
-name: the name to use in commands and functions. locked_by: null if the state is not locked. opaque:
-an older name for encrypted.
+name: the name to use in commands and functions. locked_by: null if the state is not locked.
 Raises: KL101, KL102.
 Tags: analysts, report.';
 

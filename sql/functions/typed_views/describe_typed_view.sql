@@ -38,8 +38,8 @@ end;
 $$;
 
 -- The comment that each column of a typed view should have; empty if it needs none. replaces: the
--- generated texts that may be overwritten. They date from an earlier release of Kilolock, or from
--- when fewer releases of the provider were known.
+-- generated texts that may be overwritten. They have another wording, or date from when fewer
+-- releases of the provider were known.
 create or replace function kl_internal.wanted_comments(p_view kl_internal.typed_views)
 returns table (name text, comment text, replaces text[])
 language plpgsql stable

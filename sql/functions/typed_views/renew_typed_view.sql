@@ -45,7 +45,7 @@ begin
     warnings := array(select kl_internal.add_typed_columns(v_view));
     if v_untyped <> '{}' then
         warnings := warnings || format(
-            'no column for %s, because an older kl imported no types; repeat kl provider import',
+            'no column for %s, because the stored schema has no types; repeat kl provider import',
             kl_internal.first_names(v_untyped)
         );
     end if;

@@ -145,7 +145,7 @@ end;
 $$;
 
 -- Return the attributes of p_types that can get no column, because their data type is unknown.
--- Before 0.13.1, kl provider import stored the names of attributes without their data types.
+-- Some imported schemas are stored with only the names of their attributes.
 create or replace function kl_internal.untyped_attributes(p_types text[])
 returns text[]
 language plpgsql stable
