@@ -16,7 +16,6 @@ _OPERATIONAL: Final = (
     *("listing_gaps", "resource_runs", "shared_parents", "tolerated_fields", "unmanaged_rules"),
     *("reporting_fields", "examined_providers", "independent_types"),
 )
-_OUTDATED: Final = ("drift_findings",)
 
 VIEWS: Final = """
     select
@@ -37,12 +36,11 @@ VIEWS: Final = """
 def group_views(rows: Sequence[Any]) -> dict[str, list[Any]]:
     """Return the rows of VIEWS under their headings, the most useful ones first."""
     views = {row.name: row for row in rows}
-    listed = {*ANALYST_VIEWS, *_OPERATIONAL, *_OUTDATED}
+    listed = {*ANALYST_VIEWS, *_OPERATIONAL}
     groups = {
         "Views for analysts": ANALYST_VIEWS,
         "Specialized views": [name for name in views if name not in listed],
         "Operational views": _OPERATIONAL,
-        "Outdated views": _OUTDATED,
     }
     return {
         heading: [views[name] for name in names if name in views]

@@ -28,11 +28,11 @@ FILTERED = {
 }  # fmt: skip
 VIEW = {
     "blast_radius", "changed_modules", "count_resources", "dependencies_of", "dependency_graph",
-    "diff_versions", "drift_history", "holders_of", "known_path", "list_current_drift",
+    "diff_versions", "holders_of", "list_current_drift",
     "list_deleted_states", "list_resources", "list_states", "list_tags", "raw_state",
     "require_query", "resource_at", "resource_timeline", "resources_at", "state_history",
     "state_id", "state_status", "version_author", "version_no", "blast_radius_across_states",
-    "locate_resources", "object_users", "unsearched_states", "list_policies", "incomplete_notice",
+    "locate_resources", "object_users", "unsearched_states", "list_policies",
     "incomplete_notices", "count_unmanaged", "list_unmanaged", "list_unmanaged_rules",
     "unmanaged_gaps", "has_hidden_readers", "hidden_object_users", "list_activity",
 }  # fmt: skip
@@ -42,12 +42,13 @@ SLICE = {
     "read_outputs", "record_state_reads", "slice_access", "state_outline", "stored_providers",
     "unconfigured_resources", "unlock_state", "open_drift", "pending_moves", "settle_moves",
     "record_inventory", "changes_since_review", "current_version_id", "record_apply_result",
-    "overlapping_changes", "plan_conflicts", "same_objects", "drift_origins", "secret_outputs",
+    "overlapping_changes", "plan_conflicts", "same_objects", "secret_outputs",
     "drift_news", "reverted_drift", "record_checkout", "last_runs", "clean_commits",
     "moved_away", "hidden_object_users", "later_runs", "turn_holders", "place_evidence",
 }  # fmt: skip
 PUBLIC = (
-    "/healthz", "/readyz", "/versionz", "/v1/version", "/v1/openapi.json", "/v1/token", "/ui/sign-in",
+    "/healthz", "/readyz", "/versionz", "/v1/version", "/v1/openapi.json", "/v1/token",
+    "/ui/sign-in",
 )  # fmt: skip
 BY_TYPE = {
     "text": "anything", "text[]": [MINE], "uuid": RUN, "uuid[]": [], "json": {}, "jsonb": {},
@@ -124,8 +125,8 @@ def walk_routes(guarded, token, slice_name=None):
             body = {"plans": [{"state": STATE, "slice": slice_name or ""}]}
         elif route == "/v1/admin/quota/check":
             body = {"state_name": STATE}
-        elif route.startswith(("/ui", "/v1/admin/")):
-            params = _parameters(method, route)
+        elif route.startswith("/ui") and route != "/ui/inventory":  # that refuses unknown filters
+            params = {"name": STATE, "state": STATE, "address": f"terraform_data.{THEIRS}"}
         responses[f"{method} {route}"] = guarded.request(
             token,
             method,
@@ -136,22 +137,6 @@ def walk_routes(guarded, token, slice_name=None):
         )
     assert len(responses) > 50
     return {name: each for name, each in responses.items() if each.status_code != 403}
-
-
-def _parameters(method, route):
-    if route == "/ui/inventory":  # it refuses unknown filters
-        return {}
-    if route.startswith("/ui"):
-        return {"name": STATE, "state": STATE, "address": f"terraform_data.{THEIRS}"}
-    more = {
-        "GET diff": {"from": "v1"},
-        "GET resource": {"address": MINE},
-        "GET timeline": {"address": MINE},
-        "PUT tags": {"tag": "x"},
-        "DELETE tags": {"tag": "x"},
-        "PUT drift": {"address": MINE, "reason": "x"},
-    }.get(f"{method} {route.removeprefix('/v1/admin/')}", {})
-    return {} if route.endswith("/states") else {"name": STATE} | more
 
 
 def unexpected(responses, allowed):
@@ -174,13 +159,10 @@ def test_functions_with_state_view(guarded):
 @pytest.mark.usefixtures("backend")
 def test_routes_with_state_view(guarded):
     responses = walk_routes(guarded, guarded.token("state:view"))
-    readers = ("states", "status", "history", "diff", "resource", "timeline", "graph", "tags")
     allowed = {
-        *(f"GET /v1/admin/{name}" for name in (*readers, "drift")),
         *(f"GET {path}" for _, path in routes() if path.startswith("/ui") and path.count("/") < 3),
         "GET /v1/state-engine/capabilities",
         "POST /v1/query",
-        "POST /v1/admin/query",
     } - {"GET /ui/sign-in"}
     assert unexpected(responses, allowed | {"POST /ui/ask"}) == {}
     assert {name for name, each in responses.items() if each.is_success} == allowed

@@ -86,9 +86,5 @@ def test_an_unlock_with_post_is_not_acknowledged(written, lock_method):
 
 def test_importing_a_lock_file_takes_no_lock(written):
     info = lock_info("from .terraform.tfstate.lock.info")
-    responses = [
-        written.post(info, source="import"),
-        written.request("POST", "/v1/admin/import", params={"name": written.name}, json=info),
-    ]
-    assert [response.status_code for response in responses] == [400, 400]
+    assert written.post(info, source="import").status_code == 400
     assert written.post(state(2)).status_code == 200

@@ -16,7 +16,7 @@ from pathlib import Path
 import httpx
 
 from pyengine import programs
-from tests.support import releases, surface
+from tests.support import releases
 from tests.support.clusters import running_cluster
 from tests.support.documents import ENCRYPTED, encoded, instance, lock_info, resource, state
 from tests.support.releases import RECORDS, ROOT
@@ -113,7 +113,6 @@ def main(commit, directory):
             server = Server(url, database, client, conn, conn)
             record = _fill(server, run)
             record["rows"] = {query: releases.rows(conn, query) for query in _QUERIES}
-            record["catalog"] = sorted(surface.catalog(database))
             _save_database(release, commit, database)
             lines = [f"{line.strip()} --json" for line in _COMMANDS.strip().splitlines()]
             record["commands"] = [(line, json.loads(run(line))) for line in lines]

@@ -166,7 +166,6 @@ $$;
 
 -- Raise KL310, which means that this database cannot serve the request for an environment.
 -- p_is_permanent: waiting does not help, although a server may find the environment elsewhere.
--- Servers of earlier releases look there only after KL310, so that case has no code of its own.
 create or replace function kl_internal.refuse_here(
     p_message      text,
     p_is_permanent boolean default false

@@ -70,7 +70,7 @@ comment on column kl.apply_runs.has_uncommitted_edits is
 plan without changes.';
 comment on column kl.apply_runs.person is
 'The signed-in person, as proven by the identity provider. Null for the token of a CI job, for one
-from kld token create, and for a run before release 0.14.';
+from kld token create, and for a run that recorded no person.';
 
 -- Return the number of the pull request in which a run was planned (from p_source), or else of the
 -- one in which it was applied (from p_info). The arguments are columns of apply_runs. Inlined.

@@ -167,8 +167,8 @@ as $$
         and case
             when kl_internal.is_refresh(version) then false
             when run.has_objects then run.id = any (p_planned_by)
-            -- Runs of earlier releases recorded only the blocks of their plans. Skip the version if
-            -- the object's block is not among them.
+            -- Some stored runs have only the blocks of their plans. Skip the version if the
+            -- object's block is not among them.
             when kl_internal.has_blocks(run) and not run.blocks && p_blocks then false
             -- Skip a version that stored a change of the object made outside Terraform.
             when exists (

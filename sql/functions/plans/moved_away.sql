@@ -51,9 +51,9 @@ $$;
 comment on function kl.moved_away(text, text[], text, text) is
 'Find the objects that a state mv has moved from p_addresses to other addresses in the same state.
 
-only_warns: reverting the move does not stop an apply, because p_actor made the move, or a release
-before 0.13 did. If both the caller and the author of the move are signed-in persons, the persons
-are compared instead of the actors, as in kl.last_runs.
+only_warns: reverting the move does not stop an apply, because p_actor made the move, or an upgrade
+derived it from the history. If both the caller and the author of the move are signed-in persons,
+the persons are compared instead of the actors, as in kl.last_runs.
 Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.
 Tags: private.';
 

@@ -9,7 +9,7 @@ comment on view kl.resource_runs is
 'One row for each managed object whose last change was made by a kl apply, with that run.
 
 Refreshes, bookkeeping (such as updated dependencies), and drift that a run only stored are not
-changes. Join kl.apply_runs for the branch and the pull request. Runs of releases before 0.12 and
+changes. Join kl.apply_runs for the branch and the pull request. Runs that recorded no objects and
 encrypted states have no rows.';
 
 -- Return each current managed object of a state whose last change was made by a kl apply, with the

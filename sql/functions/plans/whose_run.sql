@@ -31,8 +31,8 @@ as $$
             p_run.source #>> '{work,pull_request,url}' as pull_url,
             case
                 when p_run.source ? 'work' then p_run.source #>> '{work,job}'
-                -- Releases before 0.13 did not record "work". Infer a job of the default branch if
-                -- the run came from CI and its commit equals its base commit.
+                -- For a run without "work", infer a job of the default branch if the run
+                -- came from CI and its commit equals its base commit.
                 when p_run.source ->> 'base' = p_run.git_commit
                     and (p_run.is_unnamed_job or p_run.info ?| '{job_url,ci_run}')
                 then 'default'

@@ -127,7 +127,7 @@ $$;
 
 -- The arrivals of an undo or a rollback that restores the old object rows p_ids. The wanted slice
 -- of each is the one that last had the object at the restored address. If that is not recorded, as
--- before release 0.14 or before the first slice, it is the object's last slice at any address.
+-- before the state's first slice, it is the object's last slice at any address.
 create or replace function kl_internal.restored_arrivals(p_state_id uuid, p_ids bigint[])
 returns kl_internal.arrival[]
 language sql stable
