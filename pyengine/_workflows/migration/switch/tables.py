@@ -129,7 +129,7 @@ def _set(table: Any, key: str, value: object) -> None:  # noqa: ANN401 - an item
 def _rearrange(array: list[str], names: Sequence[str]) -> None:
     """Give an array new contents. The elements that stay in place keep their comments."""
     for position, name in enumerate(names):
-        if array[position : position + 1] != [name]:
+        if position == len(array) or array[position] != name:
             array.insert(position, name)
     while len(array) > len(names):
         array.pop()
