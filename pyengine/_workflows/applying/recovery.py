@@ -55,12 +55,10 @@ def _finish_runs(root: RootModule) -> None:
     elif not unfinished:
         root.reporter.notice("nothing to recover in this directory")
 
+    lost_runs = []
     for apply_id, status in statuses.items():
         if not _is_recorded(root, apply_id):
-            root.reporter.notice(
-                f"warning: the server has no record of the run {apply_id}. If its database was"
-                " restored, the state may lack objects that the run has created, so check a plan"
-            )
+            lost_runs.append(apply_id)
         error = None if status == "committed" else "the apply was cut off; ended by kl recover"
         apply_run.finish(root, apply_id, status or "failed", error)
     for run in unfinished:
@@ -69,6 +67,13 @@ def _finish_runs(root: RootModule) -> None:
         root.runs.end(run)
     if unfinished:
         root.reporter.notice(f"ended {count(len(unfinished), 'unfinished run')}")
+    if lost_runs:
+        raise KilolockError(
+            "apply_run_not_found",
+            f"the server has no record of the run {', '.join(lost_runs)}, as after a restore of its"
+            " database, so the state may lack objects that the run has created. Check a plan, and"
+            " import each object that it would create, but that exists",
+        )
 
 
 def _read_statuses(runs: Iterable[Run]) -> dict[str, str]:
