@@ -207,6 +207,19 @@ class Time(click.ParamType[str]):
             self.fail(str(exc), param, ctx)
 
 
+class Seconds(click.IntRange):
+    """A timeout in seconds, or with units as in Terraform."""
+
+    def convert(
+        self, value: object, param: click.Parameter | None, ctx: click.Context | None
+    ) -> int:
+        """Return seconds."""
+        try:
+            return super().convert(times.parse_seconds(str(value)), param, ctx)
+        except ValueError as exc:
+            self.fail(str(exc), param, ctx)
+
+
 TEXT: Final = Text()
 VERSION: Final = _Version()
 

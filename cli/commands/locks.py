@@ -4,14 +4,15 @@ Terraform's locks never expire, because its `http` backend sends no heartbeat. T
 client therefore stays until a user releases it. So does the lock of `kl lock`.
 """
 
-from collections.abc import Sequence
+import time
+from collections.abc import Callable, Sequence
 from typing import Any, Final
 from uuid import UUID
 
 import click
 
 from cli.calls import call
-from cli.options import TEXT, Command, format_of, shared_options
+from cli.options import TEXT, Command, Seconds, format_of, shared_options
 from cli.output import print_json, print_notice
 from cli.state_options import STATE, has_state_option, slice_of, state_option
 from pyengine._workflows.text import cell
@@ -20,10 +21,22 @@ from pyengine.errors import EXIT_FAILED, KilolockError
 # A row of kl.lock_manually, or of the functions for all states.
 Outcome = dict[str, Any]
 
+_POLL_SECONDS: Final = 1
+# The outcomes of a call that has taken a lock.
+_TAKEN: Final = ("locked", "no state")
+
 
 @click.command(cls=Command)
 @click.argument("names", metavar="[STATE]...", nargs=-1, type=STATE)
 @click.option("-all", "all_states", is_flag=True, help="Lock every state, in all databases.")
+@click.option("-new", is_flag=True, help="Also accept a name that has no state yet.")
+@click.option(
+    "-lock-timeout",
+    type=Seconds(min=0),
+    metavar="DURATION",
+    default="0s",
+    help="Wait this long for the locks of runs, such as 5m.",
+)
 @click.option(
     "-reason",
     metavar="TEXT",
@@ -33,37 +46,108 @@ Outcome = dict[str, Any]
 )
 @shared_options
 @click.pass_context
-def lock(ctx: click.Context, names: tuple[str, ...], reason: str, *, all_states: bool) -> int:
+def lock(
+    ctx: click.Context,
+    names: tuple[str, ...],
+    reason: str,
+    lock_timeout: int,
+    *,
+    all_states: bool,
+    new: bool,
+) -> int:
     """Lock whole states until kl unlock releases them.
 
     The lock stops every plan, apply and repair, including yours, and no refresh can change an
-    object. To plan anyway, use -lock=false. A name that has no state yet is locked, too.
+    object. To plan anyway, use -lock=false. With that flag, kl apply still stops, but a plain
+    terraform apply only fails when it saves.
 
-    Exits with status 1 if a state could not be locked, for example because a run holds its lock.
-    The other states stay locked, and you can repeat the command.
+    Exits with status 1 if a state does not exist or could not be locked, for example because a run
+    holds its lock. None of the named states is then locked. With -all, the others stay locked, and
+    you can repeat the command.
 
     Examples:
       kl lock prod -reason "database maintenance until 14:00"
-      kl lock -all -reason "restored from a backup"
+      kl lock -all -lock-timeout 10m -reason "cloud provider outage"
+      kl lock -new team/app -reason "restored from a backup"
     """
     if bool(names) == all_states:
         raise click.UsageError("give either the names of states, or -all", ctx)
+    if new and all_states:
+        raise click.UsageError("-new needs the names of states, not -all", ctx)
+    if any("?slice=" in name for name in names):
+        raise click.UsageError("kl lock locks whole states; remove ?slice= from the name", ctx)
     if all_states:
-        outcomes = call(ctx, "lock_all_manually", reason=reason)
+        outcomes = _wait(lambda: call(ctx, "lock_all_manually", reason=reason), lock_timeout)
     else:
-        outcomes = [_lock_one(ctx, name, reason) for name in dict.fromkeys(names)]
+        outcomes = _lock_all_or_none(ctx, names, reason, lock_timeout, new=new)
     return _report(ctx, outcomes, failure="not locked", if_empty="there is no state to lock")
 
 
-def _lock_one(ctx: click.Context, name: str, reason: str) -> Outcome:
-    """Lock a state. An error becomes its outcome, so that the other states are still locked."""
+def _lock_all_or_none(
+    ctx: click.Context, names: Sequence[str], reason: str, seconds: int, *, new: bool
+) -> list[Outcome]:
+    """Lock the named states, and release the new locks again if one is missing.
+
+    The states may be in different databases, so no transaction can cover them all.
+    """
+    taken: dict[str, Outcome] = {}
+
+    def attempt() -> list[Outcome]:
+        outcomes = []
+        for name in dict.fromkeys(names):
+            outcome = _lock_one(ctx, name, reason, new=new)
+            if outcome["outcome"] in _TAKEN:
+                taken[name] = outcome
+            outcomes.append(outcome)
+        return outcomes
+
+    is_complete = False
     try:
-        (outcome,) = call(ctx, "lock_manually", state=name, reason=reason)
+        outcomes = _wait(attempt, seconds, is_all_or_none=True)
+        is_complete = all(row["outcome"] != "failed" for row in outcomes)
+    finally:
+        if not is_complete:
+            for name, row in taken.items():
+                call(ctx, "unlock_state", state=name, lock_id=row["lock_id"])
+                row.update(outcome="failed", message="another state has failed", lock_id=None)
+    return outcomes
+
+
+def _lock_one(ctx: click.Context, name: str, reason: str, *, new: bool) -> Outcome:
+    """Lock a state. An error becomes its outcome, so that all wrong names are reported."""
+    try:
+        (outcome,) = call(ctx, "lock_manually", state=name, reason=reason, new=new)
     except KilolockError as exc:
         if exc.code in ("invalid_configuration", "server_unavailable"):  # it concerns all states
             raise
-        return {"name": name, "outcome": "failed", "message": exc.message}
+        return {"name": name, "outcome": "failed", "message": exc.message, "lock_id": None}
     return dict(outcome)
+
+
+def _wait(
+    attempt: Callable[[], list[Outcome]], seconds: int, *, is_all_or_none: bool = False
+) -> list[Outcome]:
+    """Repeat an attempt while runs block it, for at most `seconds`. Return its last outcomes.
+
+    The locks that it has taken stay, so that it waits for each state only once.
+    """
+    deadline = time.monotonic() + seconds
+    taken: dict[tuple[str, str], Outcome] = {}
+    reported: set[str] = set()
+    while True:
+        # A later attempt reports the locks of an earlier one as "already locked".
+        outcomes = [taken.get((row["name"], row.get("lock_id", "")), row) for row in attempt()]
+        taken = {(row["name"], row["lock_id"]): row for row in outcomes if row["outcome"] in _TAKEN}
+        failed = [row for row in outcomes if row["outcome"] == "failed"]
+        blocked = [row for row in failed if row.get("lock_id")]
+        is_hopeless = is_all_or_none and blocked != failed
+        if not blocked or is_hopeless or time.monotonic() >= deadline:
+            return outcomes
+        for row in blocked:
+            if row["lock_id"] not in reported:
+                reported.add(row["lock_id"])
+                print_notice(f"{row['name']}: waiting: {row['message']}")
+        time.sleep(_POLL_SECONDS)
 
 
 def _report(ctx: click.Context, outcomes: Sequence[Outcome], failure: str, if_empty: str) -> int:
@@ -78,9 +162,6 @@ def _report(ctx: click.Context, outcomes: Sequence[Outcome], failure: str, if_em
             if row["outcome"] != "failed":
                 outcome = "locked" if row["outcome"] == "no state" else row["outcome"]
                 click.echo(cell(": ".join(filter(None, (row["name"], outcome, row["message"])))))
-    for row in outcomes:
-        if row["outcome"] == "no state":
-            print_notice(f"warning: there is no state {row['name']} yet; check the name")
     for row in failed:
         print_notice(f"{row['name'] or 'some states'}: {failure}: {row['message']}")
     return EXIT_FAILED if failed else 0
@@ -93,7 +174,7 @@ def _report(ctx: click.Context, outcomes: Sequence[Outcome], failure: str, if_em
     "-all",
     "all_states",
     is_flag=True,
-    help="Release the locks of kl lock on all states. The locks of runs stay.",
+    help="Release all locks of kl lock and kld restore, whoever took them. Those of runs stay.",
 )
 @shared_options
 @click.pass_context

@@ -26,7 +26,7 @@ from cli.commands.terraform_options import (
     started_in,
     variable_flags,
 )
-from cli.options import Time, settings_of, shared_options, trim_url
+from cli.options import Seconds, Time, settings_of, shared_options, trim_url
 from cli.output import print_notice
 from cli.state_options import slice_of, state_argument, state_or_all
 from pyengine import times
@@ -38,19 +38,6 @@ from pyengine.refresh.result import Options
 if TYPE_CHECKING:
     from pyengine._workflows.refreshing.job import Job
     from pyengine._workflows.refreshing.summary import RefreshOutcome
-
-
-class _Seconds(click.IntRange):
-    """A timeout in seconds, or with units as in Terraform."""
-
-    def convert(
-        self, value: object, param: click.Parameter | None, ctx: click.Context | None
-    ) -> int:
-        """Return seconds."""
-        try:
-            return super().convert(times.parse_seconds(str(value)), param, ctx)
-        except ValueError as exc:
-            self.fail(str(exc), param, ctx)
 
 
 def _check_regions(
@@ -115,13 +102,13 @@ concurrency_option = click.option(
 @search_path_option
 @click.option(
     "-timeout",
-    type=_Seconds(min=1),
+    type=Seconds(min=1),
     metavar="DURATION",
     help="Give up after this time, such as 10m. It also limits the plans [never].",
 )
 @click.option(
     "-lock-timeout",
-    type=_Seconds(min=0),
+    type=Seconds(min=0),
     metavar="DURATION",
     default="60s",
     show_default=True,

@@ -173,9 +173,10 @@ async def _install(conn: db.Connection, sql: SqlTree, statements: list[Statement
 
 
 async def _finish_restore(conn: db.Connection) -> None:
-    """Record a restore, which `kld restore` marks with an empty checksum, and discard its caches.
+    """Record a restore, discard its caches, and lock its states.
 
-    The installer does this so that it also happens after an interrupted restore.
+    `kld restore` marks the database with an empty checksum, which keeps servers from writing. The
+    installer does the rest, so that it also happens after an interrupted restore.
     """
     is_restored = await db.fetch_value(
         conn,
@@ -185,6 +186,7 @@ async def _finish_restore(conn: db.Connection) -> None:
     if is_restored:
         await conn.execute("select kl_internal.discard_cached_results()")
         await conn.execute("select kl_internal.record_event(null, 'restore', '{}')")
+        await conn.execute("select kl_internal.lock_restored_states()")
 
 
 async def _renew_derived(conn: db.Connection, *, gains_shapes: bool) -> None:

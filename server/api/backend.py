@@ -5,10 +5,11 @@ routes too, to import (?source=) and export (?version=).
 """
 
 import asyncio
+import logging
 from collections.abc import Mapping
 from difflib import get_close_matches
 from typing import Any, Final
-from urllib.parse import unquote
+from urllib.parse import quote, unquote
 
 import msgspec
 from sanic import Blueprint, HTTPResponse, Request
@@ -25,6 +26,11 @@ _STATES: Final = f"{STATES_PATH}<name:path>"
 _PARAMETERS: Final = ("ID", "slice", "version", "source", "force", "output")
 _LOCK_SUFFIX: Final = "/lock"  # GitLab's lock address; no state name ends with it
 _DOCUMENT_FIELDS: Final = {"version", "serial", "resources", "encrypted_data"}
+_REDIRECTED: Final = (
+    "a redirect has turned this request into a GET, so nothing was locked, saved or unlocked; set"
+    " the backend's address, lock_address and unlock_address to the redirect's target, usually"
+    " with https://, or make the proxy redirect with status 308"
+)
 
 
 def blueprint() -> Blueprint:
@@ -39,6 +45,20 @@ def blueprint() -> Blueprint:
     # For proxies that refuse the method UNLOCK.
     routes.add_route(unlock_state, f"{UNLOCK_PATH}<name:path>", methods=["POST"], name="post")
     return routes
+
+
+def refuse_redirected(request: Request) -> HTTPResponse | None:
+    """Refuse a lock, save or unlock that a redirect with status 301, 302 or 303 has made a GET.
+
+    Terraform would take the response to a read for success. Such a request has lost its body, but
+    not the body's checksum, which a real read never has. It can arrive at any route.
+    """
+    if request.method != "GET" or "content-md5" not in request.headers:
+        return None
+    logging.getLogger("kilolock.server").warning("GET %s: %s", request.path, _REDIRECTED)
+    # Terraform prints no body, except the ID in the response 409 to a lock request.
+    body = {"ID": _REDIRECTED, "error": "invalid_request", "message": _REDIRECTED, "details": {}}
+    return json(body, status=409)
 
 
 async def read_state(request: Request, name: str) -> None:
@@ -142,6 +162,7 @@ async def _lock(
             lock_info=msgspec.json.encode(info).decode(),
             slice=_slice(request),
             repeatable=repeatable,
+            username=_username(request),
         )
     except KilolockError as exc:
         if exc.code not in ("environment_moved", "environment_elsewhere"):
@@ -151,7 +172,7 @@ async def _lock(
 
 
 async def unlock_state(request: Request, name: str) -> HTTPResponse:
-    """Release the lock that the body's LockInfo names. An empty body releases all on the state."""
+    """Release the lock that the body's LockInfo names, or else one that has rejected the caller."""
     return await _unlock(request, decode(name), await read_body(request, LOCK_INFO_BYTES))
 
 
@@ -160,7 +181,12 @@ async def _unlock(request: Request, name: str, body: bytes) -> HTTPResponse:
     lock_id = None if info is None else info["ID"]
     places: Places = request.app.ctx.places
     await places.call(
-        caller_of(request), "unlock_state", state=state, lock_id=lock_id, slice=_slice(request)
+        caller_of(request),
+        "unlock_state",
+        state=state,
+        lock_id=lock_id,
+        slice=_slice(request),
+        username=_username(request),
     )
     return json({"ID": lock_id})
 
@@ -174,6 +200,14 @@ def decode(name: str) -> str:
     if "\0" in plain:
         raise KilolockError("invalid_request", f"invalid state name {name!r}: it has a NUL")
     return plain
+
+
+def _username(request: Request) -> str:
+    """Return the user name of HTTP Basic, or "". It is escaped, because it may contain a NUL."""
+    credentials = request.credentials
+    if credentials is None or credentials.auth_type != "Basic":
+        return ""
+    return quote(credentials.username)
 
 
 def _slice(request: Request) -> str:

@@ -33,12 +33,13 @@ _UNPORTABLE_LINE: Final = re.compile(
 )
 
 _NEXT_STEPS: Final = """\
-kilolock: the states lack every apply since the backup. If there was one, before a server starts:
-  1. Stop all pipelines, and point KL_DATA_DIR or KL_DATABASE_URL to this database.
-  2. Run: kl lock -all -reason "restored from a backup"
-  3. Release the restored locks that it names, and run it again.
-  4. Follow "Catch up with the cloud" in docs/operate/backup.md.
-With several databases, follow "Disaster recovery" in docs/operate/scaling.md instead."""
+kilolock: the states are locked, because they lack every apply since the backup. Next:
+  1. Point KL_DATA_DIR or KL_DATABASE_URL to this database.
+     With several databases, follow "Disaster recovery" in docs/operate/scaling.md instead.
+  2. Lock each state that is newer than the backup: kl lock -new STATE -reason "restored"
+  3. For each state, follow "Catch up with the cloud" in docs/operate/backup.md.
+     To release one state, run: kl unlock STATE
+If nothing was applied since the backup, release all states with: kl unlock -all"""
 
 _file = click.argument("file", type=click.Path(dir_okay=False, path_type=Path))
 
@@ -116,8 +117,8 @@ def restore(context: click.Context, file: Path) -> None:
     overwritten. The restored states are checked for corruption. The cached results of plans are
     discarded, because the cloud may have changed since the backup.
 
-    No state is locked. To keep pipelines away from outdated states, run kl lock -all before a
-    server starts.
+    Every state is locked, as by kl lock, because it lacks the applies since the backup. These locks
+    replace those of the runs in the backup. kl unlock releases them.
     """
     if not file.is_file():
         raise _failed(f"there is no file {file}")
@@ -201,8 +202,8 @@ def _load(conninfo: str, file: Path, data_dir: Path) -> None:
                 if not _UNPORTABLE_LINE.fullmatch(line):
                     target.stdin.write(line)
             if script.wait() == 0:
-                # This makes the installer upgrade the schema and discard the cached results. If the
-                # next step is interrupted, the next start does so.
+                # This makes the installer upgrade the schema, and lock the states. If the next
+                # step is interrupted, the next start does so.
                 target.stdin.write(b"update kl_internal.deployed_functions set checksum = '';\n")
                 target.stdin.write(b"commit;\n")
         with suppress(BrokenPipeError):

@@ -101,7 +101,7 @@ def test_an_apply_whose_lock_was_taken_away_cannot_write(
 ) -> None:
     with working(terraform) as run:
         assert backend.delete().status_code in (404, 423)
-        backend.unlock(None)
+        backend.server.call("force_unlock", state=backend.name)
         folder(backend).apply('resource "terraform_data" "other" {}')
         go(terraform)
         done = run.finish()

@@ -106,14 +106,19 @@ def _backup_is_taken(installation):
         assert installation.fire_pipeline().exit_code == 0
 
 
-def _lock_and_catch_up(installation):
-    pipeline, before = installation.pipeline, installation.cloud()
-    lock_all, lock_new = _recipes(BACKUP, "lock-the-states")
+def _lock_all(installation):
+    """Lock the states after a restore with another tool than kld restore."""
+    _, lock_all = _recipes(BACKUP, "lock-the-states")
     refused = installation.attempt(lock_all)
     assert refused.exit_code == 1, refused
     (release,) = re.findall(r"run: (kl unlock .*)", refused.err)
     installation.run(release)
     installation.run(lock_all)
+
+
+def _lock_and_catch_up(installation):
+    pipeline, before = installation.pipeline, installation.cloud()
+    lock_new, _ = _recipes(BACKUP, "lock-the-states")
     installation.run(lock_new.replace("team/new", f"{installation.prefix}new"))
 
     with installation.server() as states:
@@ -127,7 +132,8 @@ def _lock_and_catch_up(installation):
         assert "1 to add, 0 to change, 0 to destroy" in pipeline("plan", "-lock=false")
         installation.run(f"kl unlock {installation.prefix}app")
         pipeline("import", "terraform_data.worker", before[1].removeprefix("worker."))
-        assert installation.run("kl unlock -all") == f"{installation.prefix}new: unlocked\n"
+        (released,) = installation.run("kl unlock -all").splitlines()
+        assert released.startswith(f"{installation.prefix}new: unlocked")
         assert installation.fire_pipeline().exit_code == 0
         assert installation.cloud() == before
 
@@ -167,6 +173,7 @@ def test_a_point_in_time_recovery(installation):
         assert installation.run(verify) == "app: no corruption\n"
         assert len(postgresql.as_superuser(markers)) == count
     assert postgresql.as_superuser("select count(*) from kl.events where kind = 'backup'") == [(1,)]
+    _lock_all(installation)
     _lock_and_catch_up(installation)
 
 
@@ -247,7 +254,8 @@ def test_recover_lists_the_objects_of_a_run_that_the_restore_has_lost(terraform,
 
     (terraform.folder / "errored.tfstate").unlink()
     ended = client.attempt("recover")
-    assert ended.exit_code == 0
+    assert ended.exit_code == 1
     assert "the state may lack objects" in ended.err
+    assert "nothing to recover" in client.attempt("recover").err
     terraform("import", "terraform_data.job", "any")
     client.apply()

@@ -36,6 +36,7 @@ def test_an_apply_finds_the_change_that_the_backup_lacks(terraform, newest_clust
     with newest_cluster.empty_database() as restored:
         _kld(restored, "restore", tmp_path / "night.dump")
         with running_server(restored) as server:
+            server.call("release_manual_locks")
             terraform.point_at(server.backend("app").address)
             # This plan does not refresh. Its receipt must not count together with the old refresh.
             run(terraform, "plan -changed")

@@ -149,6 +149,10 @@ def test_each_database_has_a_backup_of_its_own(split: Split, tmp_path: Path) -> 
             said = run_kld(restored, "restore", file)
             assert f"states restored: {states}," in said
             assert ("acme/prod is in another database" in said) == (database is main)
+            with restored.connect("postgres") as conn:
+                conn.execute("set kl.local = on")
+                locks = fetch_rows(conn, "select reason from kl.holders")
+                assert locks == [("restored from a backup",)] * states
             if database is main:
                 read = f"select kl.read_state('{split.prefix}/app')"
                 refused = pytest.raises(psycopg.Error, match="kld environment place")

@@ -278,6 +278,8 @@ def test_grants_and_reads_outlast_a_restore_and_a_move(newest_cluster, tmp_path)
         token = kld(first, "token", "create", "ci", *limited)
         kld(first, "backup", str(tmp_path / "all.dump"))
         kld(restored, "restore", str(tmp_path / "all.dump"))
+        with restored.connect("postgres") as conn:
+            conn.execute("select kl.release_manual_locks()")
         check(restored)
         for target in (["--database-url", away.conninfo("postgres")], []):
             kld(restored, "environment", "place", "default/default", *target)

@@ -1,8 +1,11 @@
 """kl lock and kl unlock -all."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 
 from tests.support.documents import lock_info, resource, state
+from tests.support.waiting import wait_for
 
 REASON = "maintenance until noon"
 
@@ -75,19 +78,61 @@ def test_all_names_the_states_that_runs_hold_and_leaves_their_locks(at, prod):
     assert f"{busy.name}: not locked" in done.err
     assert f"kl unlock {busy.name} run" in done.err
 
-    assert f"{prod.name}: unlocked" in at("unlock", "-all").lines
+    (line,) = [line for line in at("unlock", "-all").lines if line.startswith(prod.name)]
+    assert line.endswith(f" had locked it: {REASON}")
     assert prod.server.rows("select lock_id from kl.state_locks") == [("run",)]
 
 
-@pytest.mark.variant
-def test_a_name_without_a_state_is_locked_with_a_warning(here, prod):
+def test_a_name_without_a_state_needs_new(here, prod):
     new = prod.server.backend()
-    done = here("lock", "a//b", new.name, "-reason", REASON)
-    assert done.exit_code == 1
-    assert "a//b: not locked: invalid state name" in done.err
-    assert f"warning: there is no state {new.name}" in done.err
+    refused = here("lock", prod.name, "a//b", new.name, "-reason", REASON, "-lock-timeout=1h")
+    assert refused.exit_code == 1
+    assert "a//b: not locked: invalid state name" in refused.err
+    assert "add -new" in refused.err
+    assert f"{prod.name}: not locked" in refused.err
+    assert prod.server.rows("select from kl.state_locks") == []
+
+    assert here("lock", new.name, "-new", "-reason", REASON).lines == [f"{new.name}: locked"]
     assert new.lock(lock_info("first")).status_code == 423
-    assert here("unlock", "-all").lines == [f"{new.name}: unlocked"]
+
+
+def test_unlock_all_names_each_holder_and_reason(here, prod):
+    info = lock_info("freeze", "kl lock", Who="carol", Info="never apply")
+    prod.lock(info).raise_for_status()
+    released = here("unlock", "-all")
+    assert released.lines == [f"{prod.name}: unlocked: carol had locked it: never apply"]
+
+
+@pytest.mark.variant
+def test_a_failure_releases_only_the_new_locks(here, prod):
+    busy, frozen = prod.server.backend(), prod.server.backend()
+    for backend in (busy, frozen):
+        backend.post(state(1)).raise_for_status()
+    busy.lock(lock_info("run")).raise_for_status()
+    here("lock", frozen.name, "-reason", "older")
+
+    done = here("lock", prod.name, frozen.name, busy.name, "-reason", REASON, "-lock-timeout=1s")
+    assert done.exit_code == 1
+    assert f"{prod.name}: not locked" in done.err
+    locked = prod.server.rows("select state_name from kl.state_locks")
+    assert sorted(locked) == sorted([(busy.name,), (frozen.name,)])
+
+
+def test_it_waits_for_a_run(here, prod):
+    other = prod.server.backend()
+    other.post(state(1)).raise_for_status()
+    prod.lock(lock_info("run")).raise_for_status()
+
+    def end_the_run():
+        # kl locks the second state after it has tried the first one.
+        wait_for(lambda: other.rows("select from kl.holders where state_name = %(name)s"))
+        prod.unlock(lock_info("run")).raise_for_status()
+
+    with ThreadPoolExecutor() as pool:
+        pool.submit(end_the_run)
+        done = here("lock", prod.name, other.name, "-reason", REASON, "-lock-timeout=2m")
+    assert done.lines == [f"{prod.name}: locked", f"{other.name}: locked"]
+    assert f"{prod.name}: waiting" in done.err
 
 
 @pytest.mark.variant
@@ -116,6 +161,8 @@ def test_a_narrow_token_is_told_what_it_has_left_out(prod):
         (("lock", "-reason", "why"), 2),
         (("lock", "a", "-all", "-reason", "why"), 2),
         (("lock", "a"), 2),
+        (("lock", "-all", "-new", "-reason", "why"), 2),
+        (("lock", "a?slice=b", "-new", "-reason", "why"), 2),
         (("lock", "a", "-reason", " "), 1),
         (("lock", "-all", "-reason", "two\nlines"), 1),
         (("unlock", "a", "-all"), 2),

@@ -116,7 +116,7 @@ def test_the_database_enforces_order_locks_and_dates(backend):
     assert (send(2, None), send(2, "1", "soon"), send(2, "1", slice="a")) == (409, 400, 400)
     backend.lock(lock_info("1"))
     assert send(2, "1") == 423
-    backend.unlock(None)
+    backend.unlock(lock_info("1"))
     assert send(2, "1", "2010-01-01T00:00:00Z") == send(3, "2", "2999-01-01T00:00:00Z") == 200
     backend.post(state(4))
     assert send(5, "3") == 409
@@ -234,7 +234,7 @@ def test_a_differing_or_locked_destination_needs_force(migrate, service, name):
     app.lock(lock_info("1"))
     assert "locked in Kilolock" in migrate("to", "old", "-force", exit_code=1)[1]
     assert path.read_bytes() == encoded(ONE)
-    app.unlock(None)
+    app.unlock(lock_info("1"))
     migrate("to", "old", "-force")
     assert (json.loads(path.read_bytes()), path.stat().st_mode & 0o777) == (TWO, 0o600)
 

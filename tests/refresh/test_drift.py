@@ -36,7 +36,7 @@ class Drifting:
         await states.write_state(
             Places(self.pool), db.Caller(), self.name, statefile.split(body), **options
         )
-        await self.fetch("select kl.unlock_state(%s)")
+        await self.fetch("select kl.force_unlock(%s)")
 
     async def refresh(
         self, found: dict[str, Json | None], *, accept_deletions: bool = True

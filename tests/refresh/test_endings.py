@@ -27,7 +27,7 @@ def _lock(at: Refreshing) -> None:
 
 def _unlock(at: Refreshing) -> None:
     with at.database.connect() as conn:
-        conn.execute("select kl.unlock_state(%s)", (at.name,))
+        conn.execute("select kl.force_unlock(%s)", (at.name,))
 
 
 def _refresh_and_act(at: Refreshing, act: Callable[[], object], **options: Any) -> Result:  # noqa: ANN401

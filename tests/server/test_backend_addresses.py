@@ -32,6 +32,7 @@ def test_ordinary_methods_lock_and_unlock(written, method, suffix, sliced):
     assert send("DELETE", "two").status_code == 409
     assert send("DELETE", "one").status_code == 200
     assert send(method, "two").status_code == 200
+    assert send(method, "three").status_code == 423
     for _ in range(2):  # force-unlock, with and without a lock
         headers = {} if suffix else EMPTY_MD5
         assert client.request("DELETE", client.path + suffix, headers=headers).status_code == 200

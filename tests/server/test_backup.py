@@ -13,7 +13,8 @@ import pytest
 
 from server.commands import main
 from tests.support.clusters import VERSIONS, Cluster, Database, shared_cluster, short_folder
-from tests.support.documents import encoded, state
+from tests.support.documents import encoded, lock_info, resource, state
+from tests.support.placing import move_environment
 from tests.support.service import Server, running_server, serving
 from tests.support.writing import put
 
@@ -72,15 +73,59 @@ def test_a_backup_is_complete_while_others_write(
         code, text = kld("restore", str(file), *url)
         assert code == 0, text
         assert "states restored: 2, no corruption" in text
-        assert "kl lock -all" in text
+        assert "kl unlock STATE" in text
         with running_server(target) as server:  # its login has all rights again
             assert server.client.get("/v1/states/kept").content == kept
             assert server.rows("select count(*) from kl.events where kind = 'restore'") == [(1,)]
             assert len(server.call("list_drift_rules", state="kept")) == 1
-            assert server.client.post("/v1/states/kept", content=encoded(state(2))).is_success
+            assert server.backend("kept").post(state(2)).status_code == 423
+            server.call("force_unlock", state="kept")
+            assert server.backend("kept").post(state(2)).is_success
         code, text = kld("restore", str(file), *url)
         assert code == 1, text
         assert "already has Kilolock's schema" in text
+
+
+@pytest.mark.quick
+def test_a_restore_locks_every_state(kld, migrated, tmp_path):
+    file = str(tmp_path / "all.dump")
+    with running_server(migrated) as server:
+        for name in ("free", "frozen", "reserved", "sliced"):
+            server.backend(name).post(state(1, resource("a"))).raise_for_status()
+        server.call("lock_manually", state="frozen", reason="never apply")
+        wanted = [{"address_glob": "terraform_data.a", "mode": "write"}]
+        server.call("acquire_reservations", state="reserved", apply_id=str(uuid4()), want=wanted)
+        part = server.backend("sliced").slice("part", "terraform_data.a")
+        part.lock(lock_info("old")).raise_for_status()
+        server.backend("unwritten").lock(lock_info("first")).raise_for_status()
+    assert kld("backup", file, "--database-url", migrated.conninfo("postgres"))[0] == 0
+
+    with migrated.cluster.empty_database() as target:
+        code, text = kld("restore", file, "--database-url", target.conninfo("postgres"))
+        assert code == 0, text
+        assert "kl unlock -all" in text
+        with running_server(target) as server:
+            reason = "restored from a backup"
+            assert server.rows("select state_name, reason from kl.holders order by 1") == [
+                ("free", reason),
+                ("frozen", f"never apply; also {reason}"),
+                ("reserved", reason),
+                ("sliced", reason),
+                ("unwritten", reason),
+            ]
+            assert reason in server.backend("free").lock(lock_info("run")).json()["ID"]
+            assert server.backend("free").unlock(None).status_code == 409
+            server.call("release_manual_locks")
+            assert server.rows("select from kl.holders where not waits") == []
+
+
+def test_a_manual_lock_moves_with_its_environment(migrated):
+    """The outdated copies in a restored main database are locked, and must still make way."""
+    put(migrated, "kept", state(1))
+    with migrated.cluster.empty_database() as away, running_server(migrated) as server:
+        server.call("lock_manually", state="kept", reason="why")
+        assert "states moved: 1" in move_environment(migrated, "default/default", away)
+        assert "kl lock: why" in server.backend("kept").lock(lock_info("run")).json()["ID"]
 
 
 def test_a_backup_of_the_oldest_postgresql_opens_in_the_newest(kld, newest_cluster, tmp_path):
@@ -191,3 +236,4 @@ def test_a_server_ends_an_interrupted_restore(kld: Kld, migrated: Database, tmp_
             pass
         with running_server(target) as server:
             assert server.client.get("/v1/states/kept").status_code == 200
+            assert server.backend("kept").lock(lock_info("run")).status_code == 423

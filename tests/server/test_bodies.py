@@ -61,6 +61,7 @@ def test_content_md5_is_checked(backend: Backend) -> None:
 
 def test_force_unlock_as_terraform_sends_it(backend: Backend) -> None:
     assert backend.lock(lock_info("x")).status_code == 200
+    assert backend.lock(lock_info("y")).status_code == 423
     connection = http.client.HTTPConnection(urlsplit(backend.server.url).netloc)
     connection.putrequest("UNLOCK", backend.path)
     connection.putheader("Transfer-Encoding", "chunked")

@@ -49,7 +49,7 @@ def test_applies_of_slices_run_side_by_side(backend: Backend) -> None:
     parts = [backend.slice(f"s{n}", f"module.m{n}") for n in range(CLIENTS)]
     for number, part in enumerate(parts):  # all are held at the same time
         assert part.lock(lock_info(f"held{number}")).status_code == 200
-        assert part.unlock(None).status_code == 200
+        assert part.unlock(lock_info(f"held{number}")).status_code == 200
 
     def client(number: int) -> None:
         for turn in range(ROUNDS):

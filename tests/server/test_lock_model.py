@@ -40,6 +40,7 @@ class Model:
     holders: dict[str, Json] = field(default_factory=dict)
     released: set[str] = field(default_factory=set)  # by their own UNLOCK
     refused: set[str] = field(default_factory=set)  # for a while, their applies go before plans
+    named: str | None = None  # the lock in the last response 423 to a LOCK, while it is held
 
     def may_lock(self, info: Json) -> bool:
         """Tell whether nobody is in the way: plans only read, and several can hold the state."""
@@ -112,6 +113,7 @@ class TwoClients(RuleBasedStateMachine):
             self.model.holders[info["ID"]] = info
         else:
             self._assert_conflict(answer, 423)
+            self.model.named = answer.json()["ID"]
             if info["Operation"] != PLAN:
                 self.model.refused.add(info["Who"])
 
@@ -121,6 +123,8 @@ class TwoClients(RuleBasedStateMachine):
         answer = self.backend.unlock(info)
         if self.model.holders.pop(info["ID"], None):
             self.model.released.add(info["ID"])
+        if info["ID"] == self.model.named:
+            self.model.named = None
         if info["ID"] in self.model.released or not self.model.holders:
             assert answer.status_code == 200
         else:
@@ -129,8 +133,13 @@ class TwoClients(RuleBasedStateMachine):
     @rule()
     def force_unlock(self) -> None:
         """UNLOCK with an empty body."""
-        assert self.backend.unlock(None).status_code == 200
-        self.model.holders.clear()
+        answer = self.backend.unlock(None)
+        if self.model.named or not self.model.holders:
+            assert answer.status_code == 200
+            self.model.holders.pop(self.model.named or "", None)
+            self.model.named = None
+        else:
+            self._assert_conflict(answer, 409)
 
     @rule(
         info=st.one_of(st.none(), locks),
@@ -203,7 +212,8 @@ class TwoClients(RuleBasedStateMachine):
 
     def teardown(self) -> None:
         """Leave no lock behind."""
-        self.backend.unlock(None)
+        for info in self.model.holders.values():
+            self.backend.unlock(info)
 
 
 def test_lock_and_serial_rules_follow_the_model(service: Server) -> None:

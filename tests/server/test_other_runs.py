@@ -144,7 +144,7 @@ def test_a_killed_run_is_unfinished_until_the_next_apply(backend):
     assert [(run["apply_id"], run["lock_id"]) for run in unfinished(backend)] == [
         (killed, "killed")
     ]
-    backend.unlock(None).raise_for_status()
+    backend.server.call("force_unlock", state=backend.name)
     assert [(run["apply_id"], run["lock_id"]) for run in unfinished(backend)] == [(killed, None)]
     finish(backend, begin(backend))
     assert unfinished(backend) == []

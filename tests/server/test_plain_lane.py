@@ -114,7 +114,7 @@ def test_an_apply_records_who_made_it(written: Backend) -> None:
 
 def test_a_writer_whose_lock_was_taken_away_is_refused(written: Backend) -> None:
     written.lock(A)
-    written.unlock(None)
+    written.server.call("force_unlock", state=written.name)
     answer = written.post(state(4, CHANGED), A["ID"])
     assert (answer.status_code, answer.json()["error"]) == (409, "lock_mismatch")
     assert written.versions() == 1
@@ -215,13 +215,15 @@ def test_a_repeated_unlock_succeeds_and_releases_nothing(backend: Backend, targe
 def test_an_unlock_repeats_only_a_release_of_its_own(written: Backend) -> None:
     for other in (written.server.backend(), written.slice("a", "terraform_data.a")):
         assert other.lock(A).status_code == other.unlock(A).status_code == 200
-    assert written.lock(A).status_code == written.unlock(None).status_code == 200
+    assert written.lock(A).status_code == 200
+    written.server.call("force_unlock", state=written.name)
     assert written.lock(B).status_code == 200
     assert written.unlock(A).status_code == 409
 
 
 def test_force_unlock_frees_the_lock_and_is_an_event(written: Backend) -> None:
     written.lock(A)
+    assert written.lock(B).status_code == 423
     assert written.unlock(None).status_code == 200
     assert written.lock(B).status_code == 200
     assert written.events()[1][0] == "force_unlock"

@@ -79,7 +79,7 @@ $$;
 -- Try to block writes to an environment until the session ends, and return whether that succeeded.
 -- If a write is in progress, return false, and the caller retries. The function does not wait for
 -- the advisory lock, because a waiting request would block other sessions.
--- Raises: KL303 if a state is locked, because an apply must be able to save.
+-- Raises: KL303 if a run has locked a state, because an apply must be able to save.
 create or replace function kl_internal.close_environment(p_environment_id uuid)
 returns boolean
 language plpgsql volatile
@@ -98,7 +98,8 @@ begin
 end;
 $$;
 
--- Raise KL303 if any state of the environment has an active lock or reservation.
+-- Raise KL303 if any state of the environment has an active lock or reservation. A manual lock does
+-- not count: it has no run that must save, and it moves with its state.
 create or replace function kl_internal.require_unlocked(p_environment_id uuid)
 returns void
 language plpgsql volatile
@@ -107,14 +108,12 @@ as $$
 declare
     v_state  text;
     v_holder text;
-    v_reason text;
 begin
-    select
-        s.name, coalesce(nullif(r.info ->> 'Who', ''), r.principal), kl_internal.lock_reason(r.info)
-    into v_state, v_holder, v_reason
+    select s.name, coalesce(nullif(r.info ->> 'Who', ''), r.principal) into v_state, v_holder
     from kl_internal.reservations as r
     join kl_internal.states as s on s.id = r.state_id
     where s.environment_id = p_environment_id and not r.waits
+        and kl_internal.lock_reason(r.info) is null
         and (r.expires_at is null or r.expires_at > clock_timestamp())
     order by r.created_at
     limit 1;
@@ -122,11 +121,9 @@ begin
         raise exception using
             errcode = 'KL303', detail = json_build_object('state', v_state),
             message = format(
-                '%s has locked state "%s"; nothing was moved. %s', v_holder, v_state,
-                coalesce(
-                    'It was taken with kl lock: ' || v_reason,
-                    'Wait until no run is active, or release a stale lock with: kl unlock'
-                )
+                '%s has locked state "%s"; nothing was moved. Wait until no run is active, or'
+                    ' release a stale lock with: kl unlock',
+                v_holder, v_state
             );
     end if;
 end;

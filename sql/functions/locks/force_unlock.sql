@@ -24,6 +24,8 @@ begin
     if v_slice <> '' then
         perform kl_internal.require_slice(v_state.id, v_slice);
     end if;
+    -- The ID may name a lock of another slice than the one that the caller's token covers.
+    perform kl_internal.find_place(p_state, 'state:write', v_slice);
     return query
     select held.holder, held.info ->> 'Operation', held.info ->> 'Who', held.created_at
     from kl_internal.reservations as held
@@ -66,11 +68,13 @@ begin
         select from kl_internal.reservations as held
         where held.state_id = v_state.id and held.slice = v_slice and not held.waits
     ) then
-        -- Another lock is active. Raise the error here: if the caller has recently released
-        -- p_lock_id, kl.unlock_state would treat this call as a retry, and succeed.
         perform kl_internal.raise_lock_mismatch(v_state.id, v_slice, p_lock_id);
     end if;
-    perform kl.unlock_state(p_state, p_lock_id, v_slice);
+    perform kl_internal.release_locks(
+        v_state.id, p_state, v_slice, p_lock_id,
+        case when p_lock_id is null then 'force_unlock' else 'unlock' end
+    );
+    perform kl_internal.forget_unwritten(v_state);
 end;
 $$;
 

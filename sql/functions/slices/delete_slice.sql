@@ -22,7 +22,8 @@ begin
     where r.state_id = v_state.id and r.slice = p_slice and (p_unlock or not r.waits)
     limit 1;
     if found and p_unlock then
-        perform kl.unlock_state(p_state, null, p_slice);
+        perform kl_internal.find_place(p_state, 'state:write', p_slice);
+        perform kl_internal.release_locks(v_state.id, p_state, p_slice, null, 'force_unlock');
     elsif found then
         raise exception using
             errcode = 'KL303', detail = json_build_object('lock', v_info),
