@@ -23,6 +23,7 @@ call. A node is an item's address.
 - Reads: `value_flow` follows an argument to its inputs, with `value_leaves`, `value_parts` and
   `function_reads`. `secret_flow` follows secrets with it. `attribute_reads` finds the attributes
   of a resource that nothing reads, with `whole_objects`.
+  `tracing` finds the parts of local values, variables and data files that one instance reads.
 - Other states: `remote_states` finds the outputs that are read, and `remote_state_urls` the states.
 - Refreshes: `providers` and `arguments` let Terraform evaluate provider blocks, and
   `provider_sources` finds those with a computed source. `ignore_changes` finds the ignored

@@ -39,7 +39,16 @@ from pyengine.quoting import quoted, quoted_template
 if TYPE_CHECKING:
     from tree_sitter import Node as Syntax
 
-__all__ = ["MISSING", "UNKNOWN", "Value", "Values", "arguments", "assigned_in_file", "constant"]
+__all__ = [
+    "MISSING",
+    "UNKNOWN",
+    "Value",
+    "Values",
+    "arguments",
+    "assigned_in_file",
+    "constant",
+    "parse_type",
+]
 
 # Stands for an argument that a block lacks. It is not a valid expression, so its value is UNKNOWN.
 MISSING: Final = "?"
@@ -297,7 +306,7 @@ class Values:
 
     def _variable(self, name: str, declaration: Mapping[str, str]) -> Value:
         """Return the value of a variable, converted to the type that it declares."""
-        kind = _type(declaration.get("type", "any"))
+        kind = parse_type(declaration.get("type", "any"))
         default = constant(declaration.get("default", MISSING))
         is_text = "type" not in declaration or kind in ("string", "number", "bool")
         value = self._assigned(name, default, is_text=is_text)
@@ -342,7 +351,7 @@ class _Types(Values):
         return function, *values
 
 
-def _type(text: str) -> Type:
+def parse_type(text: str) -> Type:
     """Parse the `type` argument of a variable."""
     written = constant(text)  # a string in a JSON file
     names = _TYPES | {"list": ("list", "any"), "map": ("map", "any")}

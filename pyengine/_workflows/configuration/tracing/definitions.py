@@ -1,0 +1,116 @@
+"""Read the expressions of a configuration as terms, each with the source that it is written at.
+
+A source is named by its module's directory, so two calls of one module share it.
+"""
+
+import os
+from functools import cache
+from typing import Final, NamedTuple
+
+import msgspec
+
+from pyengine._workflows.configuration.addresses import Node, show
+from pyengine._workflows.configuration.arguments import to_native
+from pyengine._workflows.configuration.evaluation import arguments
+from pyengine._workflows.configuration.graph import Configuration
+from pyengine._workflows.configuration.syntax import NativeElement, NativeFile
+from pyengine._workflows.configuration.tracing import terms
+from pyengine._workflows.configuration.tracing.sources import ABSENT, Source
+from pyengine._workflows.configuration.tracing.terms import Term
+from pyengine._workflows.configuration.variables import Variables
+from pyengine.quoting import quoted
+
+# These give an object none of its values. A connection often has an engineer's own key.
+_META: Final = ("for_each", "count", "provider", "depends_on", "lifecycle", "connection")
+
+
+class Definition(NamedTuple):
+    """An expression. The term is None if it is not written."""
+
+    term: Term | None
+    source: Source
+
+
+class Definitions:
+    """The definitions of one root module and its modules. Each is parsed on first use."""
+
+    def __init__(self, configuration: Configuration, variables: Variables) -> None:
+        self._configuration, self._variables = configuration, variables
+        self.texts = cache(lambda node: arguments(configuration.module(node.module), node.key))
+        self.argument = cache(self._read_argument)
+        self.body = cache(self._read_body)
+        self.root_variable = cache(self._read_root_variable)
+
+    def _read_argument(self, node: Node, name: str) -> Definition:
+        """Return an argument of a block. That of a local value is "value"."""
+        text = self.texts(node).get(name)
+        label = show(node) if name == "value" else f"{show(node)}.{name}"
+        return self._define(node, name, None if text is None else terms.parse(text), label)
+
+    def _read_body(self, node: Node) -> Definition:
+        """Return all that a resource or a data source sets, as one object."""
+        texts = self.texts(node)
+        fields = {name: terms.parse(texts[name]) for name in texts if name not in _META}
+        directory = self._configuration.module(node.module)
+        blocks: list[Term] = []
+        for file in directory.files_of(node.key):
+            # In JSON syntax, the inner blocks are among the arguments.
+            for item in () if file.is_json else file.items(node.kind):
+                if item.key == node.key:
+                    text = directory.sources[file.name][item.start : item.end]
+                    blocks += _inner_blocks(NativeFile(text + b"\n").elements()[0])
+        return self._define(node, "", terms.Tuple([terms.Object(fields), *blocks]), show(node))
+
+    def _read_root_variable(self, node: Node) -> Definition:
+        """Return the value that a root variable is given, or else its default."""
+        declaration = self.texts(node)
+        term: Term | None
+        if self._variables.unreadable:  # such a file may set any variable, to any value
+            term = terms.Unparsed(os.urandom(16).hex())
+        elif assignments := self._variables.texts.get(node.name):
+            is_text = declaration.get("type", "string").strip('"') in ("string", "number", "bool")
+            term = terms.parse(_as_expression(assignments[-1], is_text=is_text))
+        else:
+            term = self.argument(node, "default").term
+        return self._define(node, "value", term, show(node))
+
+    def _define(self, node: Node, name: str, term: Term | None, label: str) -> Definition:
+        step = (self._configuration.module_path(node.module), node.key, name)
+        return Definition(term, Source(step, ABSENT if term is None else term, label))
+
+
+def _as_expression(assignment: bytes, *, is_text: bool) -> str:
+    """Return the value in one of the three forms of `Variables.texts`."""
+    text = assignment.decode(errors="backslashreplace")
+    if text.startswith('raw "'):
+        raw = text.removeprefix('raw "').removesuffix('"')
+        return quoted(raw) if is_text else raw.strip()
+    if text.startswith("json "):
+        return to_native(msgspec.json.decode(text.removeprefix("json ")), quoted)
+    return text.partition("=")[2].strip()
+
+
+def _inner_blocks(block: NativeElement) -> list[Term]:
+    """Return each inner block as an object. Their order counts only among those of one type."""
+    inner = [each for each in block.members() if each.is_block and each.name not in _META]
+    inner.sort(key=lambda each: each.name)
+    return [terms.Object({" ".join([each.name, *each.labels]): _block(each)}) for each in inner]
+
+
+def _block(block: NativeElement) -> Term:
+    fields = {
+        member.name: terms.parse(member.expression.strip())
+        for member in block.members()
+        if not member.is_block
+    }
+    if block.name != "dynamic" or "for_each" not in fields:
+        return terms.Tuple([terms.Object(fields), *_inner_blocks(block)])
+
+    collection, iterator = fields.pop("for_each"), fields.pop("iterator", None)
+    name = iterator.name if isinstance(iterator, terms.Name) else block.labels[0]
+    content = terms.Tuple([terms.Object(fields), *_inner_blocks(block)])
+    # No configuration can spell these two names.
+    element = terms.Object({"key": terms.Name("#key"), "value": terms.Name("#value")})
+    return terms.For(
+        ["#key", "#value"], collection, terms.For([name], terms.Tuple([element]), content)
+    )

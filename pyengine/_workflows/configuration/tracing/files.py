@@ -1,0 +1,118 @@
+"""The functions that read files. A path that kl cannot compute reads each file that it may mean."""
+
+import os
+import re
+from collections.abc import Sequence
+from functools import cache, cached_property
+from pathlib import Path
+from typing import Final
+
+from pyengine._workflows import git
+from pyengine._workflows.configuration.conversion import UNKNOWN
+from pyengine._workflows.configuration.data_files import (
+    expression_of,
+    literal_path,
+    reads_further_files,
+    walk,
+)
+from pyengine._workflows.configuration.expressions import ANY, FILE_CALL, NO_DATA
+from pyengine._workflows.configuration.file_sets import FileSet
+from pyengine._workflows.configuration.graph import Configuration
+from pyengine._workflows.configuration.named_files import content_digest
+from pyengine._workflows.configuration.tracing.documents import decode, trace_data
+from pyengine._workflows.configuration.tracing.functions import to_set
+from pyengine._workflows.configuration.tracing.sources import ABSENT, Reads, Source
+from pyengine._workflows.configuration.tracing.traced import ERROR, Traced, opaque
+
+DECODERS: Final = ("yamldecode", "jsondecode", "csvdecode", "split")
+
+
+def reads_file(function: str) -> bool:
+    """Return whether a function takes a path as its first argument."""
+    return FILE_CALL.fullmatch(f"{function}(".encode()) is not None
+
+
+class Files:
+    """The data files of one root module. Each is read and decoded once."""
+
+    def __init__(self, configuration: Configuration) -> None:
+        self._configuration = configuration
+        self._source = cache(self._make_source)
+        self._matching = cache(self._find_matching)
+        self._list = cache(self._search)
+        self._text = cache(self._read_text)
+        self._decoded = cache(self._decode)
+        self._reads_further = cache(lambda path: reads_further_files(configuration, "", path))
+
+    def call(self, function: str, pattern: str, arguments: Sequence[Traced]) -> Traced:
+        """Return the result of a file function. `pattern` is its path, with ANY where unknown."""
+        given = opaque(*arguments)
+        if function == "fileset":
+            return self._list(pattern, arguments[-1].content).reading(given.reads)
+        if function == "templatefile" and self._reads_further(pattern):
+            given = given.reading(self._matching(ANY))
+        if ANY in pattern:
+            return given.reading(self._matching(pattern))
+
+        path = literal_path(self._configuration, "", pattern)
+        source = self._source(path)
+        exists = source.content != ABSENT
+        if function == "fileexists":
+            return Traced(exists, given.reads | {source.presence if exists else source})
+        if function == "file":
+            return Traced(self._text(path) if exists else ERROR, given.reads | {source}, source)
+        return given.reading(frozenset([source]))
+
+    def decode(self, function: str, text: Traced, separator: str = "") -> Traced:
+        """Return the parts of a file's text. They do not read the whole file."""
+        assert text.file is not None
+        parts = self._decoded(text.file, text.content, function, separator)
+        return parts.reading(text.reads - {text.file})
+
+    def _decode(self, file: Source, text: str, function: str, separator: str) -> Traced:
+        data = text.split(separator) if function == "split" else decode(function, text)
+        return trace_data(data, file.child((function, separator), data))
+
+    def _make_source(self, path: Path) -> Source:
+        name = os.path.relpath(path, self._configuration.directory)
+        digest = content_digest(path)
+        # The path of a missing file may be a secret that was passed by mistake, or inside `try`.
+        label = os.fsencode(name).decode(errors="replace") if digest else "a missing file"
+        return Source(("file", os.fsencode(name)), digest or ABSENT, f"{label}: ")
+
+    def _read_text(self, path: Path) -> object:
+        try:
+            return path.read_bytes().decode()
+        except (OSError, UnicodeDecodeError):
+            return UNKNOWN
+
+    def _search(self, directory: str, pattern: object) -> Traced:
+        """Return the result of `fileset`."""
+        root = self._configuration.directory
+        if ANY in directory or not isinstance(pattern, str):
+            listing = None
+        else:
+            listing = FileSet(root, directory, pattern).search()
+        if listing is None:
+            files = self._matching(f"{directory}/{ANY}")
+            names = {file.step for file in files}
+            step = ("files", os.fsencode(directory))
+            return Traced(UNKNOWN, frozenset([Source(step, names, "a list of files")]))
+
+        label = os.path.relpath(listing.file_set.absolute_pattern, root)
+        source = Source(("files", os.fsencode(label)), listing.names, label)
+        return to_set(trace_data(listing.names, source))
+
+    def _find_matching(self, pattern: str) -> Reads:
+        expression = re.compile(expression_of(self._configuration, "", pattern))
+        paths = (path for path in self._candidates if expression.fullmatch(str(path)))
+        return frozenset(map(self._source, paths))
+
+    @cached_property
+    def _candidates(self) -> set[Path]:
+        """Return the tracked files and those below the modules, except Terraform's own."""
+        configuration = self._configuration
+        paths = git.list_tracked(configuration.directory)
+        for module in configuration.modules:
+            paths.update(walk(configuration.module(module).path))
+        return {path for path in paths if not path.name.endswith(NO_DATA)}

@@ -1,0 +1,85 @@
+"""The operators, and the functions on strings, from which keys, paths and conditions are made.
+
+A missing function makes its result opaque. That can only make more plans stale.
+"""
+
+import hashlib
+import operator
+import posixpath
+import string
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from pyengine._workflows.configuration import conversion
+from pyengine._workflows.configuration.conversion import UNKNOWN, Value, concatenate, convert
+
+_ON_NUMBERS: Final[dict[str, Callable[[int, int], Value]]] = {
+    "+": operator.add,
+    "-": operator.sub,
+    "*": operator.mul,
+    "<": operator.lt,
+    "<=": operator.le,
+    ">": operator.gt,
+    ">=": operator.ge,
+}
+_ON_ONE_STRING: Final[dict[str, Callable[[str], Value]]] = {
+    "lower": str.lower,
+    "upper": str.upper,
+    "trimspace": lambda text: text.strip(string.whitespace),
+    "chomp": lambda text: text.rstrip("\r\n"),
+}
+_ON_TWO_STRINGS: Final[dict[str, Callable[[str, str], Value]]] = {
+    "trimprefix": str.removeprefix,
+    "trimsuffix": str.removesuffix,
+    "startswith": str.startswith,
+    "endswith": str.endswith,
+}
+
+
+def compute(function: str, values: Sequence[Value]) -> Value:
+    """Return the result of a function for plain values, or UNKNOWN."""
+    match function, values:
+        case "template", _:
+            return concatenate(values)
+        case "tostring", [value]:
+            return convert(value, "string")
+        case "format" | "join", _:
+            return conversion.call(function, values)
+        case "!", [bool(value)]:
+            return not value
+        case "&&" | "||", _:
+            return _logical(values, decisive=function == "||")
+        # A conversion that kl has not followed could make values of different types equal.
+        case "==" | "!=", [str() | int() as left, right] if type(left) is type(right):
+            return (left == right) == (function == "==")
+        case _, [int(left), int(right)] if function in _ON_NUMBERS:
+            return _ON_NUMBERS[function](left, right)
+    if all(isinstance(value, str) and value.isascii() for value in values):
+        return _on_strings(function, values)
+    return UNKNOWN
+
+
+def _logical(values: Sequence[Value], *, decisive: bool) -> Value:
+    if any(value is decisive for value in values):
+        return decisive
+    return not decisive if all(isinstance(value, bool) for value in values) else UNKNOWN
+
+
+def _on_strings(function: str, texts: Sequence[str]) -> Value:
+    match function, texts:
+        case _, [text] if function in _ON_ONE_STRING:
+            return _ON_ONE_STRING[function](text)
+        case _, [text, affix] if function in _ON_TWO_STRINGS:
+            return _ON_TWO_STRINGS[function](text, affix)
+        # Between two slashes, `old` is a regular expression.
+        case "replace", [text, old, new] if old == "/" or not old.startswith("/"):
+            return text.replace(old, new)
+        case "split", [separator, text] if separator:
+            return text.split(separator)
+        case "basename", [path] if path and not path.endswith("/"):
+            return posixpath.basename(path)
+        case "dirname", [path]:
+            return posixpath.normpath(posixpath.dirname(path))
+        case "md5" | "sha1" | "sha256", [text]:
+            return hashlib.new(function, text.encode(), usedforsecurity=False).hexdigest()
+    return UNKNOWN

@@ -1,0 +1,225 @@
+"""Resolve the references in one instance of a module, and find what its instances read.
+
+The search follows local values, variables, the arguments and outputs of modules, and the arguments
+of data sources. It stops at resources, because an apply locks those that it reads. It never enters
+a provider block, so an engineer's own token is no source, and neither is an ephemeral variable.
+"""
+
+from collections.abc import Callable
+from functools import cache, partial
+from typing import Final
+
+from pyengine._workflows.configuration.addresses import Node, parent
+from pyengine._workflows.configuration.conversion import UNKNOWN
+from pyengine._workflows.configuration.evaluation import parse_type
+from pyengine._workflows.configuration.graph import Configuration
+from pyengine._workflows.configuration.tracing.definitions import Definition, Definitions
+from pyengine._workflows.configuration.tracing.evaluator import Evaluator
+from pyengine._workflows.configuration.tracing.files import Files
+from pyengine._workflows.configuration.tracing.functions import to_set
+from pyengine._workflows.configuration.tracing.sources import NOTHING, Aspect, Reads
+from pyengine._workflows.configuration.tracing.terms import Literal
+from pyengine._workflows.configuration.tracing.traced import (
+    Collection,
+    Entry,
+    Traced,
+    collection_of,
+    known,
+    opaque,
+)
+from pyengine._workflows.configuration.tracing.variable_types import with_type
+
+Key = int | str | None
+# The instances of a larger `count` are not listed, so a reference to one reads all of them.
+_MAX_COUNT: Final = 100_000
+
+
+class Scope:
+    """One instance of a module."""
+
+    def __init__(
+        self,
+        configuration: Configuration,
+        definitions: Definitions,
+        files: Files,
+        module: str = "",
+        caller: Evaluator | None = None,
+    ) -> None:
+        """`caller` evaluates the arguments of the module's call. The root module has none."""
+        self._configuration, self._definitions, self._files = configuration, definitions, files
+        self._module, self._caller = module, caller
+        self._evaluator = Evaluator(self, files)
+        self._values: dict[str, Traced] = {}
+        self.loop = cache(self._evaluate_loop)
+        self.called = cache(self._enter)
+
+    def reads_of_body(self, block: Node, key: Key) -> Reads:
+        """Return the sources of the arguments of a resource's instance."""
+        return self._body(block, self._instance(block, self._entry(block, key))).reads
+
+    def reads_of_key(self, block: Node, key: Key, *, is_removed: bool) -> Reads:
+        """Return the sources that make an instance of a resource or a call exist, or not exist.
+
+        The other keys of its loop do not count, so that two branches can add a key each.
+        """
+        loop = self.loop(block)
+        if loop is None:
+            return NOTHING
+        if self._configuration.repetition(block) == "count":
+            return _without_keys(loop.reads)  # such as those of `length(var.names)`
+        collection = loop.content
+        if not isinstance(key, str) or not isinstance(collection, Collection):
+            return loop.whole()
+
+        # A condition such as `length(var.names) > 0` may read the loop's own keys.
+        reads = _without_keys(loop.reads) | (loop.reads - collection.shape)
+        if entry := collection.by_key.get(key):
+            return reads | entry.reads
+        if not is_removed:
+            return reads | (collection.unnamed.reads if collection.unnamed else collection.whole)
+        # No source stands for the absence of a computed key. loop_inputs.py covers those.
+        return reads | _without_keys(collection.shape_at(key) if collection.shape_at else NOTHING)
+
+    def look_up(self, address: str) -> Traced:
+        """Return the value for an address such as "local.tags"."""
+        if address not in self._values:
+            self._values[address] = self._resolve(address)
+        return self._values[address]
+
+    def look_up_elements(self, address: str) -> Traced:
+        """Return that value for a `for` expression, which also needs the keys of a resource."""
+        node = Node(self._module, address)
+        if node.kind == "resource" and node in self._configuration:
+            return self._instances(node, lambda _: Traced(UNKNOWN))
+        return self.look_up(address)
+
+    def _evaluate_loop(self, block: Node) -> Traced | None:
+        """Return the value of a block's `for_each` or `count`."""
+        repetition = self._configuration.repetition(block)
+        if not repetition:
+            return None
+        loop = _evaluate(self._evaluator, self._definitions.argument(block, repetition))
+        is_list = isinstance(loop.content, Collection) and loop.content.kind == "list"
+        return to_set(loop) if is_list else loop
+
+    def _entry(self, block: Node, key: Key) -> Entry | None:
+        """Return the element of a block's loop that has made an instance."""
+        loop = self.loop(block)
+        if loop is None:
+            return None
+        collection = collection_of(loop, "map")
+        if not isinstance(key, str):
+            return Entry(Traced(key), known(opaque(loop)))
+        if entry := collection.by_key.get(key):
+            return entry
+        if collection.kind == "set":
+            return Entry(Traced(key), known(Traced(key)))
+        candidates = collection.unnamed or Traced(UNKNOWN, collection.whole)
+        return Entry(Traced(key), known(candidates))
+
+    def _instance(self, block: Node, entry: Entry | None) -> Evaluator:
+        if entry is None:
+            return self._evaluator
+        if self._configuration.repetition(block) == "count":
+            name, fields = "count", [Entry(Traced("index"), known(entry.key))]
+        else:
+            name = "each"
+            fields = [
+                Entry(Traced("key"), known(entry.key)),
+                Entry(Traced("value"), lambda: entry.value),
+            ]
+        return self._evaluator.binding({name: Traced(Collection("map", fields))})
+
+    def _enter(self, call: Node, key: Key) -> "Scope":
+        """Return an instance of a module that this one calls."""
+        return self._inside(call, self._instance(call, self._entry(call, key)))
+
+    def _inside(self, call: Node, caller: Evaluator) -> "Scope":
+        return Scope(
+            self._configuration, self._definitions, self._files, call.called_module, caller
+        )
+
+    def _resolve(self, address: str) -> Traced:
+        node = Node(self._module, address)
+        if address == "path.module":
+            return Traced(self._configuration.module_path(self._module))
+        if address in ("path.root", "path.cwd"):
+            return Traced(".")
+        if node not in self._configuration:
+            return Traced(UNKNOWN)
+        match node.kind:
+            case "local" | "output":
+                return _evaluate(self._evaluator, self._definitions.argument(node, "value"))
+            case "var":
+                return self._variable(node)
+            case "module":
+                return self._instances(node, partial(self._outputs, node))
+            case "data":
+                return self._instances(node, partial(self._body, node))
+        return Traced(UNKNOWN)
+
+    def _variable(self, node: Node) -> Traced:
+        definitions = self._definitions
+        if self._configuration.fact(node, "ephemeral") == "true":
+            return Traced(UNKNOWN)
+        if self._caller is None:
+            given, evaluator = definitions.root_variable(node), self._evaluator
+        else:
+            given, evaluator = definitions.argument(parent(self._module), node.name), self._caller
+        value = _evaluate(evaluator, given)
+
+        is_nullable = definitions.argument(node, "nullable").term in (None, Literal(value=True))
+        default = definitions.argument(node, "default")
+        if given.term is None or (value.content is None and not is_nullable):
+            value = _evaluate(self._evaluator, default).reading(value.reads)
+        elif value.content is UNKNOWN and not is_nullable:
+            value = opaque(value, _evaluate(self._evaluator, default))
+
+        # A type can have defaults, too.
+        kind = parse_type(definitions.texts(node).get("type", "any"))
+        return with_type(value, kind).reading(
+            frozenset([definitions.argument(node, "type").source])
+        )
+
+    def _instances(self, block: Node, compute: Callable[[Evaluator], Traced]) -> Traced:
+        """Return the value of a module call or a data source, given that of one instance."""
+        loop = self.loop(block)
+        if loop is None:
+            return compute(self._evaluator)
+
+        def value_of(entry: Entry) -> Traced:
+            return compute(self._instance(block, entry))
+
+        if self._configuration.repetition(block) == "for_each":
+            keys = collection_of(loop, "map")
+            entries = [entry.with_value(partial(value_of, entry)) for entry in keys.entries]
+            return Traced(Collection("map", entries, keys.shape, keys.shape_at), loop.reads)
+
+        is_listed = type(loop.content) is int and loop.content <= _MAX_COUNT
+        entries = []
+        for index in range(loop.content) if is_listed else [UNKNOWN]:
+            entry = Entry(Traced(index), known(Traced(index)), is_certain=is_listed)
+            entries.append(entry.with_value(partial(value_of, entry)))
+        return Traced(Collection("list", entries, loop.reads), _without_keys(loop.reads))
+
+    def _outputs(self, call: Node, caller: Evaluator) -> Traced:
+        inner = self._inside(call, caller)
+        entries = [
+            Entry(Traced(key.removeprefix("output.")), partial(inner.look_up, key))
+            for key in self._configuration.module(call.called_module).keys("output")
+        ]
+        return Traced(Collection("map", entries))
+
+    def _body(self, block: Node, instance: Evaluator) -> Traced:
+        term, source = self._definitions.body(block)
+        assert term is not None
+        return opaque(instance.value(term)).reading(frozenset([source]))
+
+
+def _evaluate(evaluator: Evaluator, definition: Definition) -> Traced:
+    term, source = definition
+    return Traced(None, frozenset([source])) if term is None else evaluator.written(term, source)
+
+
+def _without_keys(reads: Reads) -> Reads:
+    return frozenset(source for source in reads if source.step is not Aspect.KEYS)

@@ -1,0 +1,77 @@
+"""The parts of the source code and of the data files that an instance can read.
+
+Sources form trees. A root is a definition, such as a local value, or a file. Its children are the
+elements that are written in it. A source has the same path in every checkout.
+"""
+
+from collections.abc import Iterator
+from enum import Enum
+from hashlib import blake2b
+from typing import Final, Self
+
+import msgspec
+
+# The content of a source that this checkout lacks.
+ABSENT: Final = b"absent"
+_encode: Final = msgspec.msgpack.Encoder(order="deterministic").encode
+
+
+class Aspect(Enum):
+    """A child that is no element, but a fact about its parent."""
+
+    # The parent exists, whatever its content.
+    PRESENCE = 1
+    # The keys of a collection, whatever their values.
+    KEYS = 2
+    # The text of an expression, without the tuples and objects in it.
+    FORM = 3
+
+
+class Source:
+    """One part. Each is created once, so that sets can compare them by identity."""
+
+    __slots__ = ("children", "content", "is_spelled", "label", "parent", "step")
+
+    def __init__(
+        self, step: object, content: object, label: str, parent: Self | None = None
+    ) -> None:
+        # The name among its siblings, or that of a root. It may contain a secret.
+        self.step = step
+        # What is written there: a term, decoded data, or the hash of a file.
+        self.content = content
+        self.label, self.parent = label, parent
+        # The configuration names it by a constant, and not only by a loop or a computed key.
+        self.is_spelled = parent is None or not label
+        self.children: dict[object, Source] = {}
+
+    def child(self, step: object, content: object, label: str = "") -> "Source":
+        """Return a part of this source. Only an element of a collection has a label."""
+        if step not in self.children:
+            self.children[step] = Source(step, content, label, self)
+        return self.children[step]
+
+    @property
+    def presence(self) -> "Source":
+        """Return the source that stands for the mere existence of this one."""
+        return self.child(Aspect.PRESENCE, None)
+
+    def lineage(self) -> Iterator["Source"]:
+        """Yield the root, the sources between, and this one."""
+        if self.parent:
+            yield from self.parent.lineage()
+        yield self
+
+    def describe(self) -> str:
+        """Return a name such as `cfg.yml: sizes[*]`, without the keys that may be secret."""
+        root, *parts = self.lineage()
+        steps = "".join(part.label if part.is_spelled else "[*]" for part in parts)
+        return f"{root.label}{steps}".replace(": .", ": ").removesuffix(": ")
+
+
+Reads = frozenset[Source]
+NOTHING: Final[Reads] = frozenset()
+
+
+def digest_of(content: object) -> bytes:
+    """Hash a content or a path. The order of a map's keys does not count."""
+    return blake2b(_encode(content), digest_size=16).digest()
