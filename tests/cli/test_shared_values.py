@@ -1,0 +1,403 @@
+"""Which edits of shared values make the plan of another instance stale.
+
+Each test has a base, Ann's edit and Bob's edit, and names an instance that each one changes.
+`differences` repeats the comparison of changed_source.sql, which tests/sql covers.
+"""
+
+import json
+
+import msgspec
+import pytest
+
+from pyengine._workflows.applying.shared_values import Hasher, hash_values
+from pyengine._workflows.configuration.checkout import Checkout
+from tests.support.scoped_plans import files_of
+
+DATA = """
+-- cfg.yml --
+acl: public
+sizes: {small: 1, large: 9}
+buckets:
+  a: {size: small}
+  b: {size: large}
+  #more
+-- locals.tf --
+locals { cfg = yamldecode(file("${path.module}/cfg.yml")) }
+"""
+ADD_C = ("#more", "c: {size: small}")
+ADD_D = ("#more", "d: {size: small}")
+PRIVATE = ("public", "private")
+
+
+@pytest.fixture
+def hashes(tmp_path_factory):
+    """Return the hashes for some instances after some edits. A leading "-" marks a removal."""
+
+    def compute(text, edits, addresses, flags=(), key=b"key"):
+        for old, new in zip(edits[::2], edits[1::2], strict=True):
+            assert old in text
+            text = text.replace(old, new)
+        directory = tmp_path_factory.mktemp("root")
+        for name, content in files_of(text, 1).items():
+            (directory / name).parent.mkdir(exist_ok=True)
+            (directory / name).write_text(content)
+        checkout = Checkout(directory, flags)
+        names = addresses.replace("T.", "terraform_data.").split()
+        return hash_values(
+            checkout,
+            checkout.variables,
+            Hasher(key),
+            written=[name for name in names if name[0] != "-"],
+            removed=[name[1:] for name in names if name[0] == "-"],
+        )
+
+    return compute
+
+
+def differences(own, later):
+    found = set()
+    for name in own.values.keys() & later.values.keys():
+        one, other = own.values[name], later.values[name]
+        if one.hash != other.hash and (one.is_read or other.is_read):
+            found.add(one.label)
+    for name in own.loops.keys() & later.loops.keys():
+        differing = own.loops[name].inputs.items() ^ later.loops[name].inputs.items()
+        if len(dict(differing)) > 1:
+            found.add(f"loop {own.loops[name].label}")
+    return found
+
+
+@pytest.fixture
+def compare(hashes):
+    def run(text, ann, anns, bob, bobs):
+        own, later = hashes(text, ann, anns), hashes(text, bob, bobs)
+        assert bool(differences(own, later)) == bool(differences(later, own))
+        return differences(own, later)
+
+    return run
+
+
+def loop(for_each, value, more=""):
+    return f'R "x" {{\n for_each = {for_each}\n input = {value}\n}}\n{more}\n{DATA}'
+
+
+def as_json(**blocks):
+    return f"-- main.tf.json --\n{json.dumps(blocks)}\n{DATA}"
+
+
+BUCKETS = "local.cfg.buckets"
+MERGED = f"{{ for k, v in {BUCKETS} : k => merge({{ acl = local.cfg.acl }}, v) }}"
+READERS = {
+    "direct": loop(BUCKETS, f"[local.cfg.acl, {BUCKETS}[each.key].size]"),
+    "merged": loop("local.all", "each.value", f"locals {{ all = {MERGED} }}"),
+    "beside an object": loop(
+        BUCKETS, "local.tags", 'R "org" {}\nlocals { tags = [T.org.id, local.cfg.acl] }'
+    ),
+    "keys": loop(f"toset(sort(keys({BUCKETS})))", 'upper("${local.cfg.acl}-${each.key}")'),
+    "computed key": loop(
+        f'{{ for k, v in {BUCKETS} : lower(k) => v if v.size != null && k != "z" }}',
+        'lookup(each.value, "acl", local.cfg.acl)',
+    ),
+    "unknown key": loop(f"{{ for k, v in {BUCKETS} : strrev(k) => v }}", "local.cfg.acl"),
+    "condition": loop(
+        f"length({BUCKETS}) > 0 ? {BUCKETS} : {{}}", "try(each.value.x, local.cfg.acl)"
+    ),
+    "unknown condition": loop(f"T.org.id == 1 ? {BUCKETS} : {{}}", "local.cfg.acl", 'R "org" {}'),
+    "loop over a block": loop("T.y", "local.cfg.acl", f'R "y" {{ for_each = {BUCKETS} }}'),
+    "filter of a block": loop(
+        f'{{ for k, y in T.y : k => y if {BUCKETS}[k].size != "huge" }}',
+        "local.cfg.acl",
+        f'R "y" {{ for_each = {BUCKETS} }}',
+    ),
+    "heredoc": loop(BUCKETS, "<<E\n%{ if true }${local.cfg.acl}%{ endif }\nE"),
+    "dynamic block": loop(
+        BUCKETS,
+        '1\n dynamic "rule" {\n for_each = ["acl"]\n content { a = local.cfg[rule.value] }\n}',
+    ),
+    "data source": loop(
+        BUCKETS,
+        "data.t.d[each.key].json",
+        f'data "t" "d" {{\n for_each = {BUCKETS}\n rule {{ a = [each.value, local.cfg.acl] }}\n}}',
+    ),
+    "module output": loop(
+        "module.m.all",
+        "each.value",
+        'module "m" {\n source = "./m"\n cfg = local.cfg\n}\n-- m/main.tf --\nvariable "cfg" {}\n'
+        f'output "all" {{ value = {MERGED.replace("local", "var")} }}',
+    ),
+    "JSON syntax": as_json(
+        resource={"terraform_data": {"x": {"for_each": "${local.all}", "input": "${each.value}"}}},
+        locals={"all": f"${{ {MERGED} }}"},
+    ),
+}
+
+
+@pytest.mark.parametrize("text", READERS.values(), ids=READERS)
+def test_a_default_counts_and_another_key_does_not(compare, text):
+    assert compare(text, ADD_C, 'T.x["c"]', PRIVATE, 'T.x["a"]') == {"cfg.yml: acl"}
+    assert not compare(text, ADD_C, 'T.x["c"]', ADD_D, 'T.x["d"]')
+
+
+def test_only_the_selected_row_of_a_table_counts(compare):
+    text = loop(BUCKETS, "local.cfg.sizes[each.value.size]")
+    small, large = ("small: 1", "small: 2"), ("large: 9", "large: 8")
+    assert compare(text, ADD_C, 'T.x["c"]', small, 'T.x["a"]') == {"cfg.yml: sizes[*]"}
+    assert not compare(text, ADD_C, 'T.x["c"]', large, 'T.x["b"]')
+
+
+@pytest.mark.parametrize(
+    "whole",
+    [
+        "local.cfg",
+        "local.cfg[T.org.id]",
+        'provider::p::parse(file("cfg.yml"))',
+        'templatefile("cfg.yml", {})',
+        'filemd5("${T.org.id}.yml")',
+        "file(T.org.id)",
+        'templatefile("outer.tpl", {})',
+        "local.derived.nested.acl",
+    ],
+)
+def test_a_value_is_compared_through_any_path(compare, whole):
+    more = f"""R "org" {{}}\nR "other" {{ input = {whole} }}
+locals {{ derived = {{ nested = {{ acl = local.cfg.acl }} }} }}
+-- outer.tpl --\n${{file("cfg.yml")}}"""
+    text = loop(BUCKETS, "local.cfg.acl", more)
+    assert compare(text, (), 'T.x["a"]', PRIVATE, "T.other")
+    assert not compare(text, (), 'T.x["a"]', (), "T.other")
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        'lookup(local.cfg, "mode", "open")',
+        'try(local.cfg.mode, "open")',
+        'merge({ mode = "open" }, local.cfg).mode',
+        'contains(keys(local.cfg), "mode")',
+    ],
+)
+def test_an_absent_key_counts(compare, value):
+    text = loop(BUCKETS, value)
+    assert compare(text, ADD_C, 'T.x["c"]', ("acl:", "mode: shut\nacl:"), 'T.x["a"]')
+    assert not compare(text, ADD_C, 'T.x["c"]', ADD_D, 'T.x["d"]')
+
+
+def test_a_number_that_a_list_lacks_counts(compare):
+    text = loop(BUCKETS, 'contains(local.ports, "22")', "locals { ports = [80] }")
+    assert compare(text, ADD_C, 'T.x["c"]', ("[80]", "[80, 22]"), 'T.x["a"]')
+
+
+def test_the_keys_of_a_collection_count_for_their_reader(compare):
+    text = loop(BUCKETS, "1", f'R "index" {{ input = keys({BUCKETS}) }}')
+    assert compare(text, (), "T.index", ADD_D, 'T.x["d"]') == {"cfg.yml: buckets"}
+
+
+@pytest.mark.parametrize(
+    "for_each",
+    [
+        'toset(["a", /**/])',
+        "local.names",
+        'toset(concat(["z"], ["a", /**/]))',
+        '{ for name in ["a", /**/] : name => "public" }',
+        "var.names",
+    ],
+)
+def test_two_inline_keys_do_not_count(compare, for_each):
+    more = """locals { names = toset(["a", /**/]) }\nvariable "names" { type = set(string) }
+-- terraform.tfvars --\nnames = ["a", /**/]"""
+    text = loop(for_each, "each.value", more)
+    assert not compare(text, ("/**/", '"c"'), 'T.x["c"]', ("/**/", '"d"'), 'T.x["d"]')
+
+
+def test_the_body_of_a_for_counts_but_not_its_layout(compare):
+    text = loop('{ for name in ["a", /**/] : name => { mode = "open" } }', "each.value")
+    add = ("/**/", '"c"')
+    assert compare(text, add, 'T.x["c"]', ("open", "shut"), 'T.x["a"]')
+    assert not compare(text, add, 'T.x["c"]', ("mode = ", "\n # why\n mode   ="), 'T.x["a"]')
+
+
+@pytest.mark.parametrize(
+    ("decode", "content", "line"),
+    [
+        ("keys(jsondecode(%s))", '{"a": 1.5\n@}', ', "%s": 1'),
+        ("csvdecode(%s)[*].name", "name,size\na,1\n@", "%s,1"),
+        ('compact(split("\\n", trimspace(%s)))', "a\n@", "%s"),
+        ("[for row in yamldecode(%s) : row.id]", "- &a {id: a, x: 010}\n@", "- {<<: *a, id: %s}"),
+    ],
+)
+def test_two_new_keys_in_any_format(compare, decode, content, line):
+    text = loop(f"toset({decode % 'file(local.name)'})", "1", 'locals { name = "keys.txt" }')
+    text += f"-- keys.txt --\n{content}"
+    assert not compare(text, ("@", line % "c"), 'T.x["c"]', ("@", line % "d"), 'T.x["d"]')
+
+
+def test_each_instance_reads_its_own_file(compare):
+    files = "-- p/a.json --\none\n-- p/b.json --\ntwo\n#file"
+    text = loop('fileset("p", "*.json")', 'file("p/${each.key}")', files)
+    assert not compare(text, ("one", "1"), 'T.x["a.json"]', ("two", "2"), 'T.x["b.json"]')
+    assert compare(text, ("one", "1"), 'T.x["a.json"]', (), 'T.x["a.json"]') == {"p/a.json"}
+
+
+def test_what_cannot_be_evaluated_counts_whole(compare):
+    text = loop(f"transpose({BUCKETS})", "each.value")
+    assert compare(text, ADD_C, 'T.x["c"]', ADD_D, 'T.x["d"]') == {"cfg.yml: buckets"}
+
+
+def test_a_configuration_that_cannot_be_traced_differs_from_every_run(compare):
+    text = 'R "x" {}\nR "y" {}\n-- odd.tf --\n# fine'
+    assert compare(text, ("# fine", "?"), "T.x", (), "T.y") == {"source code that kl cannot trace"}
+
+
+SITE = f"""
+module "site" {{
+  source = "./site"
+  %s
+  acl = local.cfg.acl
+}}
+-- site/main.tf --
+variable "acl" {{}}
+variable "mode" {{ default = "open" }}
+variable "more" {{
+  type    = object({{ days = optional(number, 30) }})
+  default = {{}}
+}}
+R "x" {{ input = [var.acl, var.mode, var.more.days] }}
+{DATA}"""
+
+
+@pytest.mark.parametrize(
+    ("edit", "name"),
+    [
+        (PRIVATE, "cfg.yml: acl"),
+        (("open", "shut"), "module.site.var.mode.default"),
+        (("30", "7"), "module.site.var.more.type"),
+        (("acl = ", 'mode = "shut"\n  acl = '), "module.site.mode"),
+    ],
+)
+@pytest.mark.parametrize(
+    ("repetition", "anns", "bobs"),
+    [(f"for_each = {BUCKETS}", '"c"', '"a"'), (f"count = length({BUCKETS})", 2, 0)],
+)
+def test_values_reach_the_instances_of_a_module(compare, edit, name, repetition, anns, bobs):
+    text, address = SITE % repetition, "module.site[%s].T.x"
+    assert compare(text, ADD_C, address % anns, edit, address % bobs) == {name}
+    assert not compare(text, ADD_C, address % anns, ("large}", "small}"), address % bobs)
+
+
+def test_a_new_call_shares_the_text_of_its_module(compare):
+    call = ("-- site/", 'module "new" {\n source = "./site"\n acl = 1\n}\n-- site/')
+    edit = ("[var.acl,", '["encrypted", var.acl,')
+    assert compare(SITE % "", call, "module.new.T.x", edit, "module.site.T.x")
+
+
+VARIABLES = """
+variable "acl" { sensitive = true }
+variable "token" {}
+variable "session" { ephemeral = true }
+provider "p" { token = var.token }
+resource "p_x" "x" {
+  for_each    = toset(["a", "b"])
+  acl         = lookup({ known = 1 }, var.acl, 2)
+  password_wo = var.session
+  connection { password = var.token }
+}
+-- terraform.tfvars --
+acl = "hunter2"
+"""
+
+
+@pytest.mark.parametrize(
+    ("flag", "expected"),
+    [("acl=other", {"var.acl"}), ("acl=hunter2", set()), ("token=b", set()), ("session=b", set())],
+)
+def test_only_a_variable_that_an_instance_stores_counts(hashes, flag, expected):
+    own = hashes(VARIABLES, (), 'p_x.x["a"]', ["-var=token=a", "-var=session=a"])
+    later = hashes(VARIABLES, (), 'p_x.x["b"]', [f"-var={flag}"])
+    assert differences(own, later) == expected
+
+
+def test_no_secret_shows_and_each_hash_depends_on_the_key(hashes):
+    text = VARIABLES.replace("{ known = 1 }", "local.cfg.sizes") + DATA.replace("small", "hunter2")
+    own, other = (hashes(text, (), 'p_x.x["a"]', key=key) for key in (b"one", b"two"))
+    assert b"hunter2" not in msgspec.json.encode(own)
+    assert own.key_id != other.key_id
+    assert own.values.keys().isdisjoint(other.values)
+    assert {each.hash for each in own.values.values()}.isdisjoint(
+        each.hash for each in other.values.values()
+    )
+
+
+ORG = """
+locals { org = yamldecode(file("org.yml")) }
+R "x" {
+  for_each = %s
+  input    = each.value
+}
+-- org.yml --
+repos: {r1: red, r2: blue}
+people: [p, q]
+teams:
+  red: {members: [p, q], repos: [r1], level: push}
+  blue: {members: [s], repos: [r2], level: pull}
+"""
+LEAVER = ("[p, q]", "[p]")
+NEW_REPO = ("r2: blue", "r2: blue, r3: red", "[r1]", "[r1, r3]")
+COMBINING = [
+    (
+        "merge([for r, t in local.org.repos : "
+        '{ for p in local.org.teams[t].members : "${r}-${p}" => r }]...)'
+    ),
+    '{ for pair in setproduct(keys(local.org.repos), local.org.people) : join("-", pair) => pair }',
+    (
+        "toset(flatten([for team in local.org.teams : "
+        '[for r in team.repos : [for p in team.members : "${r}-${p}"]]]))'
+    ),
+]
+
+
+@pytest.mark.parametrize("for_each", COMBINING)
+def test_edits_of_different_inputs_of_one_loop(compare, for_each):
+    found = compare(ORG % for_each, LEAVER, '-T.x["r1-q"]', NEW_REPO, 'T.x["r3-q"]')
+    assert found == {"loop terraform_data.x"}
+
+
+@pytest.mark.parametrize("for_each", COMBINING)
+def test_two_edits_of_one_input_of_a_loop(compare, for_each):
+    joiner = ("[p, q]", "[p, q, n]")
+    assert not compare(ORG % for_each, LEAVER, '-T.x["r1-q"]', joiner, 'T.x["r1-n"]')
+
+
+def test_the_lists_of_different_elements_are_not_combined(compare):
+    joiner = ("[s]", "[s, n]")
+    assert not compare(ORG % COMBINING[2], joiner, 'T.x["r2-n"]', NEW_REPO, 'T.x["r3-q"]')
+
+
+def test_a_union_combines_nothing(compare):
+    text = ORG % "toset(concat(keys(local.org.repos), local.org.people))"
+    assert not compare(text, LEAVER, '-T.x["q"]', NEW_REPO, 'T.x["r3"]')
+
+
+def test_a_filter_combines_its_inputs(compare):
+    text = ORG % '{ for r, t in local.org.repos : "${r}!" => t if length(local.org.people) > 1 }'
+    assert compare(text, LEAVER, '-T.x["r1!"]', NEW_REPO, 'T.x["r3!"]')
+
+
+def test_a_field_that_several_instances_share_counts(compare):
+    for_each = "merge([for t in local.org.teams : { for r in t.repos : r => t.level }]...)"
+    found = compare(ORG % for_each, NEW_REPO, 'T.x["r3"]', ("push", "pull"), 'T.x["r1"]')
+    assert found == {"org.yml: teams[*].level"}
+
+
+def test_a_new_block_does_not_bring_back_a_removed_key(compare):
+    text = ORG % "toset(local.org.people)"
+    block = ("-- org", 'R "new" { for_each = toset(local.org.people) }\n-- org')
+    assert compare(text, block, 'T.new["q"]', LEAVER, '-T.x["q"]')
+    assert not compare(text, ("[p, q]", "[p, q, n]"), 'T.x["n"]', LEAVER, '-T.x["q"]')
+
+
+def test_a_large_collection_is_recorded_whole(hashes):
+    rows = "\n  ".join(f"k{number}: {{size: small}}" for number in range(1001))
+    addresses = " ".join(f'T.x["k{number}"]' for number in range(1001))
+    found = hashes(loop(BUCKETS, "each.value.size"), ("#more", rows), addresses)
+    assert len(found.values) < 20
+    assert "cfg.yml: buckets" in {value.label for value in found.values.values() if value.is_read}
