@@ -1,4 +1,4 @@
-"""The check for changed children, which an apply's lock runs while it holds the state's row."""
+"""The checks for turns and stale plans, which an apply runs while it holds the state's row."""
 
 import uuid
 
@@ -7,6 +7,7 @@ import pytest
 from tests.bench.results import CONSTANT
 from tests.support.documents import instance, lock_info, resource, state
 from tests.support.measuring import settle
+from tests.support.plans import begin_apply, call, create_plan
 
 pytestmark = pytest.mark.bench
 
@@ -49,3 +50,69 @@ def test_changed_children(meter):
         operation = "lock for half of the parents, after the children of the others"
         halves = range(size // 2), range(size // 2, size)
         lock_after_other_children(meter, operation, size, *halves)
+
+
+def vault(name, objects):
+    provider = 'provider["registry.terraform.io/hashicorp/vault"]'
+    return resource(name, *objects, type=f"vault_{name}", provider=provider)
+
+
+def groups_with_members(serial, size, edited=(), dependencies=()):
+    groups = [instance({"id": f"group-{no}"}, index_key=no) for no in range(size)]
+    members = [
+        instance(
+            {"group_id": f"group-{no}", "is_edited": no in edited},
+            index_key=no,
+            dependencies=list(dependencies),
+        )
+        for no in range(size)
+    ]
+    return state(serial, vault("group", groups), vault("member", members))
+
+
+def test_children_without_a_reference(meter):
+    for size in (1000, 10_000):
+        backend = meter.server.backend()
+        backend.post(groups_with_members(1, size)).raise_for_status()
+        plan = create_plan(backend, "plan", "vault_group.group")
+        backend.post(groups_with_members(2, size, range(size // 2, size))).raise_for_status()
+        updated = [{"address": f"vault_group.group[{no}]"} for no in range(size // 2)]
+        begin_apply(plan, objects=updated)
+        settle(meter.server.superuser)
+
+        operation = "lock for half of the parents, after the entries of the others"
+        with meter.counting(operation, size, growth=CONSTANT):
+            plan.lock(lock_info("ann")).raise_for_status()
+        assert plan.get().json()["serial"] == 1
+
+
+def test_dependents_with_unknown_keys(meter):
+    for size in (1000, 10_000):
+        backend, needs = meter.server.backend(), ["vault_group.group"]
+        backend.post(groups_with_members(1, size, (), needs)).raise_for_status()
+        plan = create_plan(backend, "plan", "vault_group.group")
+        call(plan, "record_destroyed", blocks=needs, objects=["vault_group.group[0]"])
+        backend.post(groups_with_members(2, size, [1], needs)).raise_for_status()
+        settle(meter.server.superuser)
+
+        operation = "check a removal, after one dependent with unknown keys"
+        with meter.counting(operation, size, growth=CONSTANT, sql_growth=CONSTANT):
+            assert call(plan, "new_dependents") == ["vault_member.member[1]"]
+
+
+def test_turns(meter):
+    kind = {"provider": "registry.terraform.io/hashicorp/vault", "type": "vault_member"}
+    for size in (1000, 10_000):
+        backend = meter.server.backend()
+        backend.post(groups_with_members(1, size)).raise_for_status()
+        entries = create_plan(backend, "entries", "vault_member.member")
+        parents = create_plan(backend, "parents", "vault_group.group")
+        rows = [kind | {"argument": "group_id", "value": f"group-{no}"} for no in range(size)]
+        call(parents, "request_turns", types=[], names=[], updates=rows[size // 2 :])
+        parents.lock(lock_info("bob")).raise_for_status()
+        settle(meter.server.superuser)
+
+        operation = "take the turns of half of the parents, beside an update of the others"
+        with meter.counting(operation, size, growth=CONSTANT):
+            call(entries, "request_turns", types=[kind], names=rows[: size // 2], updates=[])
+            entries.lock(lock_info("ann")).raise_for_status()
