@@ -4,12 +4,10 @@ A state cannot tell a security group's inline rule from one that was added by ha
 needs these names to judge drift. When in doubt, an argument counts as set.
 """
 
-import re
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from functools import lru_cache
-from typing import Final
 
 import msgspec
 
@@ -23,8 +21,6 @@ from pyengine._workflows.configuration.syntax import NativeElement, NativeFile
 # Each argument of a block, with the expressions that can leave it unset: a value that is null, or
 # the `for_each` of a dynamic block that is empty. None stands for a use that certainly sets it.
 _Uses = dict[str, list[tuple[str, bool] | None]]
-# A call, a template or a condition.
-_COMPUTES: Final = re.compile(r"[(?]|[$%]\{")
 
 
 def find_block_arguments(configuration: Configuration) -> dict[str, list[str]]:
@@ -32,13 +28,9 @@ def find_block_arguments(configuration: Configuration) -> dict[str, list[str]]:
     return {show(node): sorted(uses) for node, uses in _read(configuration)}
 
 
-def configured_arguments(configuration: Configuration, node: Node) -> dict[str, bool]:
-    """Return the names in one resource block, each with whether it only refers to other values."""
-    uses = _read_directory(configuration.module(node.module)).get(node.key, {})
-    return {
-        name: all(use and not (use[1] or _COMPUTES.search(use[0])) for use in uses[name])
-        for name in uses
-    }
+def configured_arguments(configuration: Configuration, node: Node) -> list[str]:
+    """Return the names of the arguments and nested blocks in one resource block."""
+    return list(_read_directory(configuration.module(node.module)).get(node.key, {}))
 
 
 def find_set_arguments(

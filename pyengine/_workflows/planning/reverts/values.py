@@ -3,11 +3,11 @@
 The rules are in sql/functions/plans/mere_reverts.sql. The server returns only addresses.
 """
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node, node_of
-from pyengine._workflows.configuration.block_arguments import configured_arguments
+from pyengine._workflows.configuration.block_settings import Setting, read_settings
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.reverts.search import (
@@ -78,15 +78,34 @@ def _set_values(change: PlannedChange) -> Json:
 
 
 def find_unknown_arguments(root: RootModule, change: PlannedChange) -> dict[str, bool]:
-    """Return the arguments whose values may be unknown, each with whether it is a reference."""
+    """Return the arguments that set an unknown value, each with whether only references do so."""
     if change.node not in root.configuration or change.actions == ("delete",):
         return {}
     planned = planned_values(change)
-    return {
-        name: is_reference
-        for name, is_reference in configured_arguments(root.configuration, change.node).items()
-        if has_unknown(without_type(planned.get(name)))
-    }
+    found = {}
+    for name, setting in read_settings(root.configuration, change.node).items():
+        if unknown := list(_find_unknown(setting, planned.get(name))):
+            found[name] = all(unknown)
+    return found
+
+
+def _find_unknown(setting: Setting, planned: Json) -> Iterator[bool]:
+    """Yield for each unknown value that the configuration sets whether that is a mere reference."""
+    planned = without_type(planned)
+    if not has_unknown(planned):
+        return
+    if setting.is_expression:
+        yield not setting.computes
+    if not setting.members:
+        return
+    if isinstance(planned, list):  # the nested blocks of one type
+        for element in planned:
+            yield from _find_unknown(setting, element)
+    elif isinstance(planned, dict):
+        for name, member in setting.members.items():
+            yield from _find_unknown(member, planned.get(name))
+    else:  # the whole block or object is unknown
+        yield not setting.computes_any_part
 
 
 def find_losing_outputs(
