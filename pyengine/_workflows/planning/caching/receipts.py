@@ -132,6 +132,19 @@ class Receipts:
         unhashed = {node: PlanCause(Reason.INPUT) for node in volatile if node not in digests}
         return unhashed | self._unmatched(digests, refresh=False)
 
+    def find_rollbacks(self, blocks: Iterable[Node], state: PriorState | None = None) -> set[Node]:
+        """Return the blocks that would lack a receipt even if the running applies had not saved.
+
+        With `state`, this examines the second receipts, for the values of its data sources.
+        """
+        known = self._with_data(state) if state else self.digests | self._texts
+        digests = [(node, known[node].hex()) for node in blocks if node in known]
+        fitting = set()
+        for start in range(0, len(digests), _BATCH):
+            batch = [digest for _, digest in digests[start : start + _BATCH]]
+            fitting.update(self._root.state.call("receipts_before_applies", digests=batch))
+        return {node for node, digest in digests if digest not in fitting}
+
     def find_read_drift(self, changing: set[Node], drift: Drift) -> set[Node]:
         """Return the blocks whose drifted attributes the changing blocks read."""
         configured = changing.intersection([*self.digests, *self.volatile]) if drift else ()

@@ -5,25 +5,32 @@ their receipts, as do their dependents, and its new blocks look like deleted one
 them would wait for its lock, and then revert its change.
 
 A block that this checkout has edited stays in the scope, and so does one that the edit affects,
-unless a probe (instances.py) shows that it does not change.
+unless a probe (instances.py) shows that it does not change. A rollback is an edit, too, although
+its inputs have a receipt. sql/functions/plans/running_applies.sql explains how kl recognizes one.
 """
 
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of
-from pyengine._workflows.configuration.units import is_keyed, unit_of
+from pyengine._workflows.configuration.units import unit_of
+from pyengine._workflows.git import history
 from pyengine._workflows.planning.caching.reasons import PlanCause, Reason
 from pyengine._workflows.planning.caching.receipts import Receipts
 from pyengine._workflows.planning.changed.causes import Causes
 from pyengine._workflows.planning.changed.outline import Outline
 from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.records.run_inputs import hash_digests
 from pyengine._workflows.planning.request import Request
+from pyengine._workflows.planning.rounds.one_round import Round
 from pyengine._workflows.planning.scoping.orphans import Orphans
+from pyengine._workflows.text import shorten
 
 # With these reasons, a plan has found the block unchanged with the same inputs.
 _UNEDITED: Final = (Reason.STATE, Reason.READS, Reason.UNREAD, Reason.SETTINGS, Reason.DATA)
+# These data sources read local files that their receipts do not cover.
+_READ_FILES: Final = ("data.archive_file.", "data.external.", "data.local_")
 
 
 class LockedBlocks:
@@ -41,6 +48,8 @@ class LockedBlocks:
         self.new_orphans: set[Node] = set()
         # The blocks that a plan without a refresh has just found unchanged.
         self._unchanged: set[Node] = set()
+        # The outputs that are left out, although this checkout may roll them back.
+        self._doubtful_outputs: set[Node] = set()
         # The blocks of the configuration that are left out, with the reason for planning each.
         self.left_out: dict[Node, PlanCause] = {}
 
@@ -58,22 +67,23 @@ class LockedBlocks:
         earlier, self.left_out = self.left_out, {}
         return earlier
 
-    def filter(self, receipts: Receipts, causes: Mapping[Node, PlanCause]) -> dict[Node, PlanCause]:
-        """Return the blocks that must be planned despite the locks, and remember the others."""
+    def filter(
+        self, receipts: Receipts, causes: Mapping[Node, PlanCause], last: Round | None = None
+    ) -> dict[Node, PlanCause]:
+        """Return the blocks that must be planned despite the locks, and remember the others.
+
+        `last` is the latest round, which has the current values of its data sources.
+        """
         waiting = {node: cause for node, cause in causes.items() if self._would_wait(node)}
-        volatile = [node for node, cause in waiting.items() if cause.reason is Reason.VOLATILE]
-        edits = receipts.find_edits(volatile)
+        edited = self._find_edited(receipts, waiting)
+        rollbacks = self._find_rollbacks(receipts, waiting.keys() - edited, last)
+        self._doubtful_outputs.update(filter(is_root_output, rollbacks))
+        edited |= rollbacks - self._doubtful_outputs
         for node, cause in waiting.items():
             # An affected output can be computed after the apply, without a lock on what it reads.
             can_follow = is_root_output(node) and cause.reason is Reason.AFFECTED
             is_unaffected = node in self._unchanged and cause.reason is not Reason.AFFECTED
-            edit = edits.get(node) if cause.reason is Reason.VOLATILE else cause
-            has_known_inputs = edit is None or (
-                edit.reason in _UNEDITED and not self._may_roll_back(node, edit)
-            )
-            if cause.reason is Reason.VOLATILE and self._needs_probe(receipts, node, edit):
-                has_known_inputs = False
-            if has_known_inputs or is_unaffected or can_follow:
+            if node not in edited or is_unaffected or can_follow:
                 self.left_out[node] = cause
         return {node: cause for node, cause in causes.items() if node not in self.left_out}
 
@@ -99,35 +109,50 @@ class LockedBlocks:
         return [node for node in nodes if not self._would_wait(node)]
 
     def outputs_to_defer(self, scope: Iterable[Node], kept: Container[Node]) -> list[str]:
-        """Return the names of the unplanned outputs that read both the scope and a locked block."""
+        """Return the names of the unplanned outputs that need a locked block, and may change."""
         if not (self._blocks or self._outputs):
             return []
-        outputs = filter(is_root_output, self._root.dependents.reach(scope, through_resources=True))
+        readers = self._root.dependents.reach(scope, through_resources=True)
+        outputs = self._doubtful_outputs.union(filter(is_root_output, readers))
         return sorted(node.name for node in outputs if node not in kept and self._would_wait(node))
 
-    def _needs_probe(self, receipts: Receipts, node: Node, edit: PlanCause | None) -> bool:
-        """Return whether the receipt of a volatile dependent of a locked block may hide an edit.
+    def _find_edited(self, receipts: Receipts, waiting: Mapping[Node, PlanCause]) -> set[Node]:
+        """Return the blocks for which no receipt shows that their inputs are known."""
+        volatile = [node for node, cause in waiting.items() if cause.reason is Reason.VOLATILE]
+        causes = {node: waiting[node] for node in waiting.keys() - volatile}
+        causes |= receipts.find_edits(volatile)
+        edited = {node for node, cause in causes.items() if cause.reason not in _UNEDITED}
+        return edited | {node for node in volatile if self._may_hide_edit(receipts, node)}
 
-        That edit can be a rollback, or can arrive through a data source.
+    def _may_hide_edit(self, receipts: Receipts, node: Node) -> bool:
+        """Return whether a volatile block has inputs that its receipt does not cover."""
+        if node.kind != "resource":
+            return node.key.startswith(_READ_FILES)
+        reads = set(receipts.fingerprints.of(node).reads)
+        if node in self._blocks or not self._request.refreshes:
+            # Its plan would probably wait, and a provider's settings rarely bring an edit.
+            reads.difference_update(receipts.fingerprints.settings_reads(node))
+        return any(dependency.kind == "data" for dependency, _ in reads)
+
+    def _find_rollbacks(
+        self, receipts: Receipts, nodes: set[Node], last: Round | None
+    ) -> set[Node]:
+        """Return the blocks whose receipts the running applies alone cannot have ended.
+
+        That includes a block for which a planned data source has new values.
         """
-        if node.kind != "resource" or node in self._blocks or not self._request.refreshes:
-            return False
-        reads = receipts.fingerprints.of(node).reads
-        may_roll_back = edit is not None and edit.reason is Reason.STATE
-        return may_roll_back or any(dependency.kind == "data" for dependency, _ in reads)
-
-    def _may_roll_back(self, node: Node, cause: PlanCause) -> bool:
-        """Return whether a block may have a receipt only because an edit restores old inputs.
-
-        Only -skip-reverts can plan such a block without undoing what the running apply has saved.
-        """
-        if not (self._request.skip_reverts and cause.reason is Reason.STATE):
-            return False
-        # Neither the plan of a keyed block nor the probe before a refresh waits for a lock.
-        is_dependent = node.kind == "resource" and node not in self._blocks
-        return is_keyed(self._root.configuration, node) or (
-            is_dependent and self._request.refreshes
-        )
+        found = receipts.find_rollbacks(nodes)
+        if last and last.cut:
+            planned = {node for node in last.cut.keep if node.kind == "data"}
+            readers = [
+                node
+                for node in nodes
+                if any(
+                    dependency in planned for dependency, _ in receipts.fingerprints.of(node).reads
+                )
+            ]
+            found |= receipts.find_rollbacks(readers, last.plan.state) if readers else set()
+        return found
 
     def _would_wait(self, node: Node) -> bool:
         """Return whether the plan of a node includes something that another run may write."""
@@ -136,3 +161,25 @@ class LockedBlocks:
         if not self._blocks:
             return False
         return not self._blocks.isdisjoint(self._root.configuration.closure([node], order=True))
+
+
+def name_overtaken(root: RootModule, outline: Outline, flags: Sequence[str]) -> str | None:
+    """Object if this checkout has edited a block again, which a running apply is still changing.
+
+    If that edit is a rollback, the plan has no change for it until the other run has saved.
+    """
+    if not outline.applying or root.work_tree is None:
+        return None
+    runs = root.state.call("running_applies")
+    contained = history.find_contained(root.work_tree, {run["git_commit"] for run in runs})
+    for run in runs:
+        if run["git_commit"] not in contained:
+            continue
+        digests = hash_digests(root, map(node_of, run["blocks"]), flags)
+        if edited := root.state.call("differing_inputs", run_id=run["run_id"], digests=digests):
+            return (
+                f"{run['actor']} is still applying an earlier version of {shorten(edited)}, so"
+                " this plan may lack your edit; apply again when that run has ended, or stop it"
+                f" first: {root.command('abort', run['run_id'])}"
+            )
+    return None

@@ -1,0 +1,94 @@
+"""A rollback, or another edit that has a cached result, is applied, or its command fails."""
+
+import pytest
+
+from tests.support.branches import APPLY, PAUSE, SKIP, Team
+
+pytestmark = pytest.mark.slow
+
+RELEASES = f"""
+R "release" {{
+  for_each         = yamldecode(file("releases.yml"))
+  triggers_replace = each.value
+  {PAUSE}
+}}
+R "banner" {{ input = "old-banner" }}
+-- releases.yml --
+docs: docs-1
+shop: shop-1
+"""
+LOCKED = "Error acquiring the state lock"
+
+
+@pytest.mark.quick
+def test_a_rollback_of_another_key_is_applied(folder, backend):
+    team = Team(folder, backend, RELEASES)
+    team.main.commit("releases.yml", "shop-1", "shop-2")
+    team.main.kl(APPLY)
+    ann, bob = team.clone("ann"), team.clone("bob")
+    ann.commit("releases.yml", "docs-1", "docs-2")
+    bob.edit("main.tf", "old-banner", "new-banner")
+    bob.commit("releases.yml", "shop-2", "shop-1")
+    with ann.applying():
+        bob.kl(APPLY)
+    assert team.has("shop-1")
+    assert team.has("docs-2")
+
+
+def test_a_rollback_of_the_running_apply_stops(folder, backend):
+    team = Team(folder, backend, RELEASES)
+    team.main.commit("releases.yml", "shop-1", "shop-2")
+    bob = team.clone("bob")
+    bob.edit("main.tf", "old-banner", "new-banner")
+    bob.commit("releases.yml", "shop-2", "shop-1")
+    with team.main.applying():
+        printed = bob.kl(APPLY, 1)
+    assert "pipeline is still applying an earlier version of terraform_data.release" in printed
+    bob.kl(APPLY)
+    assert team.has("shop-1")
+
+
+@pytest.mark.costly
+def test_an_edit_of_a_file_that_a_data_source_reads_is_not_left_out(folder, backend):
+    text = f"""
+resource "null_resource" "role" {{
+  triggers = {{ size = "size-1" }}
+  {PAUSE}
+}}
+data "local_file" "code" {{ filename = "code.txt" }}
+R "function" {{
+  input      = data.local_file.code.content
+  depends_on = [null_resource.role]
+}}
+R "banner" {{ input = "old-banner" }}
+-- code.txt --
+code-1
+"""
+    team = Team(folder, backend, text, providers=["null", "local"])
+    bob = team.clone("bob")
+    team.main.commit("main.tf", "size-1", "size-2")
+    with team.main.applying():
+        bob.commit("main.tf", "old-banner", "new-banner")
+        assert "another run is changing" in bob.kl(APPLY)
+        bob.edit("main.tf", "new-banner", "newer-banner")
+        bob.commit("code.txt", "code-1", "code-2")
+        assert LOCKED in bob.kl(APPLY, 1)
+
+
+def test_skip_reverts_stops_only_at_a_variable_that_the_run_had_otherwise(folder, backend):
+    text = """
+variable "size" { default = "size-1" }
+variable "stage" { default = "dev" }
+R "server" { input = [var.size, var.stage] }
+R "banner" { input = "old-banner" }
+"""
+    team = Team(folder, backend, text)
+    ann, bob = team.clone("ann"), team.clone("bob")
+    ann.commit("main.tf", "size-1", "size-2")
+    ann.kl(f"{APPLY} -var=stage=dev")
+    bob.commit("main.tf", "old-banner", "new-banner")
+    printed = bob.kl(f"{SKIP} -var=stage=dev -var=size=size-1", 1)
+    assert "the value of var.size from outside git may be meant to undo" in printed
+    assert not team.has("new-banner")
+    bob.kl(f"{SKIP} -var=stage=dev")
+    assert team.has("size-2")
