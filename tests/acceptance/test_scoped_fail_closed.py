@@ -375,7 +375,7 @@ output "o" { value = "${var.stage}-${T.a.output}-${T.held.output}" }
     applied(terraform, text)
     run(terraform, "plan -f main.tf -out=saved")
     del terraform.variables["TF_VAR_stage"]
-    assert "not up to date" in run(terraform, "apply saved").err
+    assert "not up to date" in run(terraform, "apply saved", 1).err
     assert backend.get().json()["outputs"]["o"]["value"] == "prod-1-1"
 
 

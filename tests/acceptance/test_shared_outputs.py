@@ -62,7 +62,7 @@ def test_an_older_plan_does_not_expose_an_output(backend, team, value, notice):
     ours.write(configuration(1, 0, value))
     run(ours, "plan -target=T.a -out=saved")
     theirs.apply(configuration(0, 0, value, "sensitive = true"))
-    assert notice in run(ours, "apply saved").err
+    assert notice in run(ours, "apply saved", 1).err
     assert output(backend)["sensitive"]
     run(ours, "apply -f main.tf -auto-approve")  # this plan shows the change
     assert "sensitive" not in output(backend)
@@ -102,18 +102,26 @@ def test_an_output_that_cannot_be_computed_does_not_block_another(backend, team)
     def text(a, b):
         return f"""
             resource "terraform_data" "a" {{ count = {a} }}
-            resource "terraform_data" "b" {{ count = {b} }}
+            module "b" {{
+              source = "./b"
+              count  = {b}
+            }}
             output "o" {{ value = length(terraform_data.a) }}
-            output "all" {{ value = length(terraform_data.a) + length(terraform_data.b) }}
+            output "all" {{ value = length(terraform_data.a) + length(module.b[*].id) }}
         """
 
     ours, theirs = team
-    ours.apply(text(1, 1))
+    for terraform in team:
+        module = 'resource "terraform_data" "b" {}\noutput "id" { value = terraform_data.b.id }'
+        terraform.write(module, "b/main.tf")
+        terraform.write(text(1, 1))
+        terraform("init")
+    ours.apply()
     ours.write(text(2, 1))
     run(ours, "plan -target=T.a -out=saved")
     theirs.apply(text(1, 2))
-    notices = run(ours, "apply saved").err
-    assert "output.all (this checkout would also change terraform_data.b)" in notices
+    notices = run(ours, "apply saved", 1).err
+    assert "output.all (this checkout would also change module.b.terraform_data.b)" in notices
     assert output(backend)["value"] == 2
 
 
@@ -147,7 +155,7 @@ def test_an_older_plan_keeps_a_colleagues_output_if_a_resource_changed_too(
     run(ours, "plan -target=T.a -out=saved")
     theirs.apply(edit + BOTH)
     wanted = backend.get().json()["outputs"].get("o")
-    assert "output.o (another apply changed it" in run(ours, "apply saved").err
+    assert "output.o (another apply changed it" in run(ours, "apply saved", 1).err
     outputs = backend.get().json()["outputs"]
     assert (outputs.get("o"), outputs["both"]["value"]) == (wanted, [1, 1])
 
@@ -181,7 +189,7 @@ def test_a_removed_sensitive_output_does_not_come_back(backend, team, b):
     run(ours, "plan -target=T.a -out=saved")
     theirs.apply(configuration(0, 1, value, "sensitive = true"))
     theirs.apply(configuration(0, 1, "null"))
-    notices = run(ours, "apply saved").err
+    notices = run(ours, "apply saved", 1).err
     assert "output.o (it is sensitive only in the state)" in notices
     assert "hunter" not in notices
     assert backend.get().json()["outputs"] == {}

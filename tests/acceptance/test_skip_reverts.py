@@ -267,11 +267,9 @@ def test_an_output_gets_both_changes(folder, backend):
 @pytest.mark.costly
 def test_an_output_that_would_lose_a_new_key_keeps_its_value(folder, backend):
     _, _, bob = after_alice(folder, backend, NEW_KEY, LAST_KEY, MONOLITH + OUTPUTS)
-    before = outputs(backend)
-    printed = bob.kl(SKIP)
-    assert outputs(backend) == before
-    assert "new-of-alice" in before["names"]
-    assert "names" in printed.rpartition("Apply complete")[2]
+    assert "kl could not write output.names" in bob.kl(SKIP, 1)
+    assert outputs(backend)["names"] == ["a", "b", "c", "new-of-alice"]
+    assert {"new-of-alice", "last-of-bob"} <= outputs(backend)["repos"].keys()
 
 
 @pytest.mark.parametrize(

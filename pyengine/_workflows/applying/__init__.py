@@ -14,6 +14,7 @@ Before Terraform starts:
   plan_and_save.py does that itself.
 - turns.py tells the server which parents the apply rewrites, so that it waits for their turns.
 - apply_run.py records the apply in kl.apply_runs, and then watches for an abort or a wait.
+- policy_lock.py takes the lock ahead of Terraform, to check the mandatory policies under it.
 - found_drift.py tells the server about the drift that the apply will store.
 
 While it runs, and afterwards:
@@ -21,7 +22,7 @@ While it runs, and afterwards:
 - terraform_output.py passes on its output, in which diagnosis.py finds the failed addresses.
 - staleness.py names the runs that have made a plan stale.
 - missing_version.py examines an apply that succeeded without saving a state.
-- withheld_outputs.py computes the outputs that a scoped apply did not write.
+- The package outputs computes the outputs that a scoped apply did not write.
 - failures.py records why it did not succeed, and announces that.
 - recovery.py implements `kl recover`.
 """

@@ -213,7 +213,7 @@ def _conclude_skipping(
 ) -> tuple[list[Revert], Objection | None, list[str]]:
     """Return the reverts that remain despite -skip-reverts, its objection, and its notices."""
     reverts = find_remaining(root, variables, skipped, last.plan)
-    stop = find_stop(root, variables, skipped, last, reverts)
+    stop = find_stop(root, variables, request.flags, skipped, last, reverts)
     notices = skip_report.notices(root, skipped) + warn_of_reverts(reverts)
     causes = stop.causes if stop else skip_report.find_unconfirmed(skipped)
     notices += skip_report.ways_out(root, request, skipped, causes, last.plan.changes)
@@ -235,7 +235,10 @@ def _check_policies(root: RootModule, request: Request, last: Round) -> Report:
         return Report()
     policies.require_known_names(root, request.ignored_policies)
     show = Workplace(root, last.run, request.flags).show
-    return policies.check_plan(root, last.plan, show, request.ignored_policies)
+    is_for_apply = request.command == "apply"
+    return policies.check_plan(
+        root, last.plan, show, request.ignored_policies, is_for_apply=is_for_apply
+    )
 
 
 def _name_other_states(root: RootModule, request: Request, planned: Planned) -> list[str]:

@@ -23,8 +23,8 @@ Ten mechanisms ask whether another run has changed something. A result in capita
 |                  | what this plan needs?        |                           | an unedited block |
 | 7 Withheld       | Did an output or its inputs  | Versions after the plan   | kl computes the   |
 |   outputs        | change after the plan?       |                           | output again      |
-| 8 Losing outputs | Would that new value lose    | The output before and     | The output keeps  |
-|                  | the change of a missing run? | after that run            | its stored value  |
+| 8 Losing outputs | Would that new value lose    | The output before and     | It is not written,|
+|                  | the change of a missing run? | after that run            | and the run fails |
 | 9 Removed blocks | May a block that only the    | The state and the         | REMOVED_BLOCK     |
 |                  | state has be a colleague's?  | configuration, without git|                   |
 | 10 Changed       | Did an apply write a child   | Stored dependencies and   | The plan is stale |
@@ -37,8 +37,8 @@ Their Python, and their files below sql/functions:
 3. the packages reverts and skip_reverts; plans/last_runs.sql
 4. `locking`; slices/slice_head.sql and plans/stale_causes.sql
 5. applying/staleness.py; plans/new_dependents.sql
-6. `locking` and changed/locked.py; plans/is_locked.sql
-7. applying/withheld_outputs.py; slices/withhold_outputs.sql
+6. `locking` and changed/locked.py; plans/is_locked.sql and plans/running_applies.sql
+7. applying/outputs; slices/withhold_outputs.sql and plans/unwritten_outputs.sql
 8. reverts/values.py; plans/mere_reverts.sql
 9. changed/report.py; slices/unconfigured_resources.sql
 10. applying/staleness.py; plans/changed_children.sql

@@ -1,0 +1,120 @@
+"""An apply beside a colleague's work leaves right outputs, or fails."""
+
+import re
+
+import pytest
+
+from tests.support.branches import APPLY, SKIP, Team
+
+pytestmark = pytest.mark.slow
+
+SERVICE = """
+R "host" { input = "old-host" }
+R "port" { input = "old-port" }
+R "other" { input = "old-other" }
+-- outputs.tf --
+output "endpoint" { value = "${T.host.output}:${T.port.output}" }
+"""
+RECORDS = """
+R "record" {
+  for_each = toset(split(" ", trimspace(file("keys.txt"))))
+  input    = each.key
+}
+output "records" { value = join(",", values(T.record)[*].output) }
+-- keys.txt --
+a b
+"""
+NOT_WRITTEN = "the resources were applied, but kl could not write"
+
+
+def outputs(backend):
+    return {name: each["value"] for name, each in backend.get().json()["outputs"].items()}
+
+
+def ann_and_bob(team):
+    return team.clone("ann"), team.clone("bob")
+
+
+def follow_advice(team, printed, *engineers):
+    for engineer in engineers:
+        team.merge(engineer)
+    (command,) = re.findall(r"has all applied edits: kl (.*)", printed)
+    team.main.kl(f"{command} -auto-approve")
+
+
+@pytest.mark.quick
+@pytest.mark.opentofu
+def test_two_applies_each_change_a_part_of_one_string(folder, backend):
+    ann, bob = ann_and_bob(Team(folder, backend, SERVICE))
+    bob.commit("main.tf", "old-port", "new-port")
+    bob.kl("plan -changed -out=plan.log")
+    ann.commit("main.tf", "old-host", "new-host")
+    ann.kl(APPLY)
+    bob.kl("apply plan.log")
+    assert outputs(backend) == {"endpoint": "new-host:new-port"}
+
+
+@pytest.mark.quick
+def test_another_expression_fails_the_apply_and_the_printed_command_repairs_it(folder, backend):
+    team = Team(folder, backend, SERVICE)
+    ann, bob = ann_and_bob(team)
+    bob.commit("main.tf", "old-port", "new-port")
+    bob.kl("plan -changed -out=plan.log")
+    ann.commit("outputs.tf", "}:$", "}/$")
+    ann.kl(APPLY)
+    printed = bob.kl("apply plan.log", 1)
+    assert f"{NOT_WRITTEN} output.endpoint" in printed
+    assert team.has("new-port")
+    assert outputs(backend) == {"endpoint": "old-host/old-port"}
+    follow_advice(team, printed, ann, bob)
+    assert outputs(backend) == {"endpoint": "old-host/new-port"}
+
+
+@pytest.mark.opentofu
+@pytest.mark.parametrize(
+    ("anns_keys", "expected"),
+    [("a b c", "a,b,c,d"), pytest.param("b", "b,d", marks=pytest.mark.costly)],
+)
+def test_an_output_of_a_block_has_the_keys_of_both_branches(folder, backend, anns_keys, expected):
+    ann, bob = ann_and_bob(Team(folder, backend, RECORDS))
+    ann.commit("keys.txt", "a b", anns_keys)
+    ann.kl(APPLY)
+    bob.commit("keys.txt", "a b", "a b d")
+    bob.kl(SKIP)
+    assert outputs(backend) == {"records": expected}
+
+
+@pytest.mark.costly
+def test_a_saved_plan_keeps_a_key_that_was_added_after_it(folder, backend):
+    ann, bob = ann_and_bob(Team(folder, backend, RECORDS))
+    bob.commit("keys.txt", "a b", "a b d")
+    bob.kl("plan -changed -out=plan.log")
+    ann.commit("keys.txt", "a b", "a b c")
+    ann.kl(APPLY)
+    bob.kl("apply plan.log")
+    assert outputs(backend) == {"records": "a,b,c,d"}
+
+
+def test_a_colleagues_new_output_fails_only_the_apply_that_outdates_it(folder, backend):
+    team = Team(folder, backend, SERVICE)
+    ann, bob = ann_and_bob(team)
+    ann.commit("outputs.tf", "", 'output "port" { value = T.port.output }')
+    ann.kl(APPLY)
+    bob.commit("main.tf", "old-other", "new-other")
+    bob.kl(SKIP)
+    bob.commit("main.tf", "old-port", "new-port")
+    assert f"{NOT_WRITTEN} output.port" in bob.kl(SKIP, 1)
+    assert outputs(backend) == {"endpoint": "old-host:new-port", "port": "old-port"}
+
+
+def test_the_fallback_computes_an_output_that_its_targets_leave_out(folder, backend):
+    bob = Team(folder, backend, SERVICE).clone("bob")
+    bob.terraform.variables["KL_PROTOCOL"] = "http"
+    bob.commit("main.tf", "old-port", "new-port")
+    bob.kl("apply -target=T.port -auto-approve")
+    assert outputs(backend) == {"endpoint": "old-host:new-port"}
+
+    bob.edit("main.tf", "old-host", "new-host")
+    bob.commit("main.tf", "new-port", "newer-port")
+    printed = bob.kl("apply -target=T.port -auto-approve", 1)
+    assert "output.endpoint (this checkout would also change terraform_data.host)" in printed
