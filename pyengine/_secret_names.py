@@ -1,17 +1,17 @@
 """Judge a name without a database, by the patterns of sql/functions/masking/secrecy.sql."""
 
 import re
-from functools import cache, lru_cache
+from functools import lru_cache
 from typing import Final
 
-from pyengine._sql_directory import SQL_DIRECTORY
+from pyengine._catalog import NAME_PATTERNS, SECRECY_LEVELS
 
 # The levels of kl_internal.secrecy.
-IDENTIFIER: Final = -1
-NEUTRAL: Final = 0
-POSSIBLE: Final = 1
-SECRET: Final = 3
-PASSWORD: Final = 4
+IDENTIFIER: Final = SECRECY_LEVELS["identifier"]
+NEUTRAL: Final = SECRECY_LEVELS["neutral"]
+POSSIBLE: Final = SECRECY_LEVELS["possible"]
+SECRET: Final = SECRECY_LEVELS["secret"]
+PASSWORD: Final = SECRECY_LEVELS["password"]
 
 
 def secrecy(name: str) -> int:
@@ -39,11 +39,5 @@ def is_locator(name: str) -> bool:
 
 @lru_cache(maxsize=4096)
 def _ends_with(name: str, kind: str, *, has_variants: bool = False) -> bool:
-    variant = f"(?:{_patterns()['variant']})?" if has_variants else ""
-    return bool(re.search(f"(?x)(?:{_patterns()[kind]}){variant}$", name.lower()))
-
-
-@cache
-def _patterns() -> dict[str, str]:
-    source = (SQL_DIRECTORY / "functions/masking/secrecy.sql").read_text(encoding="utf-8")
-    return dict(re.findall(r"when '(\w+)' then '([^']+)'", source))
+    variant = f"(?:{NAME_PATTERNS['variant']})?" if has_variants else ""
+    return bool(re.search(f"(?:{NAME_PATTERNS[kind]}){variant}$", name.lower()))

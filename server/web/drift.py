@@ -9,7 +9,7 @@ from server.web.drift_coverage import read_coverage
 from server.web.hidden_values import label_hidden
 from server.web.reader import Reader
 from server.web.routing import Arguments, Page
-from server.web.text import like_patterns, read_number
+from server.web.text import read_number
 from server.web.unmanaged import read_unmanaged
 
 _PAGE_OBJECTS: Final = 50
@@ -29,7 +29,8 @@ _PAGE: Final = """
         select distinct state_id, path, true, false from kl.findings where drift_kind = 'tolerated'
     ) as d (state_id, path, is_tolerated, is_older)
     join kl.states as s on s.state_id = d.state_id
-    where s.short_name ilike all (%(patterns)s) and (%(id)s::uuid is null or d.state_id = %(id)s)
+    where s.short_name ilike all (kl.like_patterns(%(terms)s))
+        and (%(id)s::uuid is null or d.state_id = %(id)s)
     order by d.is_tolerated, d.is_older, s.short_name collate "C", d.path collate "C"
     limit %(rows)s offset %(skip)s
 """
@@ -56,7 +57,7 @@ _IGNORED: Final = """
     select count(*) as total
     from kl.drift as d
     join kl.states as s on s.state_id = d.state_id
-    where d.drift_kind = 'ignored' and s.short_name ilike all (%(patterns)s)
+    where d.drift_kind = 'ignored' and s.short_name ilike all (kl.like_patterns(%(terms)s))
         and (%(id)s::uuid is null or d.state_id = %(id)s)
 """
 
@@ -67,7 +68,7 @@ async def show_drift(reader: Reader, arguments: Arguments) -> Page:
     state = await reader.state(name) if name else None
     terms = "" if state else arguments.get("q", "").strip()
     skipped = read_number(arguments.get("skip"))
-    selected = {"id": state and state.state_id, "patterns": like_patterns(terms)}
+    selected = {"id": state and state.state_id, "terms": terms}
     page = await reader.rows(_PAGE, rows=_PAGE_OBJECTS, skip=skipped, **selected)
     if skipped and not page:  # an outdated link must not suggest that no drift is left
         return await show_drift(reader, arguments | {"skip": ""})
@@ -97,7 +98,7 @@ async def show_drift(reader: Reader, arguments: Arguments) -> Page:
         "page_size": _PAGE_OBJECTS,
         "accepted": await _read_accepted(reader, state.state_id if state else None),
         "ignored": (await reader.rows(_IGNORED, **selected))[0].total,
-        "coverage": await read_coverage(reader, name or None, like_patterns(terms)),
+        "coverage": await read_coverage(reader, name or None, terms),
         # These objects belong to no state, so no name of a state selects them.
         "unmanaged": None if state or terms else await read_unmanaged(reader),
     }

@@ -9,7 +9,7 @@ from server.web.reader import Reader
 _STATES: Final = """
     select r.name, r.objects, r.refreshed_at, r.coverage
     from kl.last_refreshes(%(name)s) as r
-    where r.name ilike all (%(patterns)s)
+    where r.name ilike all (kl.like_patterns(%(terms)s))
 """
 
 
@@ -26,9 +26,9 @@ class Coverage:
     uncovered: dict[str, list[Any]] = field(default_factory=dict)
 
 
-async def read_coverage(reader: Reader, name: str | None, patterns: list[str]) -> Coverage:
-    """Return the coverage of one state, or of all whose names match the patterns."""
-    rows = await reader.rows(_STATES, name=name, patterns=patterns)
+async def read_coverage(reader: Reader, name: str | None, terms: str) -> Coverage:
+    """Return the coverage of one state, or of all whose names contain the search terms."""
+    rows = await reader.rows(_STATES, name=name, terms=terms)
     covered = [row for row in rows if row.coverage == "covered"]
     coverage = Coverage(len(rows), len(covered))
     for row in rows:

@@ -5,7 +5,7 @@ from typing import Final
 from server.web.overview import first_readers, unlinked_readers
 from server.web.reader import Reader
 from server.web.routing import Arguments, Page
-from server.web.text import like_patterns, natural_key, read_number
+from server.web.text import natural_key, read_number
 
 _ROW: Final = 34  # px
 _PAGE_READS: Final = 100
@@ -32,10 +32,10 @@ _READS: Final = """
         join urls as u on u.reads_state = s.url_name
         cross join unnest(u.ids, u.names) as r (state_id, name)
         where r.state_id <> s.state_id and (
-            %(patterns)s::text[] = '{}' or s.name || ' ' || (
+            %(terms)s = '' or s.name || ' ' || (
                 (select jsonb_object_agg(n.state_id, n.short_name) from kl.states as n)
                     ->> r.state_id::text
-            ) ilike all (%(patterns)s)
+            ) ilike all (kl.like_patterns(%(terms)s))
         )
     )
     select
@@ -64,9 +64,7 @@ async def show_outputs(reader: Reader, arguments: Arguments) -> Page:
         }
     terms, skipped = arguments.get("q", "").strip(), read_number(arguments.get("skip"))
     only = arguments.get("source", "")
-    page = await reader.rows(
-        _READS, source=only, patterns=like_patterns(terms), rows=_PAGE_READS, skip=skipped
-    )
+    page = await reader.rows(_READS, source=only, terms=terms, rows=_PAGE_READS, skip=skipped)
     if skipped and not page:
         return await show_outputs(reader, arguments | {"skip": ""})
     names = dict(await reader.rows(_NAMES, ids=[read.state_id for read in page]))

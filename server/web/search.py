@@ -4,7 +4,7 @@ from typing import Final
 
 from server.web.reader import Reader
 from server.web.routing import Arguments, Page
-from server.web.text import ROOT, like_patterns, natural_key, read_number
+from server.web.text import ROOT, natural_key, read_number
 
 PAGE_ROWS: Final = 100
 
@@ -58,7 +58,7 @@ _MATCHES: Final = """
 _NAMED_STATES: Final = """
     select s.short_name as name, count(*) over () as total
     from kl.states as s
-    where s.short_name ilike all (%(patterns)s)
+    where s.short_name ilike all (kl.like_patterns(%(terms)s))
     order by s.short_name collate "C"
     limit 8
 """
@@ -77,7 +77,7 @@ async def show_search(reader: Reader, arguments: Arguments) -> Page:
         return await show_search(reader, arguments | {"skip": ""})
     named = []
     if terms and not state:
-        named = await reader.rows(_NAMED_STATES, patterns=like_patterns(terms))
+        named = await reader.rows(_NAMED_STATES, terms=terms)
     total, facets = (rows[0].total, rows[0].facets) if rows else (0, [])
     facets.sort(key=lambda facet: (-facet["resources"], natural_key(facet["value"])))
     return "search.html" if state is None else "resources.html", {

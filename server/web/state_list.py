@@ -8,7 +8,7 @@ from server.web.locks import list_holders
 from server.web.overview import SHOWN_DAYS
 from server.web.reader import Reader
 from server.web.routing import Arguments, Page
-from server.web.text import like_patterns, read_number
+from server.web.text import read_number
 from server.web.versions import VERSION_KEY
 
 _PAGE_STATES: Final = 50
@@ -60,7 +60,8 @@ _MATCHES: Final = """
     with matches as materialized (
         select s.state_id, s.short_name collate "C" as name, s.object_count, {key} as key
         from kl.states as s
-        where starts_with(s.short_name, %(prefix)s) and s.short_name ilike all (%(patterns)s)
+        where starts_with(s.short_name, %(prefix)s)
+            and s.short_name ilike all (kl.like_patterns(%(terms)s))
             and %(version)s in ('', coalesce(nullif(s.terraform_version, ''), 'unknown'))
     )
     select
@@ -133,7 +134,7 @@ async def show_states(reader: Reader, arguments: Arguments) -> Page:
     """Show the active locks, and one page of the states that match the filters, sorted."""
     prefix, terms = arguments.get("prefix", ""), arguments.get("q", "").strip()
     version, skipped = arguments.get("version", ""), read_number(arguments.get("skip"))
-    filters = {"prefix": prefix, "patterns": like_patterns(terms), "version": version}
+    filters = {"prefix": prefix, "terms": terms, "version": version}
     sort = arguments.get("sort", "")
     query = _matches_query(sort or "name")
     matches = await reader.row(query, rows=_PAGE_STATES, skip=skipped, **filters)

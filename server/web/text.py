@@ -44,11 +44,6 @@ def read_number(parameter: str | None) -> int:
     return int(parameter) if parameter and re.fullmatch("[0-9]{1,9}", parameter) else 0
 
 
-def like_patterns(terms: str) -> list[str]:
-    """Return one LIKE pattern for each search term."""
-    return ["%" + re.sub(r"[\\%_]", r"\\\g<0>", term) + "%" for term in terms.split()]
-
-
 def split_address(address: str) -> AddressParts:
     """Split an address into its module, type and name."""
     match = _ADDRESS.fullmatch(address)

@@ -4,11 +4,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final, Self
 
+from pyengine._catalog import TYPES_WITH_CONSTANT_ID
 from pyengine._workflows.configuration.addresses import node_of
 
 _IDENTIFYING: Final = ("id", "arn", "self_link", "name")
-# All objects of such a type have the same ID, as in kl_internal.has_constant_id.
-TYPES_WITH_CONSTANT_ID: Final = ("random_password", "random_shuffle")
 
 
 @dataclass(frozen=True)

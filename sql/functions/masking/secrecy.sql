@@ -65,7 +65,7 @@ begin
 end;
 $$;
 
--- The number of a level. pyengine/_secret_names.py must use the same numbers. Inlined.
+-- The number of a level. Inlined.
 create or replace function kl_internal.level(p_name kl_internal.secrecy_level)
 returns integer
 language sql immutable parallel safe
@@ -83,7 +83,7 @@ $$;
 -- Return a regular expression, in expanded syntax (?x), for the lower-case endings of one kind of
 -- name. "core" has the names that providers use for secrets, "doubtful" those that only resemble
 -- them, and "variant" the suffixes that may follow a name, such as _prod. kl needs some patterns
--- without a database, so pyengine/_secret_names.py reads them from this file.
+-- without a database, so `make docs` copies them to pyengine/_catalog.py.
 create or replace function kl_internal.name_pattern(p_kind text)
 returns text
 language sql immutable parallel safe

@@ -82,5 +82,13 @@ create or replace function kl_internal.has_constant_id(p_type text)
 returns boolean
 language sql immutable parallel safe
 as $$
-    select p_type in ('random_password', 'random_shuffle');
+    select p_type = any (kl_internal.types_with_constant_id());
+$$;
+
+-- kl gets this list through pyengine/_catalog.py. Inlined.
+create or replace function kl_internal.types_with_constant_id()
+returns text[]
+language sql immutable parallel safe
+as $$
+    select array['random_password', 'random_shuffle'];
 $$;

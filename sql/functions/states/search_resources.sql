@@ -21,12 +21,10 @@ declare
     v_id       text := lower(v_words[1] collate "C");
     -- One LIKE pattern for each word. The search runs on paths, which are addresses with control
     -- characters in place of "[" and ".", so encode each word in the same way.
-    v_patterns text[] := array(
-        select '%' || regexp_replace(
-            lower(kl_internal.address_path(w.word)), '([\\%_])', '\\\1', 'g'
-        ) || '%'
+    v_patterns text[] := kl.like_patterns((
+        select string_agg(lower(kl_internal.address_path(w.word)), ' ')
         from unnest(v_words) as w (word)
-    );
+    ));
 begin
     return query
     select r.state_id, r.address, r.module, r.type, r.version_no, r.changed_at, r.actor, r.path
