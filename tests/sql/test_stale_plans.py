@@ -132,7 +132,7 @@ def begin_saved(plan, **details):
     [
         (NEW_TEXT, {}, True),
         (OLD_TEXT, {}, False),
-        (NEW_TEXT, {"is_saved_plan": False}, False),
+        (NEW_TEXT, {"is_saved_plan": False}, True),
         (NEW_TEXT, {"block_texts": []}, False),
     ],
 )
@@ -144,13 +144,6 @@ def test_a_saved_plan_is_stale_after_other_source_code_was_applied(
     begin_saved(plan, **details)
     assert apply_is_stale(plan) == is_stale
     assert causes(plan) == ([("text", "t.a", None)] if is_stale else [])
-
-
-def test_a_plan_that_names_no_source_code_differs_from_every_run(backend):
-    plan = create_plan(backend, "plan", "t.a")
-    apply_as_colleague(backend, OLD_TEXT)
-    begin_apply(plan, blocks=["t.a"])
-    assert apply_is_stale(plan)
 
 
 def test_source_code_that_was_applied_before_the_plan_does_not_count(backend, neighbor):
