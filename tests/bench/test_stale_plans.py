@@ -71,15 +71,17 @@ def groups_with_members(serial, size, edited=(), dependencies=()):
 
 
 def test_children_without_a_reference(meter):
+    plans = {}
     for size in (1000, 10_000):
         backend = meter.server.backend()
         backend.post(groups_with_members(1, size)).raise_for_status()
-        plan = create_plan(backend, "plan", "vault_group.group")
+        plans[size] = create_plan(backend, "plan", "vault_group.group")
         backend.post(groups_with_members(2, size, range(size // 2, size))).raise_for_status()
         updated = [{"address": f"vault_group.group[{no}]"} for no in range(size // 2)]
-        begin_apply(plan, objects=updated)
-        settle(meter.server.superuser)
+        begin_apply(plans[size], objects=updated)
+    settle(meter.server.superuser)  # both sizes get their query plans from the same statistics
 
+    for size, plan in plans.items():
         operation = "lock for half of the parents, after the entries of the others"
         with meter.counting(operation, size, growth=CONSTANT):
             plan.lock(lock_info("ann")).raise_for_status()
