@@ -75,6 +75,14 @@ create table kl_internal.apply_runs (
     -- The permanent slice in the address of the client's root module. It is '' if kl apply has run
     -- on the whole state. Null: the client has not said, or the run ended before release 0.15.
     root_slice         text,
+    -- What a run of kl apply was computed from: {ADDRESS: {"digest", "reads"}}. See
+    -- functions/plans/record_run_inputs.sql. No view shows it: a short secret could be guessed from
+    -- its hash.
+    inputs             jsonb,
+    -- Evidence that a plan is stale. See functions/plans/changed_source.sql. The keyed hashes of
+    -- the values that the run's changed instances read, and of the inputs that their loops combine.
+    -- No view shows them. Null if the client has sent none.
+    shared_values      jsonb,
     constraint apply_runs_pkey primary key (state_id, id),
     constraint apply_runs_lane_check check (lane = any (array['native-slice',
         'full-trunk-fallback'])),
@@ -844,20 +852,22 @@ create table kl_internal.renames (
 -- waits: the request was refused and counts as waiting until it expires.
 -- expires_at: null for Terraform's locks, which last until somebody frees them.
 create table kl_internal.reservations (
-    state_id        uuid not null,
-    holder          text not null,
-    slice           text,
-    info            json not null,
-    principal       text not null,
-    writes          kl_internal.paths not null,
-    reads           kl_internal.paths not null,
-    waits           boolean not null default false,
-    created_at      timestamptz not null default clock_timestamp(),
-    expires_at      timestamptz,
+    state_id         uuid not null,
+    holder           text not null,
+    slice            text,
+    info             json not null,
+    principal        text not null,
+    writes           kl_internal.paths not null,
+    reads            kl_internal.paths not null,
+    waits            boolean not null default false,
+    created_at       timestamptz not null default clock_timestamp(),
+    expires_at       timestamptz,
     -- The turns that the holder has, or waits for. They conflict only with other turns.
-    turns           kl_internal.paths not null default '{}'::kl_internal.paths,
+    turns            kl_internal.paths not null default '{}'::kl_internal.paths,
     -- The request is queued, and only turns have blocked it.
-    waits_for_turn  boolean not null default false,
+    waits_for_turn   boolean not null default false,
+    -- Digests of the callers whose request for a lock was rejected with this lock's description.
+    refused_callers  uuid[] not null default '{}'::uuid[],
     constraint reservations_pkey primary key (state_id, holder),
     constraint reservations_state_id_fkey foreign key (state_id) references kl_internal.states(id)
         on delete cascade
