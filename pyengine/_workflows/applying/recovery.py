@@ -19,7 +19,7 @@ from typing import Any
 import msgspec
 
 from pyengine._workflows.applying import apply_run
-from pyengine._workflows.applying.withheld_outputs import WithheldOutputs
+from pyengine._workflows.applying.outputs.pending import PendingOutputs
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.preparing.runs import ERRORED, Run
 from pyengine._workflows.planning.reporting.unfinished_runs import report_remaining_locks
@@ -249,6 +249,6 @@ def _changed_since(root: RootModule) -> KilolockError:
 
 def _report_outputs(root: RootModule, slice_name: str) -> None:
     """Name the outputs that the server left out of the last write to a slice."""
-    outputs = WithheldOutputs(root)
+    outputs = PendingOutputs(root)
     outputs.read(slice_name)
     outputs.report()

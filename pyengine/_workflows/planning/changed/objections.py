@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from pyengine._workflows.configuration.addresses import Node, addresses
+from pyengine._workflows.planning.changed.locked import name_overtaken
 from pyengine._workflows.planning.changed.report import ChangedResult, name_left_out
 from pyengine._workflows.planning.guards.accounts import find_wrong_account
 from pyengine._workflows.planning.guards.verdict import Guard, Objection
@@ -21,12 +22,14 @@ from pyengine.wording import count
 def find_objection(
     changed: ChangedResult, last: Round, reverts: Sequence[Revert], request: Request
 ) -> Objection | None:
-    """Object to deleted blocks, an empty plan that omits locked ones, and the wrong account."""
+    """Object to deleted blocks, omitted edits of locked ones, and the wrong account."""
     if not request.allow_removed and (removed := _name_removed(changed, last, reverts)):
         return Objection(Guard.REMOVED_BLOCK, removed)
     if not last.needs_apply and (left_out := name_left_out(changed, last)):
         # That run may be dead, and this plan meant to undo its change.
         return Objection(Guard.LOCKED_BLOCK, left_out)
+    if overtaken := name_overtaken(changed.root, changed.scope.outline, changed.flags):
+        return Objection(Guard.LOCKED_BLOCK, overtaken)
     # With -recursive, the account is checked later, once the order of the roots is certain.
     if not request.is_recursive and (account := find_wrong_account(changed.root, last, request)):
         return Objection(Guard.WRONG_ACCOUNT, account)

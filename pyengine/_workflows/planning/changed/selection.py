@@ -131,7 +131,7 @@ class Selection:
             if self._request.refreshes:
                 self.cache.settings.check_data(last.plan.state)
             required.add(self.cache.settings.causes)
-        return scope.locked.filter(receipts, required)
+        return scope.locked.filter(receipts, required, last)
 
     def choose_instances(self, probe: Round) -> None:
         """End the probes, and choose what the final plan refreshes."""

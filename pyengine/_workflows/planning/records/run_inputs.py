@@ -13,7 +13,6 @@ from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.rounds.one_round import Round
-from pyengine._workflows.planning.scoping.dependents import find_impacts
 
 
 class Inputs(Struct, frozen=True, omit_defaults=True):
@@ -23,20 +22,6 @@ class Inputs(Struct, frozen=True, omit_defaults=True):
     digest: str
     # For an output, the attributes of resources that it reads, each as a block and a name.
     reads: list[tuple[str, str]] = []
-
-
-def find_unplanned_outputs(root: RootModule, last: Round) -> list[str]:
-    """Return the names of the outputs that kl must compute after the apply of a scoped plan.
-
-    A cut leaves some out. So does -target, if an output also reads a resource without a target.
-    """
-    plan = last.plan
-    names = set(last.cut.skipped_outputs if last.cut else ())
-    unevaluated = set(root.configuration.root("output")) - plan.evaluated
-    if unevaluated and plan.managed:
-        affected = find_impacts(root.dependents, plan.changes, plan.evaluated)
-        names.update(node.name for node in unevaluated.intersection(affected))
-    return sorted(names)
 
 
 def describe_inputs(
