@@ -372,6 +372,33 @@ def test_the_lists_of_different_elements_are_not_combined(compare):
     assert not compare(ORG % COMBINING[2], joiner, 'T.x["r2-n"]', NEW_REPO, 'T.x["r3-q"]')
 
 
+TEAM_FILES = """
+locals {
+  names = fileset("teams", "*")
+  teams = { for n in local.names : trimsuffix(n, ".yml") => yamldecode(file("teams/${n}")) }
+}
+-- teams/red.yml --
+members: [p, q]
+-- teams/blue.yml --
+members: [t]
+"""
+
+
+def test_the_files_of_one_collection_are_one_input(compare):
+    for_each = (
+        'toset(flatten([for t, team in local.teams : [for p in team.members : "${t}-${p}"]]))'
+    )
+    text = ORG % for_each + "-- teams.tf --" + TEAM_FILES
+    assert not compare(text, LEAVER, '-T.x["red-q"]', ("[t]", "[t, n]"), 'T.x["blue-n"]')
+
+
+@pytest.mark.parametrize("team", ["local.teams[t]", 'yamldecode(file("teams/${t}.yml"))'])
+def test_the_files_of_one_collection_are_combined_with_another(compare, team):
+    text = ORG % COMBINING[0].replace("local.org.teams[t]", team) + "-- teams.tf --" + TEAM_FILES
+    leaver = ("members: [p, q]\n", "members: [p]\n")
+    assert compare(text, leaver, '-T.x["r1-q"]', NEW_REPO, 'T.x["r3-q"]')
+
+
 def test_a_union_combines_nothing(compare):
     text = ORG % "toset(concat(keys(local.org.repos), local.org.people))"
     assert not compare(text, LEAVER, '-T.x["q"]', NEW_REPO, 'T.x["r3"]')

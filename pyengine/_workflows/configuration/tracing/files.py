@@ -21,7 +21,7 @@ from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.named_files import content_digest
 from pyengine._workflows.configuration.tracing.documents import decode, trace_data
 from pyengine._workflows.configuration.tracing.functions import to_set
-from pyengine._workflows.configuration.tracing.sources import ABSENT, Reads, Source
+from pyengine._workflows.configuration.tracing.sources import ABSENT, Aspect, Reads, Source
 from pyengine._workflows.configuration.tracing.traced import ERROR, Traced, opaque
 
 DECODERS: Final = ("yamldecode", "jsondecode", "csvdecode", "split")
@@ -56,6 +56,7 @@ class Files:
 
         path = literal_path(self._configuration, "", pattern)
         source = self._source(path)
+        source.owner = source.owner or _find_owner(arguments[0].reads)
         exists = source.content != ABSENT
         if function == "fileexists":
             return Traced(exists, given.reads | {source.presence if exists else source})
@@ -116,3 +117,17 @@ class Files:
         for module in configuration.modules:
             paths.update(walk(configuration.module(module).path))
         return {path for path in paths if not path.name.endswith(NO_DATA)}
+
+
+def _find_owner(path: Reads) -> Source | None:
+    """Return the element of a collection, if a path is computed from nothing but its name."""
+    elements = set()
+    for source in path:
+        if all(each.is_spelled for each in source.lineage()):
+            continue
+        is_key = source.step is Aspect.PRESENCE
+        is_in_list = source.parent is not None and isinstance(source.parent.content, list)
+        if not (is_key or is_in_list):
+            return None
+        elements.add(source.parent if is_key else source)
+    return elements.pop() if len(elements) == 1 else None

@@ -30,7 +30,7 @@ class Aspect(Enum):
 class Source:
     """One part. Each is created once, so that sets can compare them by identity."""
 
-    __slots__ = ("children", "content", "is_spelled", "label", "parent", "step")
+    __slots__ = ("children", "content", "is_spelled", "label", "owner", "parent", "step")
 
     def __init__(
         self, step: object, content: object, label: str, parent: Self | None = None
@@ -42,6 +42,8 @@ class Source:
         self.label, self.parent = label, parent
         # The configuration names it by a constant, and not only by a loop or a computed key.
         self.is_spelled = parent is None or not label
+        # For a file, the element whose name is in its path, such as an element of a `fileset`.
+        self.owner: Source | None = None
         self.children: dict[object, Source] = {}
 
     def child(self, step: object, content: object, label: str = "") -> "Source":
