@@ -63,6 +63,8 @@ def test_an_update_waits_for_a_child_without_a_reference_and_is_then_stale(roles
     bob = roles.clone("bob")
     bob.commit("grant.tf", "count      = 1", "count      = 0")
     bob.commit("main.tf", "old-slow", "new-slow")
+    # All roles have the same valid_until. Only the schema tells that it names no parent.
+    bob.commit("main.tf", "wiki = 30", "wiki = 30, docs = 1")
     with bob.applying():
         wait_for(lambda: not can_write(postgresql))
         carol.kl(AT_ONCE)
