@@ -248,6 +248,14 @@ def test_a_configuration_that_cannot_be_traced_differs_from_every_run(compare):
     assert compare(text, ("# fine", "?"), "T.x", (), "T.y") == {"source code that kl cannot trace"}
 
 
+@pytest.mark.costly
+def test_loops_that_would_take_too_long_are_not_traced(compare):
+    numbers = json.dumps(list(map(str, range(1000))))
+    text = loop(BUCKETS, "[for a in local.n : concat(local.n, [a])]", f"locals {{ n = {numbers} }}")
+    found = compare(text, ADD_C, 'T.x["c"]', (), "T.gone")
+    assert found == {"source code that kl cannot trace"}
+
+
 SITE = f"""
 module "site" {{
   source = "./site"

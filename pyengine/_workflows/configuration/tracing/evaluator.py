@@ -4,10 +4,11 @@ from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Protocol
+from typing import Final, Protocol
 
 from pyengine._workflows.configuration.conversion import UNKNOWN, convert
 from pyengine._workflows.configuration.expressions import ANY
+from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.configuration.tracing import functions, terms
 from pyengine._workflows.configuration.tracing.files import DECODERS, Files, reads_file
 from pyengine._workflows.configuration.tracing.sources import NOTHING, Aspect, Reads, Source
@@ -26,6 +27,25 @@ from pyengine._workflows.configuration.tracing.traced import (
     written_list,
     written_map,
 )
+
+# Loops inside loops take quadratic time, and Terraform evaluates them much faster.
+_MAX_ELEMENTS: Final = 500_000
+_JOINS: Final = ("merge", "concat", "setunion", "setsubtract", "setproduct", "zipmap")
+
+
+class Budget:
+    """Limits the elements that the loops and the joins of one trace visit."""
+
+    def __init__(self) -> None:
+        self._remaining = _MAX_ELEMENTS
+
+    def spend(self, value: Traced) -> Traced:
+        """Count the elements of a value, and return it. Raises FallbackError beyond the limit."""
+        if isinstance(value.content, Collection):
+            self._remaining -= len(value.content.entries)
+        if self._remaining < 0:
+            raise FallbackError("the loops have too many elements to trace")
+        return value
 
 
 class Names(Protocol):
@@ -46,6 +66,7 @@ class Evaluator:
 
     names: Names
     files: Files
+    budget: Budget
     # `each`, `count`, and the variables of the loops around the term.
     bound: Mapping[str, Traced] = field(default_factory=dict)
     # Computes each constructor that `terms.split_constructors` has taken out of the term.
@@ -53,7 +74,7 @@ class Evaluator:
 
     def binding(self, names: Mapping[str, Traced]) -> "Evaluator":
         """Return an evaluator that knows further names."""
-        return Evaluator(self.names, self.files, {**self.bound, **names}, self.holes)
+        return Evaluator(self.names, self.files, self.budget, {**self.bound, **names}, self.holes)
 
     def written(self, term: Term, source: Source) -> Traced:
         """Return the value of a term that is written at a source.
@@ -128,8 +149,13 @@ class Evaluator:
                 arguments[-1] = functions.call(
                     "concat", [functions.tuple_of(arguments[:-1]), arguments[-1]]
                 )
-            return functions.call_expanded(function, arguments[-1])
+            return self.budget.spend(functions.call_expanded(function, arguments[-1]))
+        if function in _JOINS:
+            return self.budget.spend(functions.call(function, arguments))
+        return self._apply(function, arguments)
 
+    def _apply(self, function: str, arguments: Sequence[Traced]) -> Traced:
+        """Return the result of a function, which may catch an error or decode a file's text."""
         match function, arguments:
             case "try", _:
                 return functions.first_valid(arguments)
@@ -170,7 +196,7 @@ class Evaluator:
         over = self.names.look_up_elements(address) if address else self.value(term.collection)
         if over.content is ERROR:
             return over
-        collection = collection_of(over, "list")
+        collection = collection_of(self.budget.spend(over), "list")
         entries = []
         # The sources of the condition, for each key of the collection.
         conditions: dict[object, Reads] = defaultdict(frozenset)

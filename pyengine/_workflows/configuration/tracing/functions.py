@@ -7,6 +7,8 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import product
+from math import prod
+from typing import Final
 
 from pyengine._workflows.configuration.conversion import UNKNOWN, Value
 from pyengine._workflows.configuration.tracing import scalars
@@ -25,6 +27,8 @@ from pyengine._workflows.configuration.tracing.traced import (
     opaque,
     select,
 )
+
+_MAX_PRODUCT: Final = 100_000
 
 
 def call(function: str, arguments: Sequence[Traced]) -> Traced:
@@ -149,6 +153,12 @@ def to_set(value: Traced) -> Traced:
 
 def _reshape(function: str, collection: Collection) -> Traced | None:
     """Return the result of a function of one collection, if kl knows it."""
+    if function not in collection.results:
+        collection.results[function] = _compute_reshaped(function, collection)
+    return collection.results[function]
+
+
+def _compute_reshaped(function: str, collection: Collection) -> Traced | None:
     match function:
         case "toset":
             return to_set(Traced(collection))
@@ -179,7 +189,7 @@ def _combine(function: str, collection: Collection, *others: Traced) -> Traced |
         case "setsubtract", [other]:
             return to_set(_subtract(collection, other))
         case "contains", [wanted]:
-            return _contains(to_set(Traced(collection)), wanted)
+            return _contains(call("toset", [Traced(collection)]), wanted)
         case "zipmap", [Traced(Collection() as values) as second]:
             return _zip(collection, values).reading(second.reads)
     return None
@@ -264,6 +274,8 @@ def _joined(
 
 def _product(factors: Sequence[Traced]) -> Traced:
     collections = [collection_of(factor, "list") for factor in factors]
+    if prod(len(collection.entries) for collection in collections) > _MAX_PRODUCT:
+        return opaque(*factors)
     entries = []
     for chosen in product(*map(in_order, collections)):
         values = tuple_of([entry.value for entry in chosen])

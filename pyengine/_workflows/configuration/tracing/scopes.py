@@ -14,7 +14,7 @@ from pyengine._workflows.configuration.conversion import UNKNOWN
 from pyengine._workflows.configuration.evaluation import parse_type
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.tracing.definitions import Definition, Definitions
-from pyengine._workflows.configuration.tracing.evaluator import Evaluator
+from pyengine._workflows.configuration.tracing.evaluator import Budget, Evaluator
 from pyengine._workflows.configuration.tracing.files import Files
 from pyengine._workflows.configuration.tracing.functions import to_set
 from pyengine._workflows.configuration.tracing.sources import NOTHING, Aspect, Reads
@@ -48,7 +48,7 @@ class Scope:
         """`caller` evaluates the arguments of the module's call. The root module has none."""
         self._configuration, self._definitions, self._files = configuration, definitions, files
         self._module, self._caller = module, caller
-        self._evaluator = Evaluator(self, files)
+        self._evaluator = Evaluator(self, files, caller.budget if caller else Budget())
         self._values: dict[str, Traced] = {}
         self.loop = cache(self._evaluate_loop)
         self.called = cache(self._enter)

@@ -7,7 +7,7 @@
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from typing import Final, Literal, NamedTuple, TypeVar
 
@@ -88,6 +88,8 @@ class Collection:
     is_data: bool = False
     # The shape of each nested loop or filter that has made its elements (loop_inputs.py).
     combinations: tuple[Reads, ...] = ()
+    # The results of functions such as `keys`, which the body of a loop may call for each element.
+    results: dict[str, Traced | None] = field(default_factory=dict, init=False)
 
     @cached_property
     def by_key(self) -> dict[object, Entry]:
@@ -191,11 +193,11 @@ def written_map(
 ) -> Collection:
     """Return a map that is written at a source. `trace` returns the value of one field."""
     entries = []
-    for name, field in fields.items():
-        child = source.child(name, field, f".{name}")
+    for name, written in fields.items():
+        child = source.child(name, written, f".{name}")
         reads = frozenset([child.presence])
         entries.append(
-            Entry(Traced(name, reads), partial(trace, field, child), reads, source=child)
+            Entry(Traced(name, reads), partial(trace, written, child), reads, source=child)
         )
     return _written("map", source, entries, list(fields))
 
