@@ -89,7 +89,7 @@ def test_an_output_keeps_a_siblings_change_from_after_the_plan(folder, backend):
     alice, bob = two_edits(team)
     bob.kl("plan -changed -out=plan.log")
     alice.kl(APPLY)
-    assert "output.all (another apply changed it" in bob.kl("apply plan.log", 1)
+    assert "output.all (it keeps its stored value" in bob.kl("apply plan.log", 1)
     assert backend.get().json()["outputs"]["all"]["value"]["a"][0] == "alice-a"
 
 
