@@ -1,6 +1,7 @@
 """A plan is stale after a colleague has applied another value that it reads."""
 
 import re
+import zipfile
 
 import pytest
 
@@ -95,3 +96,32 @@ def test_a_later_apply_of_the_whole_state_counts(team, is_plain):
         team.main.kl("apply -auto-approve")
     cause = "has changed terraform_data.bucket" if is_plain else "another value of cfg.yml: acl"
     assert cause in alice.kl("apply plan.log", 1)
+
+
+ENCRYPTION = """
+key_provider "pbkdf2" "k" {
+  passphrase = "sixteen characters or more"
+  iterations = 200000
+}
+method "aes_gcm" "m" { keys = key_provider.pbkdf2.k }
+plan { method = method.aes_gcm.m }
+"""
+
+
+@pytest.mark.costly
+@pytest.mark.opentofu
+@pytest.mark.parametrize("is_plain", [True, False])
+def test_an_encrypted_plan_is_compared_without_naming_its_values(team, is_plain):
+    alice = team.clone("alice")
+    alice.terraform.variables["TF_ENCRYPTION"] = ENCRYPTION  # Terraform ignores it
+    alice.commit(*NEW_BUCKET)
+    alice.kl("""plan '-target=terraform_data.bucket["alices"]' -out=plan.log""")
+    if not zipfile.is_zipfile(alice.folder / "plan.log"):
+        assert "cfg.yml" not in (alice.folder / "plan.log").read_text()
+
+    team.main.commit(*PRIVATE)
+    if is_plain:
+        team.main.terraform.apply()
+    else:
+        team.main.kl(APPLY)
+    assert "since the plan" in alice.kl("apply plan.log", 1)

@@ -194,6 +194,8 @@ def _complete_manifest(
         changes_state=changes_state(plan),
         deletes_objects=saved_plan.deletes_objects(plan),
     )
+    if manifest.lane == NATIVE:  # the manifest of an encrypted plan lacks them
+        manifest = msgspec.structs.replace(manifest, blocks=saved_plan.changed_blocks(plan))
     if manifest.is_plain:  # Terraform compares the given variables with those in the plan
         manifest = msgspec.structs.replace(manifest, needs_variables=True)
     return manifest
