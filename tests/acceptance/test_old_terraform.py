@@ -42,16 +42,16 @@ data "local_sensitive_file" "a" { filename = local_sensitive_file.a.filename }
 resource "null_resource" "copies" {
   triggers = {
     public = "searchable"
-    url    = "pg://planted:${random_password.db.result}@db"
+    url    = "planted ${random_password.db.result}"
     read   = data.local_sensitive_file.a.content
     nested = safe_door.a.map.a.pin
     block  = safe_door.a.list_block[0].pin
     set    = one(safe_door.a.set_block).pin
   }
 }
-resource "terraform_data" "copy" { input = "planted${tls_private_key.deploy.private_key_pem}" }
+resource "terraform_data" "copy" { input = "planted ${tls_private_key.deploy.private_key_pem}" }
 resource "terraform_data" "public" { input = { team = "searchable" } }
-data "null_data_source" "copy" { inputs = { a = "planted${random_password.db.result}" } }
+data "null_data_source" "copy" { inputs = { a = "planted ${random_password.db.result}" } }
 """
 PLANNED = """
     select state_name, address, string #>> '{}' as message

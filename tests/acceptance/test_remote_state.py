@@ -10,7 +10,7 @@ pytestmark = pytest.mark.opentofu
 _READER = """
 data "terraform_remote_state" "network" {
   backend = "http"
-  config  = { address = "%s", username = "ci", password = sensitive("hunter22") }
+  config  = { address = "%s", username = "ci", password = sensitive("treetops") }
 }
 """
 
@@ -21,7 +21,7 @@ def test_a_reader_with_a_sensitive_token(service, backend, terraform):
     terraform.apply(_READER % source.address)
     consumers = service.call("output_consumers", state=source.name)
     assert [row["state_name"] for row in consumers] == [backend.name], backend.get().text
-    assert "hunter22" not in str(backend.rows("select * from kl.resources"))
+    assert "treetops" not in str(backend.rows("select * from kl.resources"))
 
 
 _DATABASE = """

@@ -18,7 +18,7 @@ resource "helm_release" "licensed" {
   name  = "licensed"
   chart = "./chart"
   wait  = false
-  set   = [{ name = "license", value = sensitive("Old7fK2mQ9") }]
+  set   = [{ name = "license", value = sensitive("old-licence") }]
 }
 """
 MOVED = "moved {\n  from = helm_release.old\n  to = helm_release.new\n}\n"
@@ -83,7 +83,7 @@ def test_an_upgrade_of_a_release_is_drift_until_it_is_adopted(terraform, backend
     terraform("init")
     terraform.apply()
     helm(kubernetes, "upgrade", "app", str(chart), "--set=tag=debug")
-    helm(kubernetes, "upgrade", "licensed", str(chart), "--set=license=New3vB8nR5")
+    helm(kubernetes, "upgrade", "licensed", str(chart), "--set=license=new-licence")
     upgraded = 'metadata.values.tag "v1" -> "debug"'
     rotated = {"helm_release.licensed": "metadata.values (sensitive value) -> (sensitive value)"}
     assert drift(terraform, backend) == {"helm_release.old": upgraded} | rotated

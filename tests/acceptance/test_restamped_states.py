@@ -11,7 +11,12 @@ pytestmark = pytest.mark.slow
 
 PROVIDERS = ("random", "tls")
 MAIN = """
-resource "random_password" "db" { length = 20 }
+resource "random_password" "db" {  # a plain word, which only a mark or a schema can mask
+  length  = 12
+  upper   = false
+  numeric = false
+  special = false
+}
 resource "random_pet" "public" { prefix = "searchable" }
 resource "tls_private_key" "deploy" { algorithm = "ED25519" }
 """

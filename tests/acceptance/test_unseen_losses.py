@@ -11,7 +11,7 @@ pytestmark = pytest.mark.slow
 SHOP = """
 R "db" { input = "old-db" }
 output "dsn" {
-  value = "hunter2@${T.db.output}"
+  value = "treetop@${T.db.output}"
 }
 -- web.tf --
 R "web" { input = "old-web" }
@@ -61,7 +61,7 @@ def test_an_output_stays_sensitive_although_its_resource_changes(team):
     bob.commit("main.tf", "old-db", "new-db")
     printed = bob.kl(APPLY, 1)
     assert STOP in printed
-    assert "hunter2" not in printed
+    assert "treetop" not in printed
 
     bob.kl("plan -changed -out=plan.log")
     bob.edit("main.tf", "  value", "  sensitive = true\n  value")

@@ -20,12 +20,12 @@ pytestmark = pytest.mark.bench
 
 # Texts whose only secret comes last, after harmless names that the judge must look at.
 _TEXTS = {
-    "a script": lambda lines: 'export TOKEN="$TOKEN"\necho done\n' * lines + "DB_PASS=hunter2",
-    "YAML": lambda lines: "- name: a\n  password: ''\n  key: b\n" * lines + "token: hunter2",
+    "a script": lambda lines: 'export TOKEN="$TOKEN"\necho done\n' * lines + "DB_PASS=treetop",
+    "YAML": lambda lines: "- name: a\n  password: ''\n  key: b\n" * lines + "token: treetop",
     "JSON": lambda lines: json.dumps(
-        [{"name": "TOKEN", "value": "$TOKEN"}] * lines + [{"token": "hunter2"}]
+        [{"name": "TOKEN", "value": "$TOKEN"}] * lines + [{"token": "treetop"}]
     ),
-    "base64": lambda lines: "a2V5c2Vjkeyc2VjcmV0passdG9rZW4" * lines + " token=hunter2",
+    "base64": lambda lines: "a2V5c2Vjkeyc2VjcmV0passdG9rZW4" * lines + " token=treetop",
 }
 _FINDINGS = {
     "rules": lambda size: {"ingress": [port(no) for no in range(size)]},
@@ -89,7 +89,7 @@ def test_growth_of_the_search_for_secrets(server, limit_growth):
 
     for name, text in _TEXTS.items():
         limit_growth(f"lines of {name}", 500, partial(prepare, text))
-    assert server.rows("select from kl.resources where attributes::text ~ 'hunter2'") == []
+    assert server.rows("select from kl.resources where attributes::text ~ 'treetop'") == []
 
 
 def test_many_findings_of_one_object(server, limit_growth):

@@ -15,7 +15,7 @@ LARGE = 123456789012345678901234567890
 MASKED = "(sensitive value)"
 
 
-def _pair(serial: int, size: int, word: str = "hunter2") -> Json:
+def _pair(serial: int, size: int, word: str = "treetop") -> Json:
     """Return a state in which b depends on a."""
     mark = [[{"type": "get_attr", "value": "password"}]]
     attributes = {"id": "a", "size": size, "tags": {"x y": [1, 2]}, "password": word}
@@ -65,7 +65,7 @@ def test_diff_shows_the_last_change(at: Kl, name: str, put: Put) -> None:
     lines = at("diff", name).lines
     assert lines[2].split() == ["changed", "terraform_data.a", "size", "1", str(LARGE)]
     assert lines[-1] == "0 added, 1 changed, 0 removed"
-    assert "hunter2" not in " ".join(lines)
+    assert "treetop" not in " ".join(lines)
 
 
 @pytest.mark.slow

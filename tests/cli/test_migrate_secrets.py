@@ -10,7 +10,7 @@ from tests.support.documents import ENCRYPTED, encoded, instance, output, resour
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("here")]
 
-SECRET = "made-up-Passw0rd"
+SECRET = "made-up-Sunshine"
 WARNING = "stay unmasked"
 
 

@@ -94,7 +94,7 @@ def test_a_schema_cached_by_an_earlier_release_is_fetched_once_more(stub):
 
 def test_analysts_see_provider_configurations_without_secrets(stub):
     shown = {"region": "eu", "key": {"env": "KEY"}, "insecure": True}
-    hidden = {"token": "s3cret", "pin": 1234, "exec": {"env": {"A": "s3cret"}}, "list": ["env"]}
+    hidden = {"token": "walnut", "pin": 1234, "exec": {"env": {"A": "walnut"}}, "list": ["env"]}
     stub.put(widget("a"))
     stub.configure(f"{PROVIDER}.west", shown | hidden)
     with stub.database.connect("kl_query") as conn:
@@ -114,8 +114,8 @@ def test_a_limited_token_caches_schemas_for_its_state_only(
         running_server(database, KL_AUTH="database") as server,
     ):
         stub = Refreshing(database, tmp_path, "team-a")
-        stub.provider(reads_by_id={"a": {"new_state_json": thing("new", secret="s3cret")}})
-        unmarked = widget("a", instance(thing("a", secret="s3cret"), schema_version=1))
+        stub.provider(reads_by_id={"a": {"new_state_json": thing("new", secret="walnut")}})
+        unmarked = widget("a", instance(thing("a", secret="walnut"), schema_version=1))
         for name in ("team-a", "other"):
             put(database, name, state(1, unmarked, terraform_version="1.5.7"))
         [(token,)] = server.rows(
@@ -132,4 +132,4 @@ def test_a_limited_token_caches_schemas_for_its_state_only(
         shown = dict(server.rows("select state_name, attributes from kl.resources"))
         assert shown["team-a"]["id"] == "a"
         assert shown["other"]["id"] == "(sensitive value)"
-        assert "s3cret" not in json.dumps(shown)
+        assert "walnut" not in json.dumps(shown)

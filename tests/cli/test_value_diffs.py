@@ -92,7 +92,7 @@ def test_values_give_way_to_everything_else():
 
 
 def test_a_secret_key_is_masked_in_the_table_the_diff_and_the_warnings():
-    address = 't.a["qz7x"]'
+    address = 't.a["kiwi"]'
     changes, values = [ChangeRecord(address, ("create",))], [ChangeValues(address, after={"a": 1})]
     notices = [as_warning(f"{address} was deleted by hand")]
     masked = section_of("app", notices, changes, values, {address: 't.a["***"]'})

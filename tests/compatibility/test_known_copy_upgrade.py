@@ -16,7 +16,7 @@ from tests.support.service import running_server
 pytestmark = pytest.mark.slow
 
 RELEASE = "c0fd510"
-PLANTED = "k3Jd9Qx7Z2"
+PLANTED = "QuokkaIsland"
 _SCHEMA = {"attributes": [{"name": "metadata", "type": ["map", "string"], "computed": True}]}
 
 

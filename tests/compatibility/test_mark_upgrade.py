@@ -17,7 +17,7 @@ RELEASE = "64da49f"
 BLOCK = "data.terraform_remote_state.upstream"
 SHOWN = (
     "select name from kl.resource_history"
-    " where state_name = 'reader' and attributes::text ~ 'hunter2' order by 1"
+    " where state_name = 'reader' and attributes::text ~ 'treetop' order by 1"
 )
 ORIGINS = (
     "select config_address, upstream, output from kl.sensitive_marks"
@@ -30,16 +30,16 @@ def fill(client):
         client.post(f"/v1/states/{name}", json=document).raise_for_status()
 
     def upstream(serial, password):
-        encoded = json.dumps({"password": "hunter2-encoded"})
+        encoded = json.dumps({"password": "treetop-encoded"})
         values = {"password": password, "login": encoded, "user": "postgres"}
         return state(serial, outputs={n: output(v, sensitive=True) for n, v in values.items()})
 
-    copies = [resource(name, instance({"x": f"hunter2-{name}"})) for name in ("current", "encoded")]
-    copies.append(resource("pruned", instance({"x": "postgres://db/hunter2-pruned"})))
-    own = resource("own", instance({"x": "hunter2-own"}, sensitive_attributes=marks("x")))
+    copies = [resource(name, instance({"x": f"treetop-{name}"})) for name in ("current", "encoded")]
+    copies.append(resource("pruned", instance({"x": "postgres://db/treetop-pruned"})))
+    own = resource("own", instance({"x": "treetop-own"}, sensitive_attributes=marks("x")))
     post("reader", state(1, remote_state("upstream"), own, *copies))
-    post("upstream", upstream(1, "hunter2-pruned"))
-    post("upstream", upstream(2, "hunter2-current"))
+    post("upstream", upstream(1, "treetop-pruned"))
+    post("upstream", upstream(2, "treetop-current"))
     prune = {"state": "upstream", "keep": "0 seconds", "apply": True}
     client.post("/v1/call/prune_state", json=prune).raise_for_status()
 

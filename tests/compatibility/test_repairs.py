@@ -20,7 +20,7 @@ LARGE = state(1, resource("a", instance({"id": "large", "content": "x" * (5 << 2
 
 
 def login(name, case, marks=()):
-    attributes = {"id": f"id-{case}", "phrase": f"hunter2-{case}"}
+    attributes = {"id": f"id-{case}", "phrase": f"treetop-{case}"}
     return resource(name, instance(attributes, sensitive_attributes=marks))
 
 
@@ -49,7 +49,7 @@ def fill(client):
     moves = [{"address": "terraform_data.b", "to": "terraform_data.b"}]
     call("move_resources", state="restamped", moves=moves, to_state="target")
     post("reader", state(1, remote_state("upstream"), login("a", "read")))
-    post("upstream", state(1, outputs={"o": output("hunter2-read")}))
+    post("upstream", state(1, outputs={"o": output("treetop-read")}))
     post("upstream", state(2, outputs={"o": output("rotated since", sensitive=True)}))
     post("mistyped", state(1, outputs={"o": {"value": "a", "type": "STRING"}}))
     post("large", LARGE)
@@ -75,13 +75,13 @@ def upgrade(cluster, old_database, tmp_path_factory):
 def test_exposed_secrets_are_masked(upgrade):
     database, before = upgrade
     cases = [*CASES, "unrelated"]
-    exposed = [[c for c in cases if f"hunter2-{c}" in text] for text in (before, history(database))]
+    exposed = [[c for c in cases if f"treetop-{c}" in text] for text in (before, history(database))]
     assert exposed == [cases, ["unrelated"]]
     with database.connect("postgres") as conn:
         while rows(conn, "select kl.fill_cache() as batches") != [{"batches": 0}]:
             pass
         cached = json.dumps(rows(conn, "select attributes from kl_internal.resource_cache"))
-    assert [case for case in cases if f"hunter2-{case}" in cached] == ["unrelated"]
+    assert [case for case in cases if f"treetop-{case}" in cached] == ["unrelated"]
 
 
 def test_large_objects_are_abbreviated_and_stay_whole(upgrade):
@@ -101,12 +101,12 @@ def test_readers_that_an_earlier_release_imported_are_masked(cluster, old_databa
     reads = resource("db", source, mode="data", type="terraform_remote_state")
     (tmp_path / "old").mkdir()
     (tmp_path / "old/app.tfstate").write_text(json.dumps(state(1, reads, login("a", "read"))))
-    upstream = state(1, outputs={"o": output("hunter2-read", sensitive=True)})
+    upstream = state(1, outputs={"o": output("treetop-read", sensitive=True)})
     (tmp_path / "old/db.tfstate").write_text(json.dumps(upstream))
     release = Checkout(WITH_IMPORTS, tmp_path)
     with cluster.clone(old_database(cluster, WITH_IMPORTS)) as database:
         with release.serving(database) as url:
             release.run("kl migrate from old -prefix old", tmp_path, KL_STATE_URL=url)
-        assert "hunter2-read" in history(database)
+        assert "treetop-read" in history(database)
         asyncio.run(install.migrate(database.conninfo("postgres")))
-        assert "hunter2-read" not in history(database)
+        assert "treetop-read" not in history(database)

@@ -50,16 +50,16 @@ def test_a_replacement_in_several_saves_counts_once(history, saves):
 @pytest.mark.parametrize(
     ("kind", "name", "text"),
     [
-        ("local_file", "filename", "keys/hunter22"),
-        ("random_password", "result", "a-hunter22-z"),
-        ("aws_thing", "created_at", "2024-01-01T00:hunter22"),
+        ("local_file", "filename", "keys/treetops"),
+        ("random_password", "result", "a-treetops-z"),
+        ("aws_thing", "created_at", "2024-01-01T00:treetops"),
     ],
 )
 def test_correcting_a_scrubbed_value_replaces_nothing(history, kind, name, text):
     objects = [resource("a", instance({"id": "1", name: text}), type=kind)]
     history.apply(objects)
     history.delete()
-    history.server.rows("select kl.scrub_state(%(name)s, 'hunter22', true)", name=history.name)
+    history.server.rows("select kl.scrub_state(%(name)s, 'treetops', true)", name=history.name)
     history.server.call("undelete_state", state=history.name)
     history.apply(objects)
     assert history.actions("action") == [("updated",)]
@@ -229,15 +229,15 @@ def test_a_later_mark_hides_the_indexed_id_and_account(history):
 
 
 @pytest.mark.parametrize(
-    "removal", ["scrub_state(%(name)s, 'hunter22', true)", "prune_state(%(name)s, '0s', true)"]
+    "removal", ["scrub_state(%(name)s, 'treetops', true)", "prune_state(%(name)s, '0s', true)"]
 )
 def test_scrub_and_prune_leave_no_id_in_the_index(history, removal):
-    history.apply([queue("a", "hunter22")])
+    history.apply([queue("a", "treetops")])
     history.apply([])
-    assert history.actions() == [("removed", "hunter22")]
+    assert history.actions() == [("removed", "treetops")]
     copies = (
         "select from kl_internal.change_index as row"
-        f" where state_name = '{history.name}' and row::text ~ 'hunter22'"
+        f" where state_name = '{history.name}' and row::text ~ 'treetops'"
     )
     assert history.server.rows(copies)
     with history.server.superuser.transaction():

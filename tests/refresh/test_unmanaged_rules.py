@@ -46,10 +46,10 @@ def test_built_in_rules_set_aside_what_aws_and_controllers_create(service, team)
 
 
 def test_tags_are_masked_also_in_names_and_for_rules(service, team):
-    url = "postgres://app:hunter2hunter2@db/x"
+    url = "postgres://app:huntersunshine@db/x"
     run_listing(
         team.backend,
-        found(LOGS, "app", tagged("hand", {"password": "hunter2hunter2", "team": "data"})),
+        found(LOGS, "app", tagged("hand", {"password": "huntersunshine", "team": "data"})),
         found("aws_instance", ("i-1", f"{url} (i-1)", {"Name": url})),
         found("aws_iam_user", "u", region="global"),
     )

@@ -26,9 +26,9 @@ def test_a_tag_is_bound_beside_a_secret_and_beside_an_unknown_value(repository):
         R "unknown" { input = "${var.size} ${T.queue.id}" }
         R "shown" { triggers_replace = var.job == "" }"""
     repository.root("app", TAG + PIN + JOB + QUEUE + app)
-    reviewed = {"TF_VAR_tag": "v2", "TF_VAR_size": "large", "TF_VAR_pin": "qz7x"}
+    reviewed = {"TF_VAR_tag": "v2", "TF_VAR_size": "large", "TF_VAR_pin": "kiwi"}
     repository.plan(PLAN, **reviewed)
-    assert leaked(repository, "qz7x") + leaked(repository, "large") == []
+    assert leaked(repository, "kiwi") + leaked(repository, "large") == []
 
     detail = stop(repository, **reviewed | {"TF_VAR_tag": "latest"})
     assert "terraform_data.masked has another masked value in input;" in detail

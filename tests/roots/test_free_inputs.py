@@ -101,7 +101,7 @@ def test_the_summary_names_each_input_that_is_not_bound(repository):
     repository.root("app", UNTRACED)
     repository.write("feed", "release-1")
     (repository.top / "template").write_text('${file("../feed")}')
-    variables = {"TF_VAR_pin": "qz7x", "TF_VAR_session": "s"}
+    variables = {"TF_VAR_pin": "kiwi", "TF_VAR_session": "s"}
     secrets = {"data.local_sensitive_file.tag.content": "secret", "var.pin": "secret"}
     others = {
         "calls in file:../template": "not evaluated",

@@ -25,7 +25,7 @@ def test_an_old_value_does_not_show_the_secret_that_it_came_from(repository):
     repository.plan(PLAN)
     assert 'input = (sensitive value) -> "none"' in summary(repository)
     assert 'input = (sensitive value) -> "db1"' in summary(repository)
-    assert leaked(repository, "qz7x") == []
+    assert leaked(repository, "kiwi") == []
 
 
 @pytest.mark.slow
@@ -34,11 +34,11 @@ def test_an_old_value_does_not_show_a_part_of_a_secret(repository):
         "vault",
         """output "host" { value = "orders.internal" }
         output "url" {
-          value     = "postgres://app:qz7x!k2m9@orders.internal"
+          value     = "postgres://app:kiwi!pear@orders.internal"
           sensitive = true
         }
         output "kubeconfig" {
-          value     = base64encode("user: deploy\\ntoken: w9v4m1t8")
+          value     = base64encode("user: deploy\\ntoken: sunshine")
           sensitive = true
         }""",
     )
@@ -54,29 +54,29 @@ def test_an_old_value_does_not_show_a_part_of_a_secret(repository):
     repository.root("app", TAG + app.replace("PASSWORD", '"none"').replace("TOKEN", '"none"'))
     repository.plan(PLAN, TF_VAR_tag="v2")
     assert 'input = "orders.internal v1" -> "orders.internal v2"' in summary(repository)
-    assert leaked(repository, "qz7x") + leaked(repository, "w9v4m1t8") == []
+    assert leaked(repository, "kiwi") + leaked(repository, "sunshine") == []
 
 
 @pytest.mark.costly
-@pytest.mark.parametrize("edit", [('"one"', '"two"'), ('sensitive("qz7x")', '"none"')])
+@pytest.mark.parametrize("edit", [('"one"', '"two"'), ('sensitive("kiwi")', '"none"')])
 def test_the_old_result_of_a_data_source_with_a_secret_is_masked(repository, edit):
     install_providers(repository.terraform, "null")
     repository.root(
         "app",
         """R "a" { input = "one" }
-        data "null_data_source" "a" { inputs = { pin = sensitive("qz7x"), a = T.a.output } }
+        data "null_data_source" "a" { inputs = { pin = sensitive("kiwi"), a = T.a.output } }
         R "b" { input = data.null_data_source.a.outputs.pin }""",
     )
     repository.apply()
     repository.edit("app/main.tf", *edit)
     repository.plan(PLAN)
     assert "input = (sensitive value) ->" in summary(repository)
-    assert leaked(repository, "qz7x") == []
+    assert leaked(repository, "kiwi") == []
 
 
 @pytest.mark.costly
 def test_removing_an_output_does_not_show_the_secret_that_it_passed_on(repository):
-    repository.root("vault", VAULT.replace('"qz7x"', 'base64encode("w9v4m1t8")'))
+    repository.root("vault", VAULT.replace('"kiwi"', 'base64encode("sunshine")'))
     host = 'output "host" { value = "db1" }\n'
     token = 'READ(vault)\noutput "token" { value = base64decode(O.vault.pin) }'
     repository.root("mid", host + token)
@@ -88,7 +88,7 @@ def test_removing_an_output_does_not_show_the_secret_that_it_passed_on(repositor
     for _ in range(2):
         repository.plan(PLAN)
         assert 'input = (sensitive value) -> "db1"' in summary(repository)
-        assert leaked(repository, "w9v4m1t8") == []
+        assert leaked(repository, "sunshine") == []
         repository.apply("-only mid")
 
 
@@ -97,7 +97,7 @@ def test_a_rendered_secret_stays_masked_when_it_moves_to_another_argument(reposi
     install_providers(repository.terraform, "null")
     repository.root(
         "app",
-        """data "null_data_source" "a" { inputs = { pin = sensitive("qz7x") } }
+        """data "null_data_source" "a" { inputs = { pin = sensitive("kiwi") } }
         R "b" { input = data.null_data_source.a.outputs.pin }""",
     )
     repository.apply()
@@ -105,24 +105,24 @@ def test_a_rendered_secret_stays_masked_when_it_moves_to_another_argument(reposi
     repository.edit("app/main.tf", "{ input = data.null_data_source.a.outputs.pin }", moved)
     repository.plan(PLAN)
     assert 'input = (sensitive value) -> "none"' in summary(repository)
-    assert leaked(repository, "qz7x") == []
+    assert leaked(repository, "kiwi") == []
 
 
 @pytest.mark.costly
 def test_an_attribute_is_bound_once_its_secret_is_moved_out(repository):
-    repository.root("vault", VAULT.replace("qz7x", "w9v4m1t8k3"))
+    repository.root("vault", VAULT.replace("kiwi", "wintersun7"))
     repository.root("app", TAG + 'READ(vault)\nR "a" { input = "${var.tag} ${O.vault.pin}" }')
     repository.apply()
     repository.edit("app/main.tf", ".pin", ".host")
     repository.plan(PLAN, TF_VAR_tag="v2")
     assert 'input = (sensitive value) -> "v2 db1"' in summary(repository)
-    assert leaked(repository, "w9v4m1t8k3") == []
+    assert leaked(repository, "wintersun7") == []
     assert repository.kl(APPLY, 1, TF_VAR_tag="latest").results == {"app": "stopped"}
 
 
 @pytest.mark.slow
 def test_a_password_that_ignore_changes_keeps_is_found_in_its_readers(repository):
-    repository.root("vault", VAULT.replace("qz7x", "Zq7xK2m9Tw4v"))
+    repository.root("vault", VAULT.replace("kiwi", "WinterGarden7"))
     app = """READ(vault)
         R "a" {
           input = O.vault.pin
@@ -131,18 +131,18 @@ def test_a_password_that_ignore_changes_keeps_is_found_in_its_readers(repository
         """
     repository.root("app", app)
     repository.apply()
-    reader = 'R "b" { input = base64encode(T.a.output) }'
+    reader = 'R "b" { input = "run ${base64encode(T.a.output)}" }'
     repository.root("app", app.replace(".pin", ".host") + reader)
     repository.plan(PLAN)
     assert "input = (sensitive value)" in summary(repository)
-    assert leaked(repository, "Zq7xK2m9Tw4v") == []
+    assert leaked(repository, "WinterGarden7") == []
 
 
 @pytest.mark.slow
 def test_a_secret_that_shifts_in_its_list_stays_masked(repository):
-    repository.root("app", 'R "a" { input = ["first", sensitive("qz7x")] }')
+    repository.root("app", 'R "a" { input = ["first", sensitive("kiwi")] }')
     repository.apply()
-    repository.root("app", 'R "a" { input = [sensitive("qz7x"), "last"] }')
+    repository.root("app", 'R "a" { input = [sensitive("kiwi"), "last"] }')
     repository.plan(PLAN)
     assert "(sensitive value)" in summary(repository)
-    assert leaked(repository, "qz7x") == []
+    assert leaked(repository, "kiwi") == []

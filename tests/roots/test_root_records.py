@@ -7,7 +7,7 @@ from tests.support.chat import running_chat
 pytestmark = pytest.mark.slow
 
 JOB = "https://ci.example.com/jobs/7"
-FAILS = 'provisioner "local-exec" { command = "echo hunter2-secret; exit 3" }'
+FAILS = 'provisioner "local-exec" { command = "echo treetop-secret; exit 3" }'
 
 
 @pytest.fixture
@@ -51,7 +51,7 @@ def test_a_failed_run_is_recorded_and_announced(repository, backend, chat):
     )
     assert dict(recorded(backend, "root, failed_addresses"))["db"] == ['terraform_data.a["x"]']
     assert dict(recorded(backend, "root, error_summary"))["app"] == "db failed"
-    assert "hunter2" not in str(recorded(backend, "*")) + str(texts)
+    assert "treetop" not in str(recorded(backend, "*")) + str(texts)
     ((headline, cause, *rest),) = map(str.splitlines, texts)
     assert headline == "kl apply failed"
     assert "at terraform_data.a" in cause
@@ -81,10 +81,10 @@ def test_a_skipped_root_has_no_row_and_a_success_no_message(repository, backend,
 
 
 def test_a_key_from_another_state_is_masked(repository, backend):
-    repository.root("vault", 'output "key" {\nvalue = "hunter2-secret"\nsensitive = true\n}')
+    repository.root("vault", 'output "key" {\nvalue = "treetop-secret"\nsensitive = true\n}')
     repository.root("app", f'READ(vault)\nR "a" {{\nfor_each = toset([O.vault.key])\n{FAILS}\n}}')
     repository.apply(code=1)
-    assert "hunter2" not in str(recorded(backend, "*"))
+    assert "treetop" not in str(recorded(backend, "*"))
     assert dict(recorded(backend, "root, failed_addresses"))["app"][0].startswith(
         "terraform_data.a"
     )

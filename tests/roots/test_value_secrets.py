@@ -19,36 +19,36 @@ def test_a_short_upstream_secret_shows_in_no_form(repository):
     repository.plan(PLAN)  # a preview
     assert 'triggers_replace = "db1/v1"' in summary(repository)
     assert "input = (sensitive value)" in summary(repository)
-    assert leaked(repository, "qz7x") == []
+    assert leaked(repository, "kiwi") == []
 
     repository.kl(APPLY)
     repository.plan(PLAN, TF_VAR_tag="v2")  # on the stored outputs
     assert '"db1/v1" -> "db1/v2" # forces replacement' in summary(repository)
-    assert leaked(repository, "qz7x") == []
+    assert leaked(repository, "kiwi") == []
 
 
 @pytest.mark.slow
 def test_a_secret_is_followed_through_a_root_that_passes_it_on(repository):
     repository.root("vault", VAULT)
-    repository.root("mid", 'READ(vault)\noutput "auth" { value = base64encode(O.vault.pin) }')
+    repository.root("mid", 'READ(vault)\noutput "auth" { value = upper(O.vault.pin) }')
     repository.root("app", 'READ(mid)\nR "a" { input = O.mid.auth }')
     repository.plan(PLAN)
     assert "input = (sensitive value)" in summary(repository)
     repository.apply("-exclude app")
     repository.kl_in("app", "plan -changed -values -summary ../../plan.md")
     assert "input = (sensitive value)" in summary(repository)
-    assert leaked(repository, "qz7x") == []
+    assert leaked(repository, "kiwi") == []
 
     repository.apply()
     repository.root("app", 'READ(mid)\nR "a" { input = try(O.mid.other, "none") }')
     repository.plan(PLAN)
     assert 'input = (sensitive value) -> "none"' in summary(repository)
-    assert leaked(repository, "qz7x") == []
+    assert leaked(repository, "kiwi") == []
 
 
 @pytest.mark.slow
 def test_all_outputs_of_another_backend_are_secret(repository):
-    outputs = {"pin": {"value": "qz7x", "type": "string"}}
+    outputs = {"pin": {"value": "kiwi", "type": "string"}}
     document = {"version": 4, "serial": 1, "lineage": "old", "outputs": outputs}
     (repository.top / "old.tfstate").write_text(json.dumps(document))
     read = 'backend = "local"\nconfig = { path = "../old.tfstate" }'
@@ -57,14 +57,14 @@ def test_all_outputs_of_another_backend_are_secret(repository):
     )
     repository.plan(PLAN)
     assert "input = (sensitive value)" in summary(repository)
-    assert leaked(repository, "qz7x") == []
+    assert leaked(repository, "kiwi") == []
 
     repository.apply()
     repository.root("old", 'output "pin" { value = "none" }')
     repository.root("app", 'READ(old)\nR "a" { input = O.old.pin }')
     repository.plan(PLAN)
     assert 'input = (sensitive value) -> "none"' in summary(repository)
-    assert leaked(repository, "qz7x") == []
+    assert leaked(repository, "kiwi") == []
 
 
 @pytest.mark.costly
@@ -77,14 +77,15 @@ def test_a_sensitive_variable_leaves_no_checksum_and_stays_free(repository):
           filename = "../key"
           content  = var.key
         }
-        R "sum" { input = local_file.a.content_md5 }
-        R "kept" { input = sensitive("qz7x") }""",
+        R "sum" { input = "sum ${local_file.a.content_md5}" }
+        R "kept" { input = sensitive("kiwi") }""",
     )
     repository.apply(TF_VAR_key="first-key")
     repository.write("app/copy.tf", 'R "copy" { input = upper(T.kept.output) }')
     repository.plan(PLAN, TF_VAR_key="second-key")
     assert "content = (sensitive value) -> (new sensitive value)" in summary(repository)
-    for secret in ("first-key", "second-key", "qz7x"):
+    assert '"sum (' not in summary(repository)
+    for secret in ("first-key", "second-key", "kiwi"):
         assert leaked(repository, secret) == []
     assert repository.kl(APPLY, TF_VAR_key="third-key").results == {"app": "applied"}
     assert "already applied" in repository.kl(APPLY, TF_VAR_key="third-key").err
@@ -93,7 +94,7 @@ def test_a_sensitive_variable_leaves_no_checksum_and_stays_free(repository):
     repository.write("app/copy.tf", 'R "copy" { input = "none" }')
     repository.plan(PLAN)
     assert 'input = (sensitive value) -> "none"' in summary(repository)
-    assert leaked(repository, "qz7x") + leaked(repository, "third-key") == []
+    assert leaked(repository, "kiwi") + leaked(repository, "third-key") == []
 
 
 @pytest.mark.costly
@@ -103,10 +104,10 @@ def test_an_encrypted_root_shows_only_names(repository):
         key_provider "pbkdf2" "k" { passphrase = "a-passphrase-for-this-test" }
         method "aes_gcm" "m" { keys = key_provider.pbkdf2.k }
         state { method = method.aes_gcm.m }"""
-    repository.root("app", 'R "a" { input = "qz7x" }')
+    repository.root("app", 'R "a" { input = "kiwi" }')
     repository.plan(PLAN, TF_ENCRYPTION=encryption)
     assert "no values are shown or bound, because TF_ENCRYPTION" in summary(repository)
-    assert leaked(repository, "qz7x") == []
+    assert leaked(repository, "kiwi") == []
     assert repository.kl(APPLY, TF_ENCRYPTION=encryption).results == {"app": "applied"}
 
 
@@ -125,42 +126,44 @@ def test_an_identifier_shows_unless_it_is_made_of_the_secret(repository):
         }""",
     )
     repository.apply()
-    users = "{ own = T.a.id, name = random_pet.a.id, sum = local_file.a.id }"
+    users = '{ own = T.a.id, name = random_pet.a.id, sum = "sum ${local_file.a.id}" }'
     repository.write("app/users.tf", f'R "b" {{ input = {users} }}')
     repository.plan(PLAN)
     assert 'own = "' in summary(repository)
-    assert leaked(repository, "qz7x") == []
+    assert "sum = (sensitive value)" in summary(repository)
+    assert leaked(repository, "kiwi") == []
 
 
 @pytest.mark.slow
 def test_a_value_beside_a_sensitive_element_is_shown_and_bound(repository):
-    settings = '[{ value = var.tag }, { value = sensitive("qz7x") }]'
+    settings = '[{ value = var.tag }, { value = sensitive("kiwi") }]'
     repository.root("app", TAG + f'R "a" {{ input = {{ set = {settings} }} }}')
     repository.apply()
     repository.plan(PLAN, TF_VAR_tag="v2")
     assert 'value = "v1" -> "v2"' in summary(repository)
-    assert leaked(repository, "qz7x") == []
+    assert leaked(repository, "kiwi") == []
     assert '"latest" instead of "v2"' in repository.kl(APPLY, 1, TF_VAR_tag="latest").out
 
 
 @pytest.mark.costly
 def test_a_skipped_root_passes_on_a_secret_in_a_form_that_no_search_finds(repository):
     repository.root("vault", VAULT)
-    outputs = """output "auth" { value = md5("salt${O.vault.pin}") }
+    outputs = """output "auth" { value = "sum ${md5("salt${O.vault.pin}")}" }
         output "host" { value = O.vault.host }"""
     repository.root("mid", f"READ(vault)\n{outputs}")
     repository.settle()
     repository.root("app", 'READ(mid)\nR "a" { input = { a = O.mid.auth, host = O.mid.host } }')
     assert repository.plan(PLAN).planned == {"app"}
     assert 'host = "db1"' in summary(repository)
-    assert leaked(repository, "saltqz7x") == []
+    assert "a = (sensitive value)" in summary(repository)
+    assert leaked(repository, "saltkiwi") == []
 
 
 @pytest.mark.costly
 def test_a_skipped_root_passes_on_secrets_through_modules_and_templates(repository):
     install_providers(repository.terraform, "local", "null")
     library = """READ(vault)
-        output "read" { value = md5("salt${O.vault.pin}") }
+        output "read" { value = "sum ${md5("salt${O.vault.pin}")}" }
         output "subnet_ids" { value = "subnet-1" }"""
     call = git_module(repository, library)
     repository.root("vault", VAULT)
@@ -178,7 +181,7 @@ def test_a_skipped_root_passes_on_secrets_through_modules_and_templates(reposito
         output "read" {{ value = module.m.read }}
         output "subnets" {{ value = module.m.subnet_ids }}
         output "script" {{ value = data.null_data_source.a.outputs.script }}
-        output "sum" {{ value = local_file.a.id }}""",
+        output "sum" {{ value = "sum ${{local_file.a.id}}" }}""",
     )
     repository.apply(TF_VAR_key="own-key")
     names = ("read", "subnets", "script", "sum")
@@ -187,8 +190,9 @@ def test_a_skipped_root_passes_on_secrets_through_modules_and_templates(reposito
     repository.root("app", f"{TAG}READ(mid)\n{users}\n{optional}")
     repository.plan(f"{PLAN} -only app")
     assert 'input = "subnet-1"' in summary(repository)
-    assert leaked(repository, "qz7x") + leaked(repository, "own-key") == []
-    assert leaked(repository, "saltqz7x") == []
+    assert summary(repository).count("input = (sensitive value)") == 3
+    assert leaked(repository, "kiwi") + leaked(repository, "own-key") == []
+    assert leaked(repository, "saltkiwi") == []
 
     _, detail = repository.kl(APPLY, 1, TF_VAR_tag="v2").table["app"]
     assert "has input = (sensitive value) instead of null" in detail
@@ -205,7 +209,7 @@ def test_only_a_constant_key_separates_a_value_from_a_secret(repository):
     repository.plan(PLAN)
     assert '"image.tag" = "v1"' in summary(repository)
     assert "input = (sensitive value)" in summary(repository)
-    assert leaked(repository, "qz7x") == []
+    assert leaked(repository, "kiwi") == []
 
 
 @pytest.mark.costly
@@ -230,24 +234,24 @@ def test_a_variable_that_is_named_like_a_secret_is_masked_wherever_it_goes(repos
             shown  = "${{O.net.host}} ${{var.app_secret}} ${{var.rotate_secret}}"
           }}
         }}"""
-    repository.root("app", app.replace("SCRIPT", 'base64gzip("agent ${var.api_key}")'))
-    repository.plan(PLAN, TF_VAR_api_key="qz7x")
+    repository.root("app", app.replace("SCRIPT", '"unpack ${base64gzip(var.api_key)}"'))
+    repository.plan(PLAN, TF_VAR_api_key="kiwi")
     assert 'shown = "db1 orders true"' in summary(repository)
-    assert "H4sI" not in review(repository)
+    assert "unpack" not in review(repository)
 
-    repository.kl(APPLY, TF_VAR_api_key="qz7x")
+    repository.kl(APPLY, TF_VAR_api_key="kiwi")
     repository.root("app", app.replace("SCRIPT", '"agent"'))
-    repository.plan(PLAN, TF_VAR_api_key="qz7x")
+    repository.plan(PLAN, TF_VAR_api_key="kiwi")
     assert 'script = "agent"' in summary(repository)
-    assert "H4sI" not in review(repository)
+    assert "unpack" not in review(repository)
 
 
 @pytest.mark.slow
 def test_the_checksum_of_a_secret_with_a_neutral_name_is_masked_downstream(repository):
     app = """variable "login" { default = "winter" }
         R "holder" { input = sensitive(var.login) }
-        R "job" { input = sha1(var.login) }
-        output "sum" { value = md5(var.login) }"""
+        R "job" { input = "sum ${sha1(var.login)}" }
+        output "sum" { value = "sum ${md5(var.login)}" }"""
     repository.root("app", app)
     repository.root("reader", 'READ(app)\nR "a" { input = O.app.sum }')
     repository.plan(PLAN)
@@ -275,10 +279,10 @@ def test_a_secret_in_a_map_of_services_hides_no_image(repository):
         }"""
     repository.root("app", app)
     repository.write("app/service/main.tf", module)
-    repository.plan(PLAN, TF_VAR_db_password="qz7x")
+    repository.plan(PLAN, TF_VAR_db_password="kiwi")
     assert 'image = "api/api:v2"' in summary(repository)
     assert 'image = "web/web:v3"' in summary(repository)
-    assert leaked(repository, "qz7x") == []
+    assert leaked(repository, "kiwi") == []
 
 
 @pytest.mark.slow

@@ -14,7 +14,7 @@ R "a" { input = [80, 443] }
 output "id" { value = T.a.id }
 output "ports" { value = T.a.output }
 output "pin" {
-  value     = "qz7x"
+  value     = "kiwi"
   sensitive = true
 }
 """
@@ -70,4 +70,4 @@ def test_a_preview_on_unknown_outputs(repository):
 
         repository.plan(PLAN, TF_VAR_action="ssm:Put")
     assert '-> "ssm:Put arn:aws:ssm:' in summary.read_text()
-    assert "qz7x" not in summary.read_text()
+    assert "kiwi" not in summary.read_text()

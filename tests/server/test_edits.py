@@ -10,7 +10,7 @@ from tests.support.engine import ask, begin, delta
 pytestmark = pytest.mark.slow
 
 ADDRESS, SOURCE = "edited_thing.a", "example.com/acme/edited"
-SECRET, NEW_SECRET, MASK = "made-up-Passw0rd", "another-Passw0rd", "(sensitive value)"
+SECRET, NEW_SECRET, MASK = "made-up-Sunshine", "another-Sunshine", "(sensitive value)"
 MARKED = {"sensitive_attributes": [[{"type": "get_attr", "value": "key"}]]}
 
 
@@ -149,21 +149,21 @@ def test_an_edit_is_a_delta_from_an_unchanged_base(backend):
         {"key": NEW_SECRET},
         {"key": None, "note": f"was {SECRET}"},
         {"urls": [f"pg://{NEW_SECRET}@db"]},
-        {"env": {"renamed": "third-Passw0rd"}},
+        {"env": {"renamed": "third-Sunshine"}},
     ],
 )
 def test_copies_of_a_secret_stay_masked(each_service, changed):
     backend = each_service.backend()
     attributes = {"id": "visible", "key": SECRET, "urls": [f"pg://{SECRET}@db"], "note": ""}
-    attributes["env"] = {"password": "third-Passw0rd"}
+    attributes["env"] = {"password": "third-Sunshine"}
     backend.post(state(1, thing(attributes, **MARKED)))
     edited, before = thing(attributes | changed, **MARKED), shown(backend)
     changes = str(preview(backend, edited)["changes"])
     assert MASK in changes
-    assert "Passw0rd" not in changes
+    assert "Sunshine" not in changes
     assert shown(backend) == before
     edit(backend, edited)
-    assert "Passw0rd" not in shown(backend)
+    assert "Sunshine" not in shown(backend)
     assert select(backend, "attributes ->> 'id'", "resources") == [("visible",)]
     assert call(backend, "verify_state") == []
 
@@ -199,14 +199,14 @@ def test_an_object_of_an_old_terraform_stays_masked(backend, version, shown_id):
     upgrade = begin(backend, "edited_thing.b")
     upgrade.commit(delta(thing({}, "b"), terraform_version="1.11.4"))
     upgrade.end()
-    edited = thing(attributes | {"key": NEW_SECRET, "note": "third-Passw0rd"})
+    edited = thing(attributes | {"key": NEW_SECRET, "note": "third-Sunshine"})
     edit(backend, edited, terraform_version="1.15.0")
     assert backend.get().json()["terraform_version"] == "1.11.4"
-    assert "Passw0rd" not in shown(backend)
+    assert "Sunshine" not in shown(backend)
 
     known = [{"name": name, "type": "string"} for name in ("id", "url")]
     cache_schema(backend, {"attributes": [*known, {"name": "key", "sensitive": True}]})
-    assert "Passw0rd" not in shown(backend)
+    assert "Sunshine" not in shown(backend)
     assert (ADDRESS, shown_id) in select(backend, "address, attributes ->> 'id'", "resources")
 
 

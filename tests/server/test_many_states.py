@@ -24,7 +24,7 @@ def reader(source, own_id="id"):
     """Return a state in which a depends on the outputs of `source`, b on a, and c on nothing."""
     return state(
         1,
-        remote_state(source, token="hunter22"),
+        remote_state(source, token="treetops"),
         resource("a", instance({"id": own_id, "arn": f"arn:{own_id}"}, dependencies=[REMOTE])),
         resource("b", instance(dependencies=["terraform_data.a"])),
         resource("c"),
@@ -233,14 +233,14 @@ def test_a_token_finds_only_its_states(estate):
 
 @pytest.mark.parametrize("hidden", [["password"], ["address"], []])
 def test_a_sensitive_url_is_masked_and_keeps_its_link(backend, hidden):
-    source = remote_state("hub", token="hunter22")
+    source = remote_state("hub", token="treetops")
     source["instances"][0]["sensitive_attributes"] = [[s for (s,) in marks("config", *hidden)]]
     backend.post(state(1, source)).raise_for_status()
     reads = backend.rows("select reads_state from remote_state_reads where state_name = %(name)s")
     shown = str(backend.rows("select * from resources where state_name = %(name)s"))
     assert reads == [("hub",)]
     assert ("/hub" in shown) == (hidden == ["password"])
-    assert "hunter22" not in shown
+    assert "treetops" not in shown
 
 
 def radius(server, start, address):

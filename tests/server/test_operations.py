@@ -144,7 +144,7 @@ def test_moves_are_made_at_once(each_service: Server) -> None:
 def test_a_module_moves_to_another_state_with_its_secrets(each_service: Server) -> None:
     backend, other = each_service.backend(), each_service.backend()
     marks = [[{"type": "get_attr", "value": "password"}]]
-    secret = instance({"id": "a", "password": "hunter2"}, sensitive_attributes=marks)
+    secret = instance({"id": "a", "password": "treetop"}, sensitive_attributes=marks)
     old = instance({"id": "old"}, deposed="00000001")
     inside = 'module.a["k"]'
     needs = resource("b", instance(dependencies=[f"module.a.{T}.a", f"{T}.c"]), module=inside)

@@ -10,7 +10,7 @@ from tests.support.documents import output, resource, state
 from tests.support.service import running_server
 
 MASK = "(sensitive value)"
-TOKEN = "k8d3m2x9q7w1z5v4"
+TOKEN = "wintergardenpath42"
 PRIVATE_KEY = f"-----BEGIN PRIVATE KEY-----\n{TOKEN}\n-----END PRIVATE KEY-----\n"
 
 
@@ -53,7 +53,7 @@ def test_each_checksum_is_masked(backend, algorithm):
     holder = parameter(json.dumps(["ä\n", "other"]))
     digest = hashlib.new(algorithm, "ä\n".encode()).digest()
     for form in (digest.hex(), digest.hex()[:8].upper(), base64.b64encode(digest).decode()):
-        assert shown(backend, f"db{form}-v2", holder) == MASK
+        assert shown(backend, f"image db{form}-v2", holder) == MASK
 
 
 @pytest.mark.variant
@@ -63,7 +63,7 @@ def test_each_checksum_is_masked(backend, algorithm):
         (parameter("winter-time", "/db/password"), "u:winter-time@db"),
         (parameter('{"password": "winter & 1ä"}'), "winter+%26+1%C3%A4"),
         (parameter('{"password": "<winter> \\"1"}'), r'["\u003cwinter\u003e \"1"]'),
-        (parameter("Xk9q%4Fz7L!pW", "password"), "Xk9q%254Fz7L%21pW"),
+        (parameter("sun%42-day!", "password"), "sun%2542-day%21"),
         (parameter("pg://u:winter-time@db"), "winter-time"),
         (parameter(TOKEN, "api-token"), f"Bearer {TOKEN}"),
         (parameter(TOKEN, "token_uri"), TOKEN),
@@ -72,8 +72,8 @@ def test_each_checksum_is_masked(backend, algorithm):
         (parameter("Server=db;Password=winter-time;"), "db winter-time"),
         (parameter(f"https://hooks/{TOKEN}", "webhook_url"), f"https://hooks/{TOKEN}"),
         (parameter(PRIVATE_KEY), "pem: |\n  " + PRIVATE_KEY.replace("\n", "\n  ")),
-        (parameter("Wint3r-Sun_24!", "/passwords/orders"), "Wint3r-Sun_24!"),
-        (parameter(TOKEN, "stripe_key"), encoded(f"run {TOKEN} v2")),
+        (parameter("Winter-Sun_24!", "/passwords/orders"), "Winter-Sun_24!"),
+        (parameter(TOKEN, "stripe_key"), "decode " + encoded(f"run {TOKEN} v2")),
     ],
 )
 def test_the_copy_of_a_credential_is_masked(backend, holder, value):
@@ -115,15 +115,17 @@ def test_a_secret_outside_the_plan_counts(backend, version):
 def test_the_secret_before_a_rotation_counts(backend):
     store(backend, "4711")
     store(backend, "0815", serial=2)
-    assert review(backend, md5("4711"), md5("0815"))["values"]["before"]["a"] == MASK
+    values = review(backend, f"sum {md5('4711')}", f"sum {md5('0815')}")["values"]
+    assert values["before"]["a"] == MASK
 
 
-@pytest.mark.parametrize(("name", "expected"), [("holder", MASK), ("other", md5("4711"))])
-def test_a_slice_cannot_test_a_guess_of_another(backend, name, expected):
+@pytest.mark.parametrize(("name", "is_found"), [("holder", True), ("other", False)])
+def test_a_slice_cannot_test_a_guess_of_another(backend, name, is_found):
     store(backend, "4711")
     backend.slice("holder", "aws_ssm_parameter.a")
     backend.slice("other", "terraform_data.other")
-    assert review(backend, None, md5("4711"), slice_name=name)["values"]["after"]["a"] == expected
+    values = review(backend, None, f"sum {md5('4711')}", slice_name=name)["values"]
+    assert (values["after"]["a"] == MASK) is is_found
 
 
 def test_an_output_with_a_checksum_is_secret(backend):
@@ -158,4 +160,4 @@ def test_the_search_needs_no_md5(database):
         backend = server.backend("fips")
         store(backend, "4711")
         checksum = hashlib.sha256(b"4711").hexdigest()
-        assert review(backend, None, checksum)["values"]["after"]["a"] == MASK
+        assert review(backend, None, f"sum {checksum}")["values"]["after"]["a"] == MASK

@@ -141,14 +141,18 @@ def test_a_changed_secret_is_labelled_and_unchanged_attributes_are_left_out(back
 
 
 def test_a_deleted_object_shows_nothing_that_was_computed_from_its_secret(backend):
-    before = {"body": json.dumps({"pwd": "qz7x"}), "echo": {"got": "qz7x"}, "sum": "ab" * 20}
+    before = {
+        "body": json.dumps({"pwd": "kiwi"}),
+        "echo": {"got": "kiwi"},
+        "sha1": "ab" * 20,
+    }
     values = masked(backend, before | {"name": "db"}, None, ["delete"], secret=["body"])["values"]
     assert values["before"] == dict.fromkeys(before, MASK) | {"name": "db"}
 
 
 @pytest.mark.variant
 def test_an_output_that_copies_a_part_of_a_sensitive_one_is_secret(backend):
-    login = {"value": {"region": "eu-west-1", "auth": "Zk3pw9"}, "sensitive": True}
+    login = {"value": {"region": "eu-west-1", "auth": "Sunny9"}, "sensitive": True}
     login["type"] = ["map", "string"]
     backend.post(state(1) | {"outputs": {"login": login}}).raise_for_status()
     config = {"address": f"{backend.server.url}/v1/states/{backend.name}"}
@@ -156,7 +160,7 @@ def test_an_output_that_copies_a_part_of_a_sensitive_one_is_secret(backend):
     read |= {"mode": "data", "type": "terraform_remote_state"}
     outputs = {
         name: {"value": value, "type": "string"}
-        for name, value in {"copy": "Zk3pw9", "arn": "arn:aws:sns:eu-west-1:1:a"}.items()
+        for name, value in {"copy": "Sunny9", "arn": "arn:aws:sns:eu-west-1:1:a"}.items()
     }
     reader = backend.server.backend(f"{backend.name}-reader")
     reader.post(state(1, read) | {"outputs": outputs}).raise_for_status()
@@ -181,7 +185,7 @@ def test_an_unchanged_unknown_value_excuses_only_spellings(backend, own_port, ot
 @pytest.mark.parametrize("old", [MASK, {"tag": MASK, "key": MASK}, {"tag": "v1", "key": MASK}])
 @pytest.mark.parametrize(("tag", "paths"), [("v1", ["a.tag"]), ("v2", [])])
 def test_an_update_is_bound_although_its_old_value_is_masked(backend, old, tag, paths):
-    stored = {"a": {"tag": tag, "key": "qz7x"}}
+    stored = {"a": {"tag": tag, "key": "kiwi"}}
     reviewed = {"before": {"a": old}, "after": {"a": {"tag": "v2", "key": MASK}}}
     found = masked(backend, stored, stored, ["no-op"], reviewed=reviewed)
     assert [difference["path"] for difference in found["unreviewed"]] == paths
@@ -191,24 +195,24 @@ def compared(backend, reviewed, planned, secret=("a",), actions=("update",), rev
     """Return the paths at which an apply stops. Each plan is an old and a new value."""
     sides = [[{"a": value} for value in plan] for plan in (reviewed, planned)]
     values = masked(backend, *sides[0], secret=secret, review_id="r")["values"]
-    assert "qz7x" not in json.dumps(values)
+    assert "kiwi" not in json.dumps(values)
     found = masked(backend, *sides[1], actions, review_id=review_id, reviewed=values)["unreviewed"]
-    assert "qz7x" not in json.dumps(found)
+    assert "kiwi" not in json.dumps(found)
     return [difference["path"] for difference in found]
 
 
 @pytest.mark.parametrize(
     ("reviewed", "planned", "paths"),
     [
-        ("qz7x v2", "qz7x v2", []),
-        ("qz7x v2", "qz7x latest", ["a"]),
-        ("qz7x", "", ["a"]),
-        ("qz7x", UNKNOWN, ["a"]),
+        ("kiwi v2", "kiwi v2", []),
+        ("kiwi v2", "kiwi latest", ["a"]),
+        ("kiwi", "", ["a"]),
+        ("kiwi", UNKNOWN, ["a"]),
         (4711, 4712, ["a"]),
-        (["qz7x", "b"], ["b", "qz7x"], ["a"]),
-        ({"b": "qz7x"}, {"c": "qz7x"}, ["a"]),
-        ({"b": "qz7x"}, {"b": "qz7x", "c": "more"}, ["a"]),
-        ([{"b": "qz7x", "c": None}], [{"b": "qz7x", "c": []}], []),
+        (["kiwi", "b"], ["b", "kiwi"], ["a"]),
+        ({"b": "kiwi"}, {"c": "kiwi"}, ["a"]),
+        ({"b": "kiwi"}, {"b": "kiwi", "c": "more"}, ["a"]),
+        ([{"b": "kiwi", "c": None}], [{"b": "kiwi", "c": []}], []),
     ],
 )
 def test_a_masked_value_is_bound_by_its_digest(backend, reviewed, planned, paths):
@@ -216,20 +220,20 @@ def test_a_masked_value_is_bound_by_its_digest(backend, reviewed, planned, paths
 
 
 def test_a_digest_holds_only_for_its_review(backend):
-    assert compared(backend, ("old", "qz7x"), ("old", "qz7x"), review_id="other") == ["a"]
+    assert compared(backend, ("old", "kiwi"), ("old", "kiwi"), review_id="other") == ["a"]
 
 
 @pytest.mark.variant
 def test_equal_secrets_have_other_digests(backend):
-    values = dict.fromkeys("ab", "qz7x")
+    values = dict.fromkeys("ab", "kiwi")
     found = masked(backend, None, values, ["create"], "ab", review_id="r")["values"]
     assert len(set(found["digests"].values())) == 2
 
 
 @pytest.mark.variant
-@pytest.mark.parametrize(("stored", "paths"), [("old", ["a"]), ("qz7x", []), ("QZ7X", [])])
+@pytest.mark.parametrize(("stored", "paths"), [("old", ["a"]), ("kiwi", []), ("QZ7X", [])])
 def test_a_masked_value_may_stay_unless_it_is_the_old_one(backend, stored, paths):
-    assert compared(backend, ("old", "qz7x"), (stored, stored), actions=["no-op"]) == paths
+    assert compared(backend, ("old", "kiwi"), (stored, stored), actions=["no-op"]) == paths
 
 
 @pytest.mark.variant
@@ -237,8 +241,8 @@ def test_a_digest_leaves_out_the_shown_fields_that_the_cloud_may_change(backend)
     def plan(replicas, pin):
         return {"replicas": replicas, "pin": "old"}, {"replicas": replicas, "pin": pin}
 
-    assert compared(backend, plan(1, "qz7x"), plan(5, "qz7x"), ["a.pin"]) == []
-    assert compared(backend, plan(1, "qz7x"), plan(5, "other"), ["a.pin"]) == ["a"]
+    assert compared(backend, plan(1, "kiwi"), plan(5, "kiwi"), ["a.pin"]) == []
+    assert compared(backend, plan(1, "kiwi"), plan(5, "other"), ["a.pin"]) == ["a"]
 
 
 @pytest.mark.variant
@@ -246,17 +250,17 @@ def test_a_masked_field_of_a_json_string_is_bound(backend):
     def plan(password):
         return "{}", json.dumps({"image": "v2", "DB_PASSWORD": password})
 
-    assert compared(backend, plan("qz7x"), plan("qz7x"), secret=()) == []
-    assert compared(backend, plan("qz7x"), plan("other"), secret=()) == ["a"]
+    assert compared(backend, plan("kiwi"), plan("kiwi"), secret=()) == []
+    assert compared(backend, plan("kiwi"), plan("other"), secret=()) == ["a"]
 
 
 @pytest.mark.variant
 def test_an_attribute_with_an_unknown_part_has_no_digest(backend):
-    found = masked(backend, None, {"a": ["qz7x", UNKNOWN]}, ["create"], "a", review_id="r")
+    found = masked(backend, None, {"a": ["kiwi", UNKNOWN]}, ["create"], "a", review_id="r")
     assert "digests" not in found["values"]
 
 
 @pytest.mark.variant
 def test_the_old_id_of_an_object_with_a_masked_field_shows(backend):
-    before = {"id": "shop-task", "task": json.dumps({"name": "shop-task", "DB_PASS": "qz7x"})}
+    before = {"id": "shop-task", "task": json.dumps({"name": "shop-task", "DB_PASS": "kiwi"})}
     assert masked(backend, before, None, ["delete"])["values"]["before"]["id"] == "shop-task"

@@ -98,7 +98,7 @@ def test_last_path_is_null_only_after_the_last_page(backend):
 
 def test_an_upload_stages_only_what_its_new_objects_need(newest_cluster):
     def made(name, needs, secret):
-        attributes = {"id": name, secret: "s3cret"}
+        attributes = {"id": name, secret: "walnut"}
         one = instance(attributes, dependencies=[needs], sensitive_attributes=marks(secret))
         return resource(name, one)
 
@@ -127,4 +127,4 @@ def test_an_upload_stages_only_what_its_new_objects_need(newest_cluster):
         with database.connect("kl_query") as analyst:
             shown = analyst.execute("select attributes::text from kl.resources").fetchall()
     assert len(shown) == 6
-    assert "s3cret" not in str(shown)
+    assert "walnut" not in str(shown)

@@ -8,12 +8,17 @@ import pytest
 from tests.support.documents import resource, state
 
 MASK = "(sensitive value)"
-URL = "postgres://readonly:Zq7xK2m9Tw4v@orders.c9akciq32.eu-west-1.internal:5432/production"
+URL = "postgres://readonly:WinterGarden7@orders.c9akciq32.eu-west-1.internal:5432/production"
 SALTED = hashlib.sha256(f"salt{URL}".encode())
 
 
 def encoded(text):
     return base64.b64encode(text.encode()).decode()
+
+
+def in_text(word):
+    """Put a random-looking word beside a plain one, which shows unless a secret is found."""
+    return f"run {word}"
 
 
 def reader_of(backend, secret, *, held, outputs=()):
@@ -43,12 +48,12 @@ def shown_before(backend, old, new="none", secrets=(URL,), **more):
 @pytest.mark.parametrize(
     "old",
     [
-        "jdbc://db1/x?password=Zq7xK2m9Tw4v&ssl=true",
-        "ZQ7XK2M9TW4V",
-        {"Zq7xK2m9Tw4v": 1},
-        *(encoded(f"{start}=Zq7xK2m9Tw4v\nH=db1") for start in ("P", "PW", "PWD")),
-        hashlib.sha512(URL.encode()).hexdigest()[:8],
-        encoded("content: H4sIAAAAAAAA/0rLz"),
+        "jdbc://db1/x?password=WinterGarden7&ssl=true",
+        "WINTERGARDEN7",
+        {"WinterGarden7": 1},
+        *(in_text(encoded(f"{start}=WinterGarden7\nH=db1")) for start in ("P", "PW", "PWD")),
+        in_text(hashlib.sha512(URL.encode()).hexdigest()[:8]),
+        in_text(encoded("content: H4sIAAAAAAAA/0rLz")),
         "admin:$2a$10$abc",
     ],
 )
@@ -86,12 +91,12 @@ def test_a_tiny_secret_counts_only_as_a_whole_string(backend, old):
 
 @pytest.mark.variant
 def test_a_secret_outlasts_the_dependencies_of_its_object(backend):
-    assert shown_before(backend, encoded("Zq7xK2m9Tw4v"), had_upstream=False) == MASK
+    assert shown_before(backend, in_text(encoded("WinterGarden7")), had_upstream=False) == MASK
 
 
 @pytest.mark.variant
 def test_a_credential_is_masked_although_the_new_value_has_it_too(backend):
-    copy = encoded("Zq7xK2m9Tw4v")
+    copy = in_text(encoded("WinterGarden7"))
     assert shown_before(backend, copy, copy, actions=["delete", "create"]) == MASK
 
 
@@ -107,7 +112,7 @@ def test_a_credential_is_masked_although_the_new_value_has_it_too(backend):
     ],
 )
 def test_a_name_beside_a_password_is_no_credential(backend, name):
-    secret = {"password": "Zq7xK2m9Tw4v", "setting": name}
+    secret = {"password": "WinterGarden7", "setting": name}
     assert shown_before(backend, [name, "v1"], [name, "v2"], [secret]) == [name, "v1"]
 
 
@@ -126,19 +131,19 @@ def test_a_replacement_shows_no_change_where_there_is_none(backend):
 
 @pytest.mark.variant
 def test_a_masked_new_value_does_not_make_a_secret_public(backend):
-    old, new = {"b": "Zq7xK2m9Tw4v"}, {"b": "none", "c": "Zq7xK2m9Tw4v"}
+    old, new = {"b": "WinterGarden7"}, {"b": "none", "c": "WinterGarden7"}
     safe = {"a": {"b": True}}
     assert shown_before(backend, old, new, shown_before=safe, shown_after=safe) == MASK
 
 
 @pytest.mark.parametrize(
-    "secret", [URL, encoded(URL), "Name=stproduction01;Key=Zq7xK2m9Tw4v", {"a": "Zq7xK2m9Tw4v"}]
+    "secret", [URL, encoded(URL), "Name=stproduction01;Key=WinterGarden7", {"a": "WinterGarden7"}]
 )
 def test_an_output_with_a_credential_is_secret(backend, secret):
     outputs = {
         "stage": "prod",
-        "cut": "key-Zq7xK2m9Tw4v",
-        "encoded": encoded("app:Zq7xK2m9Tw4v"),
+        "cut": "key-WinterGarden7",
+        "encoded": encoded("app:WinterGarden7"),
         "host": "orders.c9akciq32.eu-west-1.internal:5432",
         "arn": "arn:aws:sns:eu-west-1:1:orders-production",
     }
@@ -147,10 +152,10 @@ def test_an_output_with_a_credential_is_secret(backend, secret):
 
 
 def test_no_answer_confirms_a_part_of_a_guess(backend):
-    reader = reader_of(backend, URL, held="Zq7xK", outputs={"guess": "Zq7xK"})
+    reader = reader_of(backend, URL, held="Winte", outputs={"guess": "Winte"})
     assert backend.server.call("secret_outputs", state=reader.name) == []
-    assert shown_before(reader, "Zq7xK", secrets=[]) == "Zq7xK"
-    assert shown_before(reader, "Zq7xK2m9Tw4v", secrets=[]) == MASK
+    assert shown_before(reader, "Winte", secrets=[]) == "Winte"
+    assert shown_before(reader, "WinterGarden7", secrets=[]) == MASK
 
 
 @pytest.mark.variant

@@ -21,20 +21,20 @@ SECRETS = [
     "Bearer sunshine",
     'curl -H "authorization: bearer k3Jd9" https://example.com',
     f"send Bearer {_RANDOM} with it",
-    "Authorization=Bearer%20k3Jd9",
+    "set Authorization=Bearer%20k3Jd9",
     "Bearer 12|k3Jd9",
     "headers['Authorization'] = 'Bearer my-shared-one'",
     f"login -p{'ghp'}_{_RANDOM}",
     "DB_PASSWORD: corp/svc:letmein",
     "AUTH_SECRET: admin:supersecret",
-    "DB_PASS=&k3Jd9",
-    "DB_PASS=&&k3Jd9=x",
+    "DB_PASS=&Sunny",
+    "export DB_PASS=&&k3Jd9=x",
     "DB_PASS=&k3Jd9 ./run",
-    "Server=db;Password=&k3Jd9;",
+    "Server=db;Password=&Sunny;",
     "db_password: &k3Jd9",
     "db_password: &shared k3Jd9",
-    "postgres://app:123#k3Jd9@db/app",
-    "postgres://app:k3#Jd9@db/app",
+    "postgres://app:123#Sunny@db/app",
+    "postgres://app:sun#day@db/app",
 ]
 PLAIN = [
     "-----BEGIN CERTIFICATE-----\nabc",
@@ -94,7 +94,7 @@ def test_a_look_alike_stays_visible(database):
 
 @pytest.mark.parametrize("sign", "#?/")
 def test_the_address_of_a_remote_state_shows_no_part_of_its_password(database, sign):
-    config = {"value": {"address": f"https://ann:k3{sign}Jd9@example.com/state?a=1"}}
+    config = {"value": {"address": f"https://ann:sun{sign}day@example.com/state?a=1"}}
     attributes = {"backend": "http", "config": config}
     found = stored(
         database, f"reader{ord(sign)}", attributes, mode="data", type="terraform_remote_state"

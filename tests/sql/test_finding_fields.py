@@ -236,7 +236,7 @@ def test_an_ignore_rule_selects_a_field(team, attribute):
 
 def test_a_masked_value_is_one_finding_and_shows_no_key(team):
     team.apply(aws(A, labels={"a": "1"}, marks=["labels"]))
-    team.refresh(aws(A, labels={"hunter2": "1", "b": "2"}, marks=["labels"]))
+    team.refresh(aws(A, labels={"treetop": "1", "b": "2"}, marks=["labels"]))
     assert team.findings() == ["labels (sensitive value) -> (sensitive value)"]
     assert team.news() == ["labels"]
 
@@ -244,13 +244,13 @@ def test_a_masked_value_is_one_finding_and_shows_no_key(team):
 @pytest.mark.variant
 def test_a_later_mask_hides_the_fields(team):
     team.apply(aws(A, labels={}))
-    team.refresh(aws(A, labels={"hunter2": "1", "b": "2"}))
+    team.refresh(aws(A, labels={"treetop": "1", "b": "2"}))
     assert team.news() == ["labels", "labels"]
-    team.apply(aws(A, labels={"hunter2": "1", "b": "2"}, marks=["labels"]))
+    team.apply(aws(A, labels={"treetop": "1", "b": "2"}, marks=["labels"]))
     (row,) = team.call("list_drift")
     masked = "(sensitive value)"
     assert row["changes"] == [{"path": "labels", "old": masked, "new": masked}]
-    assert "hunter2" not in str(team.call("list_findings"))
+    assert "treetop" not in str(team.call("list_findings"))
 
 
 @pytest.mark.variant

@@ -186,8 +186,8 @@ def test_a_plan_adopts_a_policy_in_another_order(team):
 
 @pytest.mark.variant
 def test_a_document_in_which_only_a_secret_differs(team):
-    team.apply(thing(note='{"password": "k3Jd9"}'), thing(B))
-    team.refresh(thing(note='{"password": "x7Lm2"}'))
+    team.apply(thing(note='{"password": "first"}'), thing(B))
+    team.refresh(thing(note='{"password": "second"}'))
     assert team.findings() == ["note (sensitive value) -> (sensitive value)"]
 
 
@@ -195,7 +195,7 @@ def test_a_document_in_which_only_a_secret_differs(team):
 def test_a_failed_refresh_keeps_findings_but_no_version(team):
     team.refresh(thing(B, size=2))
     before = team.backend.get().json()
-    secret = thing(size=2, note="hunter2", marks=["note"])
+    secret = thing(size=2, note="treetop", marks=["note"])
     for _ in range(2):
         team.refresh(secret, unread=[B])
     assert team.backend.get().json() == before
@@ -213,8 +213,8 @@ def test_a_failed_refresh_keeps_findings_but_no_version(team):
     assert len(team.findings()) == 3
     team.refresh(thing(), unread=[B])
     assert team.findings() == ["size 1 -> 2"]
-    server.rows("select from kl.scrub_state(%(name)s, 'hunter2', true)", name=name)
-    assert server.rows("select * from kl.scrub_state(%(name)s, 'hunter2')", name=name) == []
+    server.rows("select from kl.scrub_state(%(name)s, 'treetop', true)", name=name)
+    assert server.rows("select * from kl.scrub_state(%(name)s, 'treetop')", name=name) == []
 
 
 @pytest.mark.variant

@@ -78,7 +78,7 @@ def test_the_elements_of_a_manifest_are_paired_by_name(shown):
     def variables(**values):
         return {"env": [{"name": name, "value": value} for name, value in values.items()]}
 
-    configured = variables(DB="pg://app:k3Jd9@db", LEVEL="info")
+    configured = variables(DB="pg://app:sunny@db", LEVEL="info")
     live = variables(LEVEL="debug", RENAMED="rotated", DB="rotated")
     attributes = shown(manifest(configured, live))
     assert attributes["object"]["value"] == variables(LEVEL="debug", RENAMED=MASK, DB=MASK)
@@ -130,7 +130,7 @@ def test_a_path_can_name_a_secret(shown):
         ]
         return {"key": keys, "password": {"path": "/login", "value": secret}}
 
-    assert shown(thing("consul_keys", attributes("k3Jd9"))) == attributes(MASK)
+    assert shown(thing("consul_keys", attributes("sunny"))) == attributes(MASK)
 
 
 def test_the_data_of_a_secret_is_masked(shown):
@@ -157,9 +157,9 @@ def test_a_secret_is_found_in_json_and_yaml(shown):
         "reference": "refs:\n- kind: Secret\n  name: tls\n",
     }
     texts = {
-        "json": json.dumps({"items": [{"kind": "Secret", "data": {"a": "eQ=="}}]}),
-        "yaml": "apiVersion: v1\nkind: Secret\ndata:\n  a: eQ==\n",
-        "encoded": '"data":\n  "a": "eQ=="\n"kind": "Secret"\n',
+        "json": json.dumps({"items": [{"kind": "Secret", "data": {"a": "true"}}]}),
+        "yaml": "apiVersion: v1\nkind: Secret\ndata:\n  a: true\n",
+        "encoded": '"data":\n  "a": "true"\n"kind": "Secret"\n',
     }
     attributes = shown(thing("acme_bundle", plain | texts))
     assert json.loads(attributes.pop("json"))["items"][0]["data"] == {"a": MASK}

@@ -22,7 +22,7 @@ def database(newest_cluster):
         yield clone
 
 
-def known(value="hunter2", *marked, **members):
+def known(value="treetop", *marked, **members):
     one = instance({"password": value}, sensitive_attributes=marks(*marked))
     return resource("known", one, type="aws_db_instance", **members)
 
@@ -34,7 +34,7 @@ def shown(database, name):
 
 
 @pytest.mark.parametrize("source", ["import", "http_backend", "refresh"])
-@pytest.mark.parametrize("value", ["hunter2", None])
+@pytest.mark.parametrize("value", ["treetop", None])
 def test_a_missing_mark_discredits_the_whole_write(database, source, value):
     put(database, "s", state(1), state(2, known(value), OTHER), source=source)
     assert shown(database, "other") == {"id": MASK, "pin": MASK}
@@ -42,7 +42,7 @@ def test_a_missing_mark_discredits_the_whole_write(database, source, value):
 
 @pytest.mark.parametrize(
     "beside",
-    [[], [known("hunter2", "password")], [known(mode="data")]],
+    [[], [known("treetop", "password")], [known(mode="data")]],
     ids=["none", "marked", "data"],
 )
 def test_a_complete_state_stays_searchable(database, beside):
@@ -68,7 +68,7 @@ def test_names_match_in_any_case(database):
     names = ("DB_PASSWORD", "dbPassword", "privateKey", "x-api-key", "AWS_SECRET_ACCESS_KEY")
     public = {"DB_PASSWORD_ARN": "arn:1", "Key": "k"}
     blocks = [
-        resource(name, instance(public | {name: "hunter2"}), type="acme_db") for name in names
+        resource(name, instance(public | {name: "treetop"}), type="acme_db") for name in names
     ]
     put(database, "s", state(1, *blocks))
     for name in names:
@@ -78,7 +78,7 @@ def test_names_match_in_any_case(database):
 def test_names_cover_credentials_that_providers_do_not_flag(database):
     names = ("authorization_token", "hec_token", "bgp_auth_key", "shared_key")
     names += ("primary_authorization_key", "storage_access_key", "storage_account_access_key")
-    values = {name: f"hunter{number}" for number, name in enumerate(names)}
+    values = {name: f"treetop-{number}" for number, name in enumerate(names)}
     put(database, "s", state(1, resource("a", instance(values), type="acme_db")))
     assert shown(database, "a") == dict.fromkeys(names, MASK)
 
@@ -93,7 +93,7 @@ def test_a_name_alone_hides_no_setting_or_reference(database):
         "Db__Password": "@Microsoft.KeyVault(VaultName=shop;SecretName=db)",
         "API_KEY": "/prod/shop/API_KEY",
     }
-    secret = {"SECRET_KEY": "/k3Jd/9fQzLw0pXe", "password": "true-horse", "api_key": "/is/marked"}
+    secret = {"SECRET_KEY": "/Sun/42/ShineOn", "password": "true-horse", "api_key": "/is/marked"}
     one = instance(public | secret, sensitive_attributes=marks("api_key"))
     put(database, "s", state(1, resource("a", one, type="acme_db")))
     assert shown(database, "a") == public | dict.fromkeys(secret, MASK)

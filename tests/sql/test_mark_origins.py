@@ -181,7 +181,7 @@ def encoded(text):
     return base64.b64encode(text.encode()).decode()
 
 
-PEM = "-----BEGIN KEY-----\nbWFkZSt1cCBrZXk\n-----END KEY-----"
+PEM = "-----BEGIN KEY-----\nMadeUpKeyOfWords\n-----END KEY-----"
 
 
 @pytest.mark.parametrize("is_later", [False, True])
@@ -190,7 +190,7 @@ PEM = "-----BEGIN KEY-----\nbWFkZSt1cCBrZXk\n-----END KEY-----"
     [
         (SECRET, f'"token": "{SECRET}"'),
         (PEM, "key: |\n  " + PEM.replace("\n", "\n  ")),
-        ("made up/Passw0rd", f"pg://app:{quote('made up/Passw0rd')}@db"),
+        ("made up/Sunshine", f"pg://app:{quote('made up/Sunshine')}@db"),
         (PEM, encoded(PEM)),
         (SECRET, encoded(f"a{SECRET}!")),
         (SECRET, {"file": encoded(f"a:{SECRET}")}),

@@ -12,7 +12,7 @@ from tests.support.clusters import Cluster, Connection, Database
 from tests.support.documents import ENCRYPTED, Json, instance, resource, state
 from tests.support.writing import put
 
-SECRET = "zq9"
+SECRET = "yak"
 MASK = "(sensitive value)"
 _VIEWS = """
 select c.relname::text from pg_class as c

@@ -12,7 +12,7 @@ from tests.support.readers import marks
 from tests.support.waiting import wait_for
 from tests.support.writing import put
 
-SECRET = "made-up-Passw0rd-78"
+SECRET = "made-up-Sunshine-78"
 MASK = "(sensitive value)"
 _MOVE = "select kl.move_resources(%s, %s, %s, true)"
 

@@ -9,7 +9,7 @@ PHRASE = [[{"type": "get_attr", "value": "phrase"}]]
 
 
 def login(name, marks=()):
-    return resource(name, instance({"id": "i", "phrase": "hunter2"}, sensitive_attributes=marks))
+    return resource(name, instance({"id": "i", "phrase": "treetop"}, sensitive_attributes=marks))
 
 
 @pytest.mark.parametrize("source", ["import", "refresh"])

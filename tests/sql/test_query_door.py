@@ -18,7 +18,7 @@ from tests.support.writing import put
 
 T = TypeVar("T")
 
-SECRET = "planted-7c1f"
+SECRET = "planted-walnut"
 
 # What a login could try. Each must fail, or change nothing and tell no secret.
 ATTACKS = """

@@ -62,9 +62,9 @@ def test_the_arn_of_a_key_stays_visible_and_shields_no_secret(database):
     arn = "arn:aws:kms:eu-west-1:123456789012:key/1234abcd"
     values = {
         "arn": arn,
-        "script": f"KMS={arn} DB_PASS=k3Jd9",
-        "url": "postgres://app:key/k3Jd9@db/app",
-        "escaped": f'{{"kms": "{arn}", "pa\\u0073sword": "k3Jd9"}}',
+        "script": f"KMS={arn} DB_PASS=Sunny",
+        "url": "postgres://app:key/Sun+Day@db/app",
+        "escaped": f'{{"kms": "{arn}", "pa\\u0073sword": "Sunny"}}',
     }
     put(database, "s", state(1, marked(values)))
     masked = shown(database)
@@ -84,7 +84,7 @@ def test_a_release_with_a_password_shows_its_version(database, as_block):
         metadata = {"app_version": "10.2.0", "notes": text, "values": text}
         return {"metadata": as_block(metadata)}
 
-    values = release("k3Jd9") | {"values": ["adminPassword: k3Jd9"]}
+    values = release("Sunny") | {"values": ["adminPassword: Sunny"]}
     put(database, "s", state(1, marked(values, kind="helm_release")))
     assert shown(database) == release(MASK) | {"values": [MASK]}
 
@@ -99,7 +99,7 @@ def test_names_count_in_a_terraform_data(database):
     def wrapped(word):
         return {"input": {"value": {"DB_PASS": word}, "type": ["object", {"DB_PASS": "string"}]}}
 
-    put(database, "s", state(1, resource("a", instance(wrapped("hunter2")))))
+    put(database, "s", state(1, resource("a", instance(wrapped("treetop")))))
     assert shown(database) == wrapped(MASK)
 
 
@@ -111,9 +111,9 @@ def test_google_names_its_stored_secrets(database):
 
 @pytest.mark.parametrize("depth", [60, 200, 100_000])
 def test_a_deeply_nested_json_string_shows_no_secret(database, depth):
-    text = "[" * depth + '{"token": "hunter2"}' + "]" * depth
+    text = "[" * depth + '{"token": "treetop"}' + "]" * depth
     put(database, "s", state(1, marked({"json": text})))
-    assert "hunter2" not in shown(database)["json"]
+    assert "treetop" not in shown(database)["json"]
 
 
 def test_a_data_source_takes_the_marks_of_its_type_also_later(database):
@@ -168,6 +168,6 @@ def test_an_unknown_string_does_not_hide_the_resource_path(database, own_id, is_
     ],
 )
 def test_the_catalog_knows_further_providers(database, source, kind, public, secret):
-    values = {public: "shop", secret: "hunter2"}
+    values = {public: "shop", secret: "treetop"}
     put(database, "s", old_state(1, block(kind, values, source=f"registry.terraform.io/{source}")))
     assert shown(database) == {public: "shop", secret: MASK}

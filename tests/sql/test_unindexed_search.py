@@ -65,11 +65,11 @@ def test_more_identifiers_than_the_filter_takes(database, root):
 
 @pytest.mark.parametrize("is_cached", [True, False])
 def test_the_filter_cannot_confirm_a_secret(database, root, is_cached):
-    secret = instance({"id": VPC, "password": "hunter22"}, sensitive_attributes=marks("password"))
+    secret = instance({"id": VPC, "password": "treetops"}, sensitive_attributes=marks("password"))
     put(database, "owner", state(1, resource("a", secret, type="aws_vpc")))
     if not is_cached:
         root.execute("select kl.reset_cache('owner')")
     with database.connect("kl_query") as analyst:
-        for guess, rows in ((VPC, 1), ("hunter2", 0)):
+        for guess, rows in ((VPC, 1), ("treetop", 0)):
             analyst.execute("select set_config('kl.searched', %s, false)", [f"{{{guess}}}"])
             assert analyst.execute("select from kl.resource_identifiers").rowcount == rows

@@ -13,7 +13,7 @@ from tests.support.writing import put
 
 pytestmark = pytest.mark.slow
 
-SECRET, NEXT, REGION = "made-up-Passw0rd-1", "made-up-Passw0rd-2", "eu-central-1"
+SECRET, NEXT, REGION = "made-up-Sunshine-1", "made-up-Sunshine-2", "eu-central-1"
 MASK = "(sensitive value)"
 ARN = f"arn:aws:ecs:{REGION}:1:app"
 LOGIN = {"phrase": SECRET, "region": REGION}
@@ -85,7 +85,7 @@ def test_no_view_shows_current_or_rotated_values(database):
     put(database, "app", state(2, resource("other", instance({"id": "id-1", "x": NEXT}))))
     put(database, "db", upstream(3, "a third value"))
     with database.connect("kl_query") as analyst:
-        assert [query for query, text in query_results(analyst) if "Passw0rd" in text] == []
+        assert [query for query, text in query_results(analyst) if "Sunshine" in text] == []
 
 
 @pytest.mark.parametrize("is_recorded_first", [False, True])
@@ -213,7 +213,7 @@ def type_of(value):
 
 @pytest.mark.parametrize("source", ["resource", "output", "upstream"])
 def test_a_field_with_an_escaped_secret(database, source):
-    password, script = "made-up&Passw0rd", r"""echo '{"a":"made-up\u0026Passw0rd"}'"""
+    password, script = "made-up&Sunshine", r"""echo '{"a":"made-up\u0026Sunshine"}'"""
     outputs = {"boot": output({"script": script}, sensitive=source != "upstream")}
     marked = resource("db", instance({"a": password}, sensitive_attributes=marks("a")))
     documents = {

@@ -13,7 +13,7 @@ from tests.support.service import Server
 
 AWS: Final = 'provider["registry.terraform.io/hashicorp/aws"]'
 PASSWORD: Final = "correct-horse-battery-staple"
-SECRETS: Final = (PASSWORD, "rotated-by-hand", "sk_live_4eC39HqLyjWDarjtT1zdp7dc")
+SECRETS: Final = (PASSWORD, "rotated-by-hand", "key-of-the-payment-service")
 HOSTILE: Final = '<img src=x onerror="hacked=1"><b data-evil>'
 
 SERVICES: Final = (

@@ -7,7 +7,7 @@ import zipfile
 import boto3
 
 REGION = "eu-west-1"
-SECRET = "planted-secret-4f9k"
+SECRET = "planted-secret-walnut"
 TAGS = {"team": "data"}
 _PAIRS = [{"Key": key, "Value": value} for key, value in TAGS.items()]
 _TRUST = {"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"Service": "*"}}

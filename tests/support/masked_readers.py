@@ -2,7 +2,7 @@
 
 from tests.support.documents import instance, output, remote_state, resource, state
 
-SECRET, MASK = "made-up-Passw0rd", "(sensitive value)"
+SECRET, MASK = "made-up-Sunshine", "(sensitive value)"
 
 
 def rows(database, query, *values, role="postgres"):

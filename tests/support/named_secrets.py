@@ -5,8 +5,8 @@ import json
 from tests.support.documents import instance, resource, state
 
 MASK = "(sensitive value)"
-# Each planted secret starts with this.
-PLANTED = "Qx7"
+# Each planted secret starts with this. They are plain words, which only the name can give away.
+PLANTED = "Quokka"
 ARN = "arn:aws:secretsmanager:eu-west-1:111111111111:secret:db-AbCdEf"
 
 _NAMES = (
@@ -109,7 +109,7 @@ def _text(secret, text, label):
 
 
 def planted(version):
-    return attributes(lambda label: f"{PLANTED}{label}Z9-{version}-long")
+    return attributes(lambda label: f"{PLANTED}-{label}-{version}-long")
 
 
 def decoded(value):
@@ -139,7 +139,7 @@ def document(serial):
     values = planted(serial)
     outputs = {
         "all": {"value": values, "type": _type_of(values)},
-        "db_password": {"value": f"{PLANTED}output{serial}", "type": "string"},
+        "db_password": {"value": f"{PLANTED}-output-{serial}", "type": "string"},
         "db_password_arn": {"value": ARN, "type": "string"},
     }
     return state(serial, resource("a", instance(values), type="acme_app"), outputs=outputs)

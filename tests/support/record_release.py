@@ -127,7 +127,7 @@ def _prod(serial, schema_version=0, **sizes):
         resource(
             name,
             instance(
-                {"id": name, "size": size, "password": "s3cret-1"},
+                {"id": name, "size": size, "password": "walnut-1"},
                 sensitive_attributes=marks,
                 schema_version=schema_version if name == "f" else 0,
                 **({"dependencies": ["terraform_data.a"]} if name == "b" else {}),
@@ -136,7 +136,7 @@ def _prod(serial, schema_version=0, **sizes):
         for name, size in (dict.fromkeys("abcdef", 1) | sizes).items()
         if size is not None
     ]
-    outputs = {"key": {"value": "s3cret-3", "type": "string", "sensitive": True}}
+    outputs = {"key": {"value": "walnut-3", "type": "string", "sensitive": True}}
     return encoded(state(serial, *resources, outputs=outputs))
 
 
@@ -161,7 +161,7 @@ def _fill(server, run):
     run("kl tag set -state prod good v3")
 
     # Only the provider's schema marks these values as sensitive.
-    values = {"id": "w", "size": "S", "password": "s3cret-4", "login": [{"password": "s3cret-5"}]}
+    values = {"id": "w", "size": "S", "password": "walnut-4", "login": [{"password": "walnut-5"}]}
     provider = 'provider["registry.terraform.io/acme/widget"]'
     widget = resource("w", instance(values), type="widget_thing", provider=provider)
     push("widgets", encoded(state(1, widget)))

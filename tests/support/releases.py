@@ -48,7 +48,7 @@ _LOGIN = {"type_name": "login", "nesting": "LIST", "block": {"attributes": [_SEC
 _WIDGET = {
     "schema": {"version": 0, "block": {"attributes": [*_TEXTS, _SECRET], "block_types": [_LOGIN]}},
     "provider_schema": {"version": 0, "block": {"attributes": _TEXTS[1:]}},
-    "reads": [{"new_state_json": {"id": "w", "size": "XL", "password": "s3cret-2", "login": []}}],
+    "reads": [{"new_state_json": {"id": "w", "size": "XL", "password": "walnut-2", "login": []}}],
 }
 
 

@@ -9,7 +9,7 @@ TAG = 'variable "tag" { default = "v1" }\n'
 VAULT = """
 output "host" { value = "db1" }
 output "pin" {
-  value     = "qz7x"
+  value     = "kiwi"
   sensitive = true
 }
 """
