@@ -5,6 +5,7 @@ import re
 import pytest
 
 from tests.support.branches import APPLY, SKIP, Team
+from tests.support.scoped_plans import run
 
 pytestmark = pytest.mark.slow
 
@@ -118,3 +119,21 @@ def test_the_fallback_computes_an_output_that_its_targets_leave_out(folder, back
     bob.commit("main.tf", "new-port", "newer-port")
     printed = bob.kl("apply -target=T.port -auto-approve", 1)
     assert "output.endpoint (this checkout would also change terraform_data.host)" in printed
+
+
+def test_an_apply_fails_if_it_cannot_learn_which_outputs_were_written(folder, backend):
+    outage = """
+from pyengine._workflows.applying.outputs.pending import PendingOutputs
+from pyengine.errors import KilolockError
+
+def read(*args):
+    raise KilolockError("database_unavailable", "the database is unreachable")
+
+PendingOutputs.read = read
+"""
+    bob = Team(folder, backend, SERVICE).clone("bob")
+    bob.commit("main.tf", "old-other", "new-other")
+    run(bob.terraform, APPLY, 0, outage)  # no output reads this block
+    bob.kl("recover")
+    bob.commit("main.tf", "old-port", "new-port")
+    assert f"{NOT_WRITTEN} output.endpoint" in run(bob.terraform, APPLY, 1, outage).err

@@ -92,3 +92,18 @@ R "banner" { input = "old-banner" }
     assert not team.has("new-banner")
     bob.kl(f"{SKIP} -var=stage=dev")
     assert team.has("size-2")
+
+
+@pytest.mark.costly
+def test_a_rollback_of_an_output_that_reads_a_locked_block_is_applied(folder, backend):
+    output = 'output "label" { value = "label-1-${length(T.release)}" }'
+    team = Team(folder, backend, output + RELEASES)
+    team.main.commit("main.tf", "label-1", "label-2")
+    team.main.kl(APPLY)
+    ann, bob = team.clone("ann"), team.clone("bob")
+    ann.commit("releases.yml", "docs-1", "docs-2")
+    bob.edit("main.tf", "old-banner", "new-banner")
+    bob.commit("main.tf", "label-2", "label-1")
+    with ann.applying(code=1):  # she cannot compute his expression
+        bob.kl(APPLY)
+    assert team.has("label-1-2")
