@@ -50,6 +50,24 @@ RULES = {
         where p.pronamespace = 'kl'::regnamespace and obj_description(p.oid, 'pg_proc')
             !~ '\nTags: (private|public|analysts|secrets)(, (direct|report|repeatable))*\.$'
     """,
+    # The manual shows these comments, and leaves the private functions out.
+    "the comment of a view or a public function names no private function": r"""
+        with shown as (
+            select p.proname as name, obj_description(p.oid, 'pg_proc') as comment
+            from pg_proc as p
+            join kl_internal.function_tags as tagged on tagged.id = p.oid and tagged.is_public
+            union all
+            select c.relname, d.description
+            from pg_class as c
+            join pg_description as d on d.objoid = c.oid and d.classoid = 'pg_class'::regclass
+            where c.relnamespace = 'kl'::regnamespace
+        )
+        select shown.name || ' names ' || p.proname
+        from shown
+        cross join regexp_matches(shown.comment, '\mkl\.(\w+)', 'g') as named (parts)
+        join pg_proc as p on p.pronamespace = 'kl'::regnamespace and p.proname = named.parts[1]
+        join kl_internal.function_tags as tagged on tagged.id = p.oid and not tagged.is_public
+    """,
     "a report only reads": """
         select f.name from kl.functions as f where f.is_report and not f.read_only
     """,

@@ -96,7 +96,7 @@ join kl_internal.drift_rules as r on r.state_id = s.id;
 comment on view kl.drift_rules is
 'One row for each attribute whose changes get the drift kind "ignored".
 
-source: "user" for a rule of kl.ignore_drift, or "configuration" for an entry of ignore_changes, as
+source: "user" for a rule of kl drift ignore, or "configuration" for an entry of ignore_changes, as
 a refresh or an apply in the root module read it. The attribute * stands for all attributes.';
 
 create or replace function kl.list_drift_rules(p_state text)

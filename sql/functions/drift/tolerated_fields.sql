@@ -66,7 +66,7 @@ from (values
 comment on view kl.tolerated_fields is
 'One row for each field whose change does not count as drift if a plan would not undo it.
 
-field is written as in an ignore rule. To ignore changes of other fields, use kl.ignore_drift.';
+field is written as in an ignore rule. To ignore changes of other fields, run kl drift ignore.';
 
 -- Whether two values, each given as {argument: value}, differ, but only in tolerated fields of the
 -- resource type p_type and in paths that match p_ignored (kl_internal.ignored_pattern). Always

@@ -54,7 +54,7 @@ and whose deletion is still listed as drift. Read them, too: see p_returned of k
 version: the provider''s version in the lock file that was last recorded for the state, or null.
 p_slice: only the objects of this slice.
 Raises: KL001, KL002, KL101, KL102, KL201, KL202, KL205, KL206.
-Tags: public.';
+Tags: private.';
 
 -- The version of a provider in the latest lock file that kl has seen, preferably in the root module
 -- of p_slice. A refresh's record counts like an apply's, because that refresh has stored objects

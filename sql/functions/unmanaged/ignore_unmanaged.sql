@@ -116,7 +116,7 @@ cross join lateral (
 ) as rule;
 
 comment on view kl.unmanaged_rules is
-'One row for each rule of kl.ignore_unmanaged. The built-in rules are not shown.';
+'One row for each rule of kl unmanaged ignore. The built-in rules are not shown.';
 
 create or replace function kl.list_unmanaged_rules(p_environment text default null)
 returns setof kl.unmanaged_rules

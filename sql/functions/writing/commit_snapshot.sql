@@ -91,4 +91,4 @@ that of the whole state.
 Returns {"ok", "committed_serial", "new_version_id", "commit_mode"}.
 Locks: state row. Raises: KL001, KL002, KL003, KL101, KL102, KL201, KL202, KL204, KL205, KL206,
 KL301, KL302, KL305, KL306, KL307, KL308.
-Tags: public, direct.';
+Tags: private, direct.';

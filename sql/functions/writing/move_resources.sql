@@ -129,7 +129,7 @@ p_moves: [{"address": "aws_vpc.main", "to": "aws_vpc.core"}], for instances, res
 The moves are atomic, and never overwrite an object. Stored dependencies get the new address, except
 in dependents that stay behind in another state.
 Without p_apply this is a dry run, and the permission state:read is enough. p_create: create
-p_to_state if it does not exist. See also kl.pending_moves.
+p_to_state if it does not exist.
 p_slice: the caller''s slice. An object that moves from it stays in that slice, unless another slice
 covers the new address, or has an object in the destination''s block or child module. A warning
 reports when objects pass to another slice.

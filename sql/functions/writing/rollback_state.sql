@@ -111,7 +111,7 @@ or outputs; null means the whole state with its outputs. The result is one new v
 differs, no version is written, and committed_serial is null. Without p_apply this is a dry run, and
 the permission state:read is enough. An object cannot be restored if kl.scrub_state replaced a
 string in it, or if it has moved to an address outside p_addresses. To undo one change and keep
-later ones, use kl.undo_change.
+later ones, run kl rollback -undo.
 p_slice: the caller''s slice. A warning names the affected objects that belong to other slices.
 Locks: state row. Raises: KL001, KL002, KL003, KL004, KL101, KL102, KL201, KL202, KL203, KL205,
 KL206, KL301, KL303.
