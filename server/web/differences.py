@@ -98,7 +98,8 @@ def difference(change: Change, keep: int = 34) -> ValueDifference:
     for mask in LABELS:
         if mask in (old, new):
             return ValueDifference("masked", new=mask)
-    if old == new and isinstance(old, str):  # a JSON string in which only a masked field changed
+    if isinstance(new, str) and old == new.replace("(new sensitive value)", "(sensitive value)"):
+        # Only a masked field or a hidden word of the string has changed.
         return ValueDifference("masked", new=next(iter(LABELS)))
     if "old" not in change:
         return ValueDifference("added", new=new)

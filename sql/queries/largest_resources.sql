@@ -5,7 +5,7 @@ select
     r.address,
     r.deposed_key,
     r.type,
-    octet_length(r.attributes::text) as bytes
+    r.bytes
 from kl.resources as r
-order by bytes desc, r.state_name, r.address
+order by r.bytes desc, r.state_name, r.address
 limit 50;

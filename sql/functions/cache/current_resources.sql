@@ -64,7 +64,14 @@ select
     kl_internal.tags_status(c.type, c.attributes) as tags_status,
     kl_internal.properties_of(c.attributes) as properties,
     c.hidden_attributes,
-    kl_internal.outline_of(c.mode, c.attributes, c.hidden_cause, c.hidden_attributes) as outline
+    kl_internal.outline_of(c.mode, c.attributes, c.hidden_cause, c.hidden_attributes) as outline,
+    case when c.attributes <> c.with_words
+        then kl_internal.attributes_with_hidden_words(c.with_words, c.attributes)
+    end as hidden_words,
+    case when c.attributes <> c.with_words
+        then kl_internal.hidden_identifiers(c.type, c.with_words, c.attributes)
+    end as hidden_identifiers,
+    octet_length(c.with_words::text) as bytes
 from kl_internal.contents as c
 where c.closed_no is null and c.mode <> 'output';
 

@@ -40,7 +40,9 @@ begin
             where c.state_id = p_state_id and c.id = i.id
             offset 0  -- forces an index lookup, whatever the row estimates
         ) as c
-        cross join kl_internal.find_identifiers(c.mode, c.type, c.deposed, c.attributes) as f;
+        cross join kl_internal.find_identifiers(
+            c.mode, c.type, c.deposed, c.attributes, c.hidden_identifiers
+        ) as f;
     end loop;
     return v_batches;
 exception
@@ -72,7 +74,7 @@ begin
     return v_stored <> array['(,,)'] and v_stored <> array(
         select f::text
         from kl_internal.find_identifiers(
-            p_row.mode, p_row.type, p_row.deposed, p_row.attributes
+            p_row.mode, p_row.type, p_row.deposed, p_row.attributes, p_row.hidden_identifiers
         ) as f
         order by 1
     );

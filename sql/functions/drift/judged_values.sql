@@ -168,7 +168,8 @@ begin
 end;
 $$;
 
--- The pair [unmasked attributes, masked attributes] of an object.
+-- The pair [unmasked attributes, masked attributes] of an object, for judging its drift. The masked
+-- ones still have their hidden words, so they must not be shown.
 create or replace function kl_internal.compared_attributes(p_state_id uuid, p_id bigint)
 returns jsonb
 language plpgsql stable
@@ -178,7 +179,10 @@ set enable_seqscan = off  -- the table grows
 set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
-    return (select content.compared from kl_internal.content_of(p_state_id, p_id) as content);
+    return (
+        select jsonb_build_array(content.document -> 'attributes', content.with_words)
+        from kl_internal.content_of(p_state_id, p_id) as content
+    );
 end;
 $$;
 

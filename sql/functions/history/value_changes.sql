@@ -59,6 +59,12 @@ declare
     v_is_set constant boolean := v_type = 'array' and kl_internal.is_set(p_schema);
 begin
     if v_type is distinct from jsonb_typeof(p_new) or v_type not in ('object', 'array') then
+        -- Say which masked parts of a string have changed, or both sides could look the same.
+        if v_type = 'string' and jsonb_typeof(p_new) = 'string'
+            and p_new <> p_real_new and '"(sensitive value)"' not in (p_old, p_new)
+        then
+            p_new := kl_internal.label_masks(p_new, p_real_old, p_real_new);
+        end if;
         return jsonb_build_array(
             jsonb_build_object('path', p_path)
             || case when p_old is null then '{}' else jsonb_build_object('old', p_old) end

@@ -62,22 +62,19 @@ as $$
         -- The name must end here. Skip a JSON key whose value is null, a Boolean or empty.
         || '(?: [^a-z_"] | "[^:] | ":[^\ ] | ":\ (?: [^"[nft] | "[^"] | \[[^]] ) )'
         || '| :\\*/\\*/ [^/:\s"]* : [^@\s"]+ @'
-        || '| bearer[\ \\%+] | private\ key | hooks\.slack |'
-        || lower(kl_internal.token_prefixes())
+        || '| bearer[\ \\%+] | private\ key'
     );
 $$;
 
--- Whether a text has a fragment, such as "pass" or "xox", of a secret's name or of a credential.
+-- Whether a text has a fragment, such as "pass" or "key", of a secret's name or of a credential.
 -- This prefilter is coarser and much faster than may_name_secret. It uses one regular expression,
 -- which scans the text once, whereas LIKE ANY would scan it for each pattern. Inlined.
 create or replace function kl_internal.has_stem(p_text text)
 returns boolean
 language sql immutable parallel safe
 as $$
-    select lower(p_text collate "C") ~ (
-        'pass|pw|secret|token|key|string|sig|dsn|hook|credential|@'
-        || '|bearer|gh._|_pat_|gl.*-|gr134|xox|xapp-|xwfp-'
-    );
+    select lower(p_text collate "C")
+        ~ 'pass|pw|secret|token|key|string|sig|dsn|hook|credential|@|bearer';
 $$;
 
 -- A regular expression, in expanded syntax, for the name endings that may indicate a secret.

@@ -83,8 +83,21 @@ begin
                 -- fastest test.
                 'strict $.** ? (@ > "")'
             ) #>> '{}' as value
-            from kl_internal.secured_resources as object
-            where object.deposed_key is null
+            from (
+                select
+                    stored.state_id, stored.state_name, stored.provider, stored.address,
+                    stored.mode, stored.type, stored.resource_id,
+                    -- A hidden word can be a name. Only names that show elsewhere are returned.
+                    coalesce(case when stored.hidden_words is not null then (
+                        select content.with_words
+                        from kl_internal.contents as content
+                        where content.state_id = stored.state_id and content.path = stored.path
+                            and content.closed_no is null
+                    ) end, stored.attributes) as attributes
+                from kl_internal.secured_resources as stored
+                where stored.deposed_key is null
+                offset 0  -- computes the attributes once
+            ) as object
         ) as object
         join named
             on (named.state_id, named.provider, named.value)

@@ -21,12 +21,16 @@ select
     c.state_id, c.state_name, c.address, c.mode, c.type, f.identifier collate "C", f.attribute,
     f.role
 from (
-    select c.state_id, c.state_name, c.address, c.mode, c.type, c.deposed, c.attributes
+    select
+        c.state_id, c.state_name, c.address, c.mode, c.type, c.deposed, c.attributes,
+        c.hidden_identifiers
     from kl_internal.cached_resources as c
     join kl_internal.identifier_cache as i on i.state_id = c.state_id and i.id = c.id
     where i.identifier is null
     union all
-    select c.state_id, c.state_name, c.address, c.mode, c.type, c.deposed, c.attributes
+    select
+        c.state_id, c.state_name, c.address, c.mode, c.type, c.deposed, c.attributes,
+        c.hidden_identifiers
     from kl_internal.uncached_resources as c
 ) as c
 -- Extract the identifiers of the objects that kl_internal.identifier_cache does not cover yet. This
@@ -34,8 +38,10 @@ from (
 -- setting kl.searched, and objects that contain none of them are skipped.
 cross join lateral (
     select f.identifier, f.attribute, f.role
-    from kl_internal.find_identifiers(c.mode, c.type, c.deposed, c.attributes) as f
-    where kl_internal.may_mention(
+    from kl_internal.find_identifiers(
+        c.mode, c.type, c.deposed, c.attributes, c.hidden_identifiers
+    ) as f
+    where c.hidden_identifiers is not null or kl_internal.may_mention(
         c.attributes, (select nullif(current_setting('kl.searched', true), '')::text[])
     )
     offset 0  -- keeps the filter from running on states that the caller may not see
@@ -47,7 +53,8 @@ the object that it identifies.
 
 Masked values, deposed objects and terraform_remote_state are left out.';
 comment on column kl.resource_identifiers.identifier is
-'Indexed for equality. Azure IDs are in lower case, and Google links start at projects/.';
+'Indexed for equality. Azure IDs are in lower case, and Google links start at projects/. An
+identifier in a hidden word appears as "hidden:" and a digest.';
 comment on column kl.resource_identifiers.role is
 'own: it identifies this object. policy: this object is the only policy that the identified object
 can have, such as an SNS topic''s policy. mention: any other occurrence, including the parents with
@@ -90,12 +97,14 @@ as $$
     where cardinality(p_identifiers) <= 500;
 $$;
 
--- The rows of kl.resource_identifiers for one object. p_attributes must be masked.
+-- The rows of kl.resource_identifiers for one object. p_attributes must be masked. p_hidden is the
+-- object's result of kl_internal.hidden_identifiers.
 create or replace function kl_internal.find_identifiers(
     p_mode       text,
     p_type       text,
     p_deposed    text,
-    p_attributes jsonb
+    p_attributes jsonb,
+    p_hidden     jsonb default null
 )
 returns table (identifier text, attribute text, role text)
 language plpgsql immutable parallel safe rows 3
@@ -109,6 +118,10 @@ declare
 begin
     if p_deposed is not null or p_type = 'terraform_remote_state' then
         return;
+    elsif p_hidden is not null then
+        return query
+        select hidden.identifier, hidden.attribute, 'mention'
+        from jsonb_to_recordset(p_hidden) as hidden (identifier text, attribute text);
     end if;
     return query
     with recursive below (path, value) as (

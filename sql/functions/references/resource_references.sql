@@ -21,7 +21,7 @@ comment on view kl.resource_references is
 
 A bare name counts within one state and provider configuration, if it is the other object''s id or
 name, and the argument''s name contains the last word of that object''s type. For example, QueueName
-can refer to an aws_sqs_queue. Masked values are not matched.
+can refer to an aws_sqs_queue. Secrets are not matched, but hidden words are.
 
 A query reads all states, whatever its filter. kl.object_users finds one state''s users faster.';
 comment on column kl.resource_references.state_id is
@@ -130,6 +130,12 @@ begin
         from found as f
         where f.attribute <> 'id' or f.mode = 'data'
         union all
+        -- An identifier in a hidden word is known only by its digest (hidden_identifiers.sql).
+        select own.identifier, f.state_id, f.state_name, f.address, f.mode, f.type, f.attribute
+        from found as f
+        join found as own on kl_internal.hidden_identifier(own.identifier) = f.identifier
+        where f.identifier ^@ 'hidden:' and own.role = 'own'
+        union all
         select f.identifier, f.state_id, f.state_name, f.address, f.mode, f.type, 'id'
         from found as f
         where f.mode = 'managed' and starts_with(f.identifier, '/subscriptions/')
@@ -214,6 +220,9 @@ begin
     perform set_config(
         'kl.searched', coalesce(kl_internal.searched_forms(v_searched)::text, ''), true
     );
+    if v_searched is not null then
+        v_searched := v_searched || array(select kl_internal.hidden_identifier(unnest(v_searched)));
+    end if;
     return query
     select
         found.state_id, found.state_name, found.address, found.mode, found.type, found.attribute,

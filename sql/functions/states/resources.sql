@@ -7,7 +7,7 @@ select
     object.schema_version, object.attributes, object.sensitive_attributes, object.dependencies,
     object.create_before_destroy, object.create_version_no, object.create_serial, object.created_at,
     object.create_actor, object.config_address, object.path, object.resource_id, object.arn,
-    object.first_seen_at, object.age_known
+    object.first_seen_at, object.age_known, object.hidden_words, object.bytes
 from (
     select object.*, generate_subscripts('{1}'::integer[], 1)
     from kl_internal.secured_resources as object
@@ -33,7 +33,8 @@ select
     v.created_at, v.actor as create_actor,
     kl_internal.path_address(c.config_path) as config_address, c.path, c.resource_id, c.arn,
     coalesce(link.first_seen_at, v.created_at) as first_seen_at,
-    kl_internal.is_age_known(link.first_seen_at, link.is_found, v.follows_unknown) as age_known
+    kl_internal.is_age_known(link.first_seen_at, link.is_found, v.follows_unknown) as age_known,
+    c.hidden_words, c.bytes
 from kl_internal.current_resources as c
 left join kl_internal.predecessors as link on link.state_id = c.state_id and link.id = c.id
 left join kl_internal.state_versions as v on v.state_id = c.state_id and v.version_no = c.opened_no;
@@ -84,6 +85,11 @@ not. See age_known.';
 comment on column kl.resources.age_known is
 'Whether first_seen_at is when the object was added. If false, the object may be much older: it
 first appears in the oldest known version of its state, or after a gap in the history.';
+comment on column kl.resources.hidden_words is
+'The attributes in which words are hidden because they are not plain. Null if there are none. See
+kl.exempt_attribute.';
+comment on column kl.resources.bytes is
+'The length of the attributes as text. A secret counts as its mask, and a hidden word in full.';
 
 create or replace view kl.resource_history
 with (security_barrier)

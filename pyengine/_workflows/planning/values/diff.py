@@ -45,12 +45,17 @@ class ChangeValues(Struct, frozen=True, omit_defaults=True):
     # In a review file, these bind its masked attributes (sql/functions/reviews/value_digests.sql).
     digests: dict[str, str] = {}
     old_digests: dict[str, str] = {}
+    # These bind the hidden words in `before` and `after` (sql/functions/reviews/word_digests.sql).
+    word_digests: dict[str, Attributes] = {}
 
     def hidden_attributes(self) -> Iterator[str]:
         """Yield the names of the new values that have an unknown or a masked part."""
+        # A hidden word is bound like a visible one, so its mask does not count.
+        only_words = self.word_digests.get("after", {}).keys() - self.digests.keys()
         for name, value in (self.after or {}).items():
             text = _encode(value).decode()
-            if any(placeholder in text for placeholder in _PLACEHOLDERS):
+            placeholders = (UNKNOWN, UNKNOWN_BLOCKS) if name in only_words else _PLACEHOLDERS
+            if any(placeholder in text for placeholder in placeholders):
                 yield name
 
 
