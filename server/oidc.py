@@ -64,18 +64,22 @@ class Verifier:
 
     async def verify(self, provider: IdentityProvider, id_token: str) -> Json:
         """Return the claims of a token. Raises `unauthenticated`, `issuer_unavailable`."""
+        return await self._decode(provider, id_token, required=["exp", "iss", "aud", "sub"])
+
+    async def _decode(self, provider: IdentityProvider, signed: str, required: list[str]) -> Json:
+        """Return the claims of a JWT that the issuer has signed for the rule's audience."""
         try:
-            header = jwt.get_unverified_header(id_token)
+            header = jwt.get_unverified_header(signed)
             if header.get("alg") not in _ALGORITHMS:
                 raise _rejected(provider, "its algorithm is not RSA, ECDSA or EdDSA")
             return jwt.decode(
-                id_token,
+                signed,
                 await self._find_key(provider, header),
                 algorithms=_ALGORITHMS,
                 audience=provider.audience,
                 issuer=provider.issuer,
                 leeway=_CLOCK_SKEW_SECONDS,
-                options={"require": ["exp", "iss", "aud", "sub"]},
+                options={"require": required},
             )
         except (jwt.PyJWTError, RecursionError) as exc:
             raise _rejected(provider, str(exc)) from exc
@@ -108,8 +112,7 @@ class Verifier:
         if "userinfo_endpoint" not in configuration:
             return claims
         # Many issuers list groups only here.
-        bearer = {"Authorization": f"Bearer {tokens.get('access_token')}"}
-        profile = await _request("GET", configuration["userinfo_endpoint"], headers=bearer)
+        profile = await self._read_userinfo(provider, configuration["userinfo_endpoint"], tokens)
         if profile.get("sub") != claims["sub"]:
             raise _rejected(provider, "the userinfo response describes another person")
         return profile | claims
@@ -130,6 +133,19 @@ class Verifier:
             "code_challenge_method": "S256",
         }
         return str(url.copy_merge_params(parameters))
+
+    async def _read_userinfo(self, provider: IdentityProvider, url: object, tokens: Json) -> Json:
+        """Return the claims of the userinfo endpoint, which responds with JSON or a signed JWT."""
+        bearer = {"Authorization": f"Bearer {tokens.get('access_token')}"}
+        response = await _send("GET", url, headers=bearer)
+        is_signed = response.headers.get("Content-Type", "").lower().startswith("application/jwt")
+        if not (response.is_success and is_signed):
+            return _read_json(response)
+        try:
+            # Unlike an ID token, it need not expire.
+            return await self._decode(provider, response.text.strip(), ["iss", "aud", "sub"])
+        except KilolockError as exc:
+            raise KilolockError(exc.code, f"{exc.message} (in the signed userinfo)") from exc
 
     async def _find_key(self, provider: IdentityProvider, header: Json) -> jwt.PyJWK:
         if provider.keys:
@@ -183,13 +199,17 @@ def _choose_key(key_set: Json, header: Json) -> jwt.PyJWK | None:
 
 
 async def _request(method: str, address: object, **options: Any) -> Json:  # noqa: ANN401
+    return _read_json(await _send(method, address, **options))
+
+
+async def _send(method: str, address: object, **options: Any) -> httpx.Response:  # noqa: ANN401
     url = _secure_url(address)
     try:
         async with (
             asyncio.timeout(_TIMEOUT_SECONDS),
             httpx.AsyncClient(timeout=_TIMEOUT_SECONDS, **client_options(url)) as client,
         ):
-            response = await client.request(method, url, **options)
+            return await client.request(method, url, **options)
     except KilolockError as exc:  # the server's own proxy or CA settings
         raise _unavailable(exc.message) from exc
     except (httpx.HTTPError, OSError) as exc:
@@ -197,6 +217,10 @@ async def _request(method: str, address: object, **options: Any) -> Json:  # noq
         if is_untrusted(exc):
             reason += f". {CA_ADVICE}, in the environment of kld"
         raise _unavailable(f"cannot reach {url}: {reason}") from exc
+
+
+def _read_json(response: httpx.Response) -> Json:
+    method, url = response.request.method, response.request.url
     with suppress(msgspec.DecodeError, UnicodeDecodeError):
         body = msgspec.json.decode(response.content, type=Json)
         if response.is_success:

@@ -17,6 +17,8 @@ _RUNNER_TOKEN = "token-of-the-runner"
 class Issuer:
     def __init__(self, url):
         self.url, self.requests, self.is_down = url, [], False
+        # A JWT that the userinfo endpoint returns instead of JSON.
+        self.signed_userinfo = None
         self.rotate()
 
     def rotate(self):
@@ -52,6 +54,12 @@ class _Handler(BaseHTTPRequestHandler):
     def do_GET(self):
         issuer, url = self.server.issuer, urlsplit(self.path)
         issuer.requests.append(url.path)
+        if url.path == "/userinfo" and issuer.signed_userinfo:
+            self.send_response(200)
+            self.send_header("Content-Type", "application/jwt")
+            self.end_headers()
+            self.wfile.write(issuer.signed_userinfo.encode())
+            return
         body = {
             "/.well-known/openid-configuration": {
                 "issuer": issuer.url,

@@ -30,8 +30,8 @@ begin
             errcode = 'KL102', detail = json_build_object('rule', p_rule, 'claim', v_claim),
             message = format(
                 'rule "%s" does not admit this identity: its claim %s is %s', p_rule, v_claim,
-                coalesce(left((p_claims -> v_claim)::text, 200), 'missing')
-            );
+                coalesce(left(kl_internal.claim_value(p_claims, v_claim)::text, 200), 'missing')
+            ) || kl_internal.omitted_groups_advice(p_claims, array[v_claim]);
     end if;
     v_grants := kl_internal.matching_grants(v_rule, p_claims);
     if kl_internal.is_job(v_rule, p_claims) then
@@ -104,27 +104,6 @@ Clients may not call this function.
 Raises: KL002, KL102.
 Tags: private, direct.';
 
--- The name of a required claim that an identity does not have, or null if it has all.
-create or replace function kl_internal.unmatched_claim(p_required jsonb, p_claims jsonb)
-returns text
-language sql stable
-set search_path = pg_catalog, pg_temp
-as $$
-    select required.name
-    from (
-        select claim.key, jsonb_path_query(claim.value, '$[*]') #>> '{}'
-        from jsonb_each(p_required) as claim
-        union all
-        -- A required email address must be verified, because many issuers let users enter any.
-        select 'email_verified', 'true' where p_required ? 'email'
-    ) as required (name, value)
-    where (
-        p_claims ->> required.name = required.value
-        or p_claims -> required.name @> to_jsonb(required.value)
-    ) is not true
-    limit 1;
-$$;
-
 -- The grants of a rule whose conditions an identity meets. Raises: KL102 if there is none.
 create or replace function kl_internal.matching_grants(p_rule kl_internal.rules, p_claims jsonb)
 returns jsonb
@@ -133,11 +112,11 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
     v_grants    jsonb;
-    v_unmatched text;
+    v_unmatched text[];
 begin
     select
         jsonb_agg(offered.value order by offered.no) filter (where unmatched.claim is null),
-        string_agg(distinct unmatched.claim, ', ')
+        array_agg(distinct unmatched.claim)
     into v_grants, v_unmatched
     from jsonb_array_elements(p_rule.grants) with ordinality as offered (value, no)
     cross join lateral kl_internal.unmatched_claim(offered.value -> 'claims', p_claims)
@@ -147,8 +126,8 @@ begin
             errcode = 'KL102', detail = json_build_object('rule', p_rule.name),
             message = format(
                 'rule "%s" has no grant for this identity; ask an administrator to check its'
-                    ' claims: %s', p_rule.name, v_unmatched
-            );
+                    ' claims: %s', p_rule.name, array_to_string(v_unmatched, ', ')
+            ) || kl_internal.omitted_groups_advice(p_claims, v_unmatched);
     end if;
     return v_grants;
 end;

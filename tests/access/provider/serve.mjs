@@ -6,8 +6,15 @@ const provider = new Provider(`http://localhost:${port}`, {
   clients: [
     { client_id: "confidential", client_secret: secret, redirect_uris: [redirect] },
     { client_id: "public", token_endpoint_auth_method: "none", redirect_uris: [redirect] },
+    {
+      client_id: "signed",
+      token_endpoint_auth_method: "none",
+      redirect_uris: [redirect],
+      userinfo_signed_response_alg: "RS256",
+    },
   ],
-  claims: { email: ["email", "email_verified"], profile: ["groups"] },
+  features: { jwtUserinfo: { enabled: true } },
+  claims: { email: ["email", "email_verified"], profile: ["groups", "realm_access"] },
   findAccount: (_, name) => ({
     accountId: name,
     claims: () => ({
@@ -15,6 +22,7 @@ const provider = new Provider(`http://localhost:${port}`, {
       email: `${name}@example.com`,
       email_verified: true,
       groups: name === "ann" ? ["staff", "platform"] : ["staff"],
+      realm_access: { roles: ["operator"] },
     }),
   }),
 })
