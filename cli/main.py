@@ -78,6 +78,7 @@ TASKS: Final[Mapping[str, Mapping[str, tuple[str, str]]]] = {
     },
     "Set up the client": {
         "login": ("login", "Trust a server with your token, or sign in to it."),
+        "logout": ("login", "Sign out of a server, and stop trusting it."),
         "token": ("login", "Print a short-lived token, for Terraform or a CI job."),
         "version": ("version", "Show the version of kl."),
     },

@@ -1,7 +1,7 @@
 """Turn the credential of a request into a caller.
 
-kld serve --auth open: no token is needed. static: one token, compared here. database: the database
-checks the token's permissions (kl_internal.caller).
+kld serve --auth open: no token is needed, but `peers` checks the user. static: one token, compared
+here. database: the database checks the token's permissions (kl_internal.caller).
 """
 
 import asyncio
@@ -36,7 +36,8 @@ _PUBLIC: Final = (
     "/ui/sign-in",
     "/ui/files/",
 )
-# Here the database may let an expired token finish an apply under its own lock, and end its run.
+# Here the database may let an expired token finish an apply under its own lock, end its run, and
+# revoke itself.
 _FINISHING: Final = (
     STATES_PATH,
     UNLOCK_PATH,
@@ -45,6 +46,7 @@ _FINISHING: Final = (
     "/v1/call/finish_scoped_apply",
     "/v1/call/record_inventory",
     "/v1/call/record_state_reads",
+    "/v1/call/sign_out",
 )
 _KNOWN_SECONDS: Final = 60
 _MOST_KNOWN: Final = 10_000  # every CI job has a token of its own
@@ -69,7 +71,7 @@ class Authenticator:
         request.ctx.caller = Caller(actor=actor)
         if settings.auth == "open":
             return
-        token = _token_of(request)
+        token = token_of(request)
         if token is None:
             raise KilolockError(
                 "unauthenticated",
@@ -170,7 +172,7 @@ def is_page(request: Request) -> bool:
     return request.path == "/ui" or request.path.startswith("/ui/")
 
 
-def _token_of(request: Request) -> str | None:
+def token_of(request: Request) -> str | None:
     """Return the bearer token, or the password of HTTP Basic, which is Terraform's way.
 
     The web UI uses a cookie instead. A browser would send a password to every route.

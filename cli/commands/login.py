@@ -1,6 +1,6 @@
-"""Commands that get a token: login for people, token for jobs.
+"""Commands that get a token: login for people, token for jobs. logout undoes login.
 
-With a rule, both exchange a proof of identity for a short-lived token. A rule is
+With a rule, login and token exchange a proof of identity for a short-lived token. A rule is
 stored on the server, and maps OpenID Connect identities to permissions. `trust` is the user's local
 record of saved tokens, and of the servers to which kl may send a token.
 """
@@ -21,6 +21,9 @@ from pyengine._workflows.text import cell
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings, load, trust
 from pyengine.settings.values import parse_server_url
+
+# How the database refuses a token. A proxy's status 401 has the same error code.
+_REFUSAL: Final = "the token is unknown, expired or revoked"
 
 
 @click.command(cls=Command)
@@ -53,6 +56,48 @@ def login(ctx: click.Context, url: str, rule: str | None) -> None:
         click.echo(f"signed in until {cell(issued['expires_at'])}")
     trust.approve(server)
     click.echo(f"kl sends your token to {cell(server)} from now on")
+
+
+@click.command(cls=Command)
+@click.argument("url", type=TEXT)
+@click.pass_context
+def logout(ctx: click.Context, url: str) -> None:
+    """Sign out of the server at URL, and stop trusting it.
+
+    The server revokes the token of your last kl login -rule, and kl removes it from this machine.
+    If the server cannot revoke it, the command fails and keeps the token, so that you can try
+    again. A token in KL_TOKEN or TF_HTTP_PASSWORD stays valid.
+
+    Examples:
+      kl logout https://kilolock.example.com
+    """
+    server = parse_server_url(url)
+    if saved := trust.saved_token(server):
+        click.echo(_revoke(ctx, server, saved))
+    sign_in_expiry.forget(server)
+    if not trust.forget(server):
+        raise KilolockError(
+            "invalid_configuration",
+            f"you are not signed in to {server}, and do not trust it; use the URL of your kl login",
+        )
+    click.echo(f"kl has forgotten {cell(server)}")
+
+
+def _revoke(ctx: click.Context, server: str, saved: str) -> str:
+    """Revoke a saved token, and return what has become of it."""
+    settings = replace(_settings_without_token(server), token=saved)
+    try:
+        is_revoked = invocation_of(ctx).connections.call_server(settings, "sign_out")
+    except KilolockError as exc:
+        if exc.code == "unauthenticated" and exc.message.startswith(_REFUSAL):
+            return "your sign-in had already ended"
+        raise KilolockError(
+            exc.code,
+            f"you are still signed in, because your token could not be revoked: {exc.message}",
+        ) from exc
+    if is_revoked:
+        return "signed out; your token is revoked"
+    return "the server did not revoke the saved token, because it does not know it as a sign-in"
 
 
 @click.command(cls=Command)
@@ -115,4 +160,4 @@ def _exchange(ctx: click.Context, settings: Settings, **proof: str) -> Any:  # n
     return client.decode(connections.use_server(settings, lambda server: server.exchange(proof)))
 
 
-COMMANDS: Final[tuple[click.Command, ...]] = (login, token)
+COMMANDS: Final[tuple[click.Command, ...]] = (login, logout, token)

@@ -38,6 +38,18 @@ def save_token(server: str, token: str) -> None:
     file.write_text(token, "utf-8")
 
 
+def forget(server: str) -> bool:
+    """Remove a server's token and its approval. Return whether it had either."""
+    token_file, file = _token_file(server), approved_servers()
+    had_token = token_file.exists()
+    token_file.unlink(missing_ok=True)
+    known = read_text(file).splitlines() if file.exists() else []
+    others = [line for line in known if not same_server(line, server)]
+    if others != known:
+        file.write_text("\n".join([*others, ""]), "utf-8")
+    return had_token or others != known
+
+
 def saved_token(url: str | None) -> str | None:
     """Return the token of the last sign-in at the server of a URL."""
     with suppress(OSError, ValueError):

@@ -14,10 +14,11 @@ from urllib.parse import quote, urlencode
 import msgspec
 from sanic import Blueprint, HTTPResponse, Request
 
+from pyengine import db
 from pyengine.errors import KilolockError
 from pyengine.pkce import challenge_of
 from server.api.token import callback_url, find_provider, issue_token, list_providers
-from server.auth import CALLBACK, COOKIE
+from server.auth import CALLBACK, COOKIE, token_of
 from server.oidc import Verifier
 from server.web.public_url import needs_secure_cookies, public_path
 from server.web.rendering import render
@@ -49,9 +50,29 @@ def add_routes(routes: Blueprint) -> None:
 async def sign_in(request: Request) -> HTTPResponse:
     """Store the form's token in the cookie and redirect back. An empty token signs out."""
     form = await read_arguments(request)
+    token = form.get("token", "").strip()
+    if not token:
+        await _revoke_sign_in(request)
     response = _redirect(public_path(request, _local(form.get("back", ""))))
-    _set_token_cookie(request, response, form.get("token", ""))
+    _set_token_cookie(request, response, token)
     return response
+
+
+async def _revoke_sign_in(request: Request) -> None:
+    """Revoke the cookie's token if a sign-in issued it. A failure keeps the cookie, for a retry."""
+    token = token_of(request)
+    if token is None or request.app.ctx.settings.auth != "database":
+        return
+    database: db.Database = request.app.ctx.database
+    try:
+        await database.run(lambda conn: db.call(conn, "sign_out"), db.Caller(token=token))
+    except KilolockError as exc:
+        if exc.code != "unauthenticated":  # otherwise the token is already useless
+            raise KilolockError(
+                exc.code,
+                "You are still signed in, because the server could not revoke your token."
+                " Try to sign out again.",
+            ) from exc
 
 
 async def start(request: Request) -> HTTPResponse:
@@ -150,7 +171,7 @@ def _set_attempt_cookie(request: Request, response: HTTPResponse, attempt: _Atte
 def _set_token_cookie(request: Request, response: HTTPResponse, token: str) -> None:
     response.add_cookie(
         COOKIE,
-        quote(token.strip()),
+        quote(token),
         path=public_path(request, "/ui"),
         max_age=None if token else 0,
         httponly=True,

@@ -40,6 +40,7 @@ def site(guarded, tmp_path_factory):
     (directory / "secret").write_text(f"{SECRET}\n")
     for words in (
         "staff --claim groups=staff --client-id public --permission state:view",
+        "roles --claim realm_access.roles=operator --client-id signed --permission state:read",
         (
             "platform --claim groups=platform --client-id confidential --permission state:read"
             f" --permission state:write --client-secret-file {directory}/secret"
@@ -114,6 +115,20 @@ def test_single_sign_on_leads_back_to_the_page(site, page):
     assert not [url for url in missing if url.startswith("https:")]
 
 
+def test_signing_out_ends_a_sign_in_with_signed_userinfo(site, page):
+    choose(page, site.url, "roles")
+    log_in(page, "bob")
+    page.get_by_role("button", name="Sign out").wait_for()
+    (cookie,) = [each for each in page.context.cookies() if each["name"] == "kilolock_token"]
+    login = ("kl", cookie["value"])
+    assert site.client.get("/v1/states/web/app", auth=login).status_code == 200
+    page.get_by_role("button", name="Sign out").click()
+    page.wait_for_selector("#token")
+    assert site.client.get("/v1/states/web/app", auth=login).status_code == 401
+    page.context.add_cookies([cookie])
+    assert page.goto(f"{site.url}/ui").status == 401
+
+
 @pytest.mark.costly
 def test_a_person_outside_the_group_is_refused(site, page):
     choose(page, site.url, "platform")
@@ -161,6 +176,11 @@ def test_kl_login_and_apply(guarded, site, page, tmp_path):
     (author,) = guarded.server.call("version_author", state="web/new")
     assert (author["person"], author["proven"]) == ("ann@example.com", ["person"])
     assert scoped_plans.kl(terraform)("token", site.url).strip() == file.read_text()
+
+    login = ("kl", file.read_text())
+    scoped_plans.kl(terraform)("logout", site.url)
+    assert not file.exists()
+    assert site.client.get("/v1/states/web/new", auth=login).status_code == 401
 
 
 @pytest.mark.costly

@@ -60,7 +60,7 @@ WITH_TERRAFORM = {"plan": "", "apply": "-auto-approve", "recover": "", "refresh"
 OTHERS = {
     *("abort", "env", "find", "list", "login", "query", "token", "version", "provider import"),
     *("migrate from", "migrate switch", "migrate to", "mirror"),
-    *("delete", "undelete", "prune", "scrub", "lock"),
+    *("delete", "undelete", "prune", "scrub", "lock", "logout"),
 }
 ADDRESSES = ("TF_HTTP_ADDRESS", "TF_HTTP_LOCK_ADDRESS", "TF_HTTP_UNLOCK_ADDRESS")
 PLAN = {"format_version": "1.2", "planned_values": {}, "resource_changes": []}

@@ -18,7 +18,7 @@ WITHOUT_STATE = {
     *("unmanaged list", "unmanaged ignore"),
     *("plan", "apply", "show", "env", "abort", "recover", "list", "find", "query"),
     *("login", "token", "version", "migrate from", "migrate switch", "migrate to", "mirror"),
-    *("provider import", "lock"),
+    *("provider import", "lock", "logout"),
 }
 
 

@@ -19,6 +19,11 @@ def remember(server: str, token: str, expires_at: str) -> None:
     file.write_text(f"{_hash(token)} {expires_at}\n", "utf-8")
 
 
+def forget(server: str) -> None:
+    """Remove the record of a server."""
+    _file(server).unlink(missing_ok=True)
+
+
 def has_passed(server: str, token: str) -> bool:
     """Return whether a token is known to have expired."""
     try:
