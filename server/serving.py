@@ -76,7 +76,7 @@ async def _serve(settings: Settings, *, insecure_open: bool) -> None:
                     settings.sql_port, settings.sql_password or "", settings.query_url or ""
                 )
                 stack.callback(port.close)
-            await _run_app(settings, listener, tls, stop, data_dir)
+            await _run_app(settings, listener, tls, stop, data_dir, insecure_open=insecure_open)
     except _StoppedError:
         return
 
@@ -178,15 +178,20 @@ async def _run_app(
     tls: ssl.SSLContext | None,
     stop: asyncio.Event,
     data_dir: Path | None,
+    *,
+    insecure_open: bool,
 ) -> None:
     from server.app import create_app
     from server.connections import Connection
+    from server.peers import refuse_other_users
 
     # server/connections.py bounds connections only after their TLS handshake.
     _allow_open_files(_OPEN_FILES)
     handshake = {"ssl_handshake_timeout": _HANDSHAKE_SECONDS} if tls else {}
     os.environ["SANIC_IGNORE_PRODUCTION_WARNING"] = "1"
     app: Sanic[Any, Any] = create_app(settings, data_dir)
+    if settings.auth == "open" and not insecure_open:
+        app.register_middleware(refuse_other_users, "request")
     server = await app.create_server(
         sock=listener,
         protocol=Connection,

@@ -95,8 +95,8 @@ kld.add_command(restore)
 @click.option(
     "--auth",
     type=click.Choice(["open", "static", "database"]),
-    help="How clients authenticate. open: no token; static: the token in KL_STATIC_TOKEN; database:"
-    " a token from `kld token create` [KL_AUTH].",
+    help="How clients authenticate. open: no token, but only your own user and root; static: the"
+    " token in KL_STATIC_TOKEN; database: a token from `kld token create` [KL_AUTH].",
 )
 @click.option(
     "--read-url",
@@ -131,8 +131,8 @@ kld.add_command(restore)
     "--insecure-open",
     is_flag=True,
     envvar="KL_INSECURE_OPEN",
-    help="Allow --auth open on an address that other machines can reach. They can then read and"
-    " change all states [KL_INSECURE_OPEN].",
+    help="With --auth open, accept every user, and allow an address that other machines can reach."
+    " They can then read and change all states [KL_INSECURE_OPEN].",
 )
 @click.pass_context
 def serve(context: click.Context, /, *, insecure_open: bool, **flags: str | None) -> None:

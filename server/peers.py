@@ -1,0 +1,112 @@
+"""With --auth open, accept only the server's own user and root.
+
+Terraform's `http` backend cannot use a Unix socket, so the user is the owner of the TCP socket at
+the client's end. Such a server listens on loopback, so that socket is on this machine.
+"""
+
+import asyncio
+import os
+import socket
+import struct
+import sys
+from contextlib import suppress
+from ipaddress import IPv6Address, ip_address
+from typing import Final
+
+from sanic import Request
+
+from pyengine.errors import KilolockError
+from server.auth import is_public
+
+# An IP address and a port.
+Endpoint = tuple[str, int]
+
+_ROOT: Final = 0
+
+# The constants and structures of sock_diag(7).
+_NETLINK_SOCK_DIAG: Final = 4
+_SOCK_DIAG_BY_FAMILY: Final = 20
+_IS_REQUEST: Final = 1
+_ANY: Final = 0xFFFFFFFF
+_ESTABLISHED: Final = 1
+_HEADER: Final = struct.Struct("=IHH8x")  # length, type, flags
+_QUERY: Final = struct.Struct("=BB2xI")  # family, protocol, states
+_SOCKET_ID: Final = struct.Struct("!HH16s16s4xII")  # two ports, two addresses, a cookie
+_RESULT: Final = struct.Struct("=xB62xI")  # state, user ID
+
+
+async def refuse_other_users(request: Request) -> None:
+    """Raise `forbidden` if the connection belongs to another user, or to an unknown one."""
+    if is_public(request) or request.path == "/metrics" or request.route is None:
+        return
+    connection = request.conn_info
+    assert connection is not None
+    if not hasattr(connection.ctx, "owner"):
+        connection.ctx.owner = await _find_owner(connection.peername, connection.sockname)
+    if connection.ctx.owner not in (os.geteuid(), _ROOT):
+        raise KilolockError(
+            "forbidden",
+            "this server needs no token, so it accepts only the user who started it, and root;"
+            " for other users, start kld serve with --auth database, and give them tokens",
+        )
+
+
+async def _find_owner(client: Endpoint | None, server: Endpoint | None) -> int | None:
+    if not client or not server:  # the client has already disconnected
+        return None
+    if sys.platform == "linux":
+        return ask_linux(client[:2], server[:2])
+    return await asyncio.to_thread(search_processes, client[:2], server[:2])
+
+
+def ask_linux(client: Endpoint, server: Endpoint) -> int | None:
+    """Return the user ID of a client's socket, with one lookup in the kernel that never blocks.
+
+    psutil cannot do this job on Linux. It knows a socket's owner only from the open files of each
+    process, so it is slow on a busy machine, and an ordinary user cannot recognize root with it.
+    """
+    source, target = ip_address(client[0]), ip_address(server[0])
+    family = socket.AF_INET6 if source.version == 6 else socket.AF_INET
+    query = _QUERY.pack(family, socket.IPPROTO_TCP, _ANY)
+    query += _SOCKET_ID.pack(client[1], server[1], source.packed, target.packed, _ANY, _ANY)
+    header = _HEADER.pack(_HEADER.size + len(query), _SOCK_DIAG_BY_FAMILY, _IS_REQUEST)
+    try:
+        with socket.socket(socket.AF_NETLINK, socket.SOCK_DGRAM, _NETLINK_SOCK_DIAG) as kernel:
+            kernel.send(header + query)
+            response = kernel.recv(4096, socket.MSG_DONTWAIT)
+    except OSError:
+        return None
+    _, kind, _ = _HEADER.unpack_from(response)
+    if kind != _SOCK_DIAG_BY_FAMILY:  # there is no such socket
+        return None
+    state, user_id = _RESULT.unpack_from(response, _HEADER.size)
+    # The kernel reports root as the owner of a socket that the client has closed.
+    return int(user_id) if state == _ESTABLISHED else None
+
+
+def search_processes(client: Endpoint, server: Endpoint) -> int | None:
+    """Return the user ID of a client's socket, if that is the server's user or root.
+
+    On macOS, only root may list all sockets, but every user may list those of their own processes.
+    """
+    import psutil
+
+    wanted = _normalized(client), _normalized(server)
+    for pid in reversed(psutil.pids()):  # a client is usually a new process
+        with suppress(psutil.Error):  # it has ended, or may not be inspected
+            process = psutil.Process(pid)
+            user_id = int(process.uids().real)
+            if user_id not in (os.geteuid(), _ROOT):
+                continue
+            for each in process.net_connections("tcp"):
+                if each.raddr and (_normalized(each.laddr), _normalized(each.raddr)) == wanted:
+                    return user_id
+    return None
+
+
+def _normalized(endpoint: Endpoint) -> Endpoint:
+    """Return the endpoint with an address such as ::ffff:127.0.0.1 in its IPv4 form."""
+    address = ip_address(endpoint[0])
+    if isinstance(address, IPv6Address) and address.ipv4_mapped:
+        address = address.ipv4_mapped
+    return str(address), endpoint[1]
