@@ -12,7 +12,7 @@ from tests.support.scoped_plans import kl
 from tests.support.service import running_server
 
 REFUSED = "would send your token to the untrusted server that"
-UNSURE = "cannot tell which server or password is used in data.terraform_remote_state.dns"
+UNSURE = "cannot tell which server is read in data.terraform_remote_state.dns"
 RESOURCE = 'resource "terraform_data" "a" {}\n'
 
 
@@ -130,9 +130,67 @@ def test_a_reader_with_its_own_password_gets_no_token(root, other):
 
 
 @pytest.mark.slow
-def test_a_password_that_may_be_null_gets_a_warning(root, other):
-    root.write(reader(f'{{ address = "{other[0]}", password = trimspace("b") }}'))
-    assert UNSURE in root.attempt("plan").err
+def test_a_computed_password_counts(root, other):
+    url, received = other
+    root.write(reader(f'{{ address = trimspace("{url}"), password = trimspace("b") }}'))
+    assert "your token" not in root.attempt("plan").err
+    assert set(received) == {"Basic a2w6Yg=="}  # kl:b
+
+
+@pytest.mark.parametrize(
+    "address",
+    [
+        'yamldecode(file("teams.yml")).dns',
+        pytest.param('"OWN${trimspace("")}/v1/states/dns"', marks=pytest.mark.slow),
+        pytest.param('1 == 2 ? "OWN/v1/states/dns" : "OTHER"', marks=pytest.mark.slow),
+    ],
+)
+def test_an_unknown_server_stops_the_plan(guarded, root, other, address):
+    url, received = other
+    address = address.replace("OWN", guarded.server.url).replace("OTHER", url)
+    root.write(f"dns: {url}", "teams.yml")
+    root.write(reader(f"{{ address = {address} }}"))
+    done = root.attempt("plan")
+    assert UNSURE in " ".join(done.err.split())
+    assert (done.exit_code, received) == (1, [])
+
+
+@pytest.mark.slow
+def test_an_exported_password_ends_the_stop(guarded, root):
+    root.write(reader(f'{{ address = trimspace("{guarded.server.backend("dns").address}") }}'))
+    assert root.attempt("plan").exit_code == 1
+    root.variables.update(TF_HTTP_USERNAME="kl", TF_HTTP_PASSWORD=root.variables["KL_TOKEN"])
+    root("plan")
+
+
+@pytest.mark.slow
+def test_a_file_that_kl_cannot_parse_stops_only_if_it_may_read(root):
+    root.write("locals { a = }")
+    assert "your token" not in root.attempt("plan").err
+    root.write(reader("{ address = }"))
+    assert "kl cannot parse line" in " ".join(root.attempt("plan").err.split())
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("scope", [(), ("-changed",), ("-target=terraform_data.a",)])
+def test_a_saved_plan_has_its_own_variables(guarded, root, scope):
+    root.write(RESOURCE + 'variable "url" {}\n' + reader("{ address = var.url }"))
+    root("plan", *scope, f"-var=url={guarded.server.backend('dns').address}", "-out=saved")
+    root("apply", "saved")
+
+
+@pytest.mark.slow
+def test_the_variables_of_a_saved_plan_are_checked(guarded, root, other):
+    url, received = other
+    own = guarded.server.backend("dns").address
+    root.write(
+        f'{RESOURCE}variable "url" {{ default = "{own}" }}\n{reader("{ address = var.url }")}'
+    )
+    root.variables.update(TF_HTTP_USERNAME="ci", TF_HTTP_PASSWORD=root.variables["KL_TOKEN"])
+    root("plan", f"-var=url={url}", "-out=saved")
+    del root.variables["TF_HTTP_PASSWORD"]
+    received.clear()
+    assert_refused(root, received, "apply", "saved")
 
 
 def test_a_server_that_the_user_trusts_gets_the_token(root, other):
@@ -145,13 +203,32 @@ def test_a_server_that_the_user_trusts_gets_the_token(root, other):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("expression", "is_known"), [('"%s"', True), ('trimspace("%s")', False)])
-def test_a_reader_of_the_same_server_works(guarded, root, expression, is_known):
-    address = expression % guarded.server.backend("dns").address
-    root.write(reader(f"{{ address = {address} }}"))
+@pytest.mark.parametrize(
+    "address",
+    [
+        '"${local.states}/dns"',
+        '"${local.states}/${lower("DNS")}"',
+        "local.computed",
+        '1 == 1 ? "${local.states}/dns" : "${local.states}/other"',
+    ],
+)
+def test_a_reader_of_the_same_server_works(guarded, root, address):
+    values = f"""locals {{
+      states   = "{guarded.server.url}/v1/states"
+      computed = "${{local.states}}/${{lower("D")}}n${{lower("S")}}"
+    }}\n"""
+    root.write(values + reader(f"{{ address = {address} }}"))
     done = root.attempt("plan")
     assert done.exit_code == 0, done.err
-    assert (UNSURE not in done.err) == is_known
+    assert "your token" not in done.err
+
+
+@pytest.mark.slow
+def test_a_reader_of_another_backend_works(root):
+    root.write(json.dumps(state(1)), "other.tfstate")
+    block = reader('jsondecode("{\\"path\\": \\"other.tfstate\\"}")')
+    root.write(block.replace('"http"', '"local"'))
+    root("plan")
 
 
 @pytest.mark.slow

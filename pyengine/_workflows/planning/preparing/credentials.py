@@ -2,22 +2,27 @@
 
 1. The token must not reach an untrusted server. kl passes it in TF_HTTP_PASSWORD, which Terraform
    uses for every `http` backend without a password, including those of `terraform_remote_state`.
-   Readers of our own states need that, so the variable cannot be avoided.
+   Readers of our own states need that, so the variable cannot be avoided. A server that kl
+   cannot determine counts as untrusted.
 2. Terraform must have `state:read`. With only `outputs:read`, it would get a state without
    resources, and plan to create them all again.
 """
 
+import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Final, Protocol
 
+import msgspec
+
 from pyengine._workflows.configuration.addresses import Node, show
-from pyengine._workflows.configuration.evaluation import MISSING, UNKNOWN, Value, Values, arguments
+from pyengine._workflows.configuration.evaluation import MISSING, UNKNOWN, Value, arguments
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.remote_states import remote_states
 from pyengine._workflows.configuration.syntax import NativeFile
+from pyengine._workflows.configuration.url_beginnings import UrlValues, known_text
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.invocation import Invocation
 from pyengine._workflows.planning.preparing.state_client import StateClient
@@ -28,8 +33,18 @@ from pyengine.backend_block import backend_settings, initialized_backend
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings
 from pyengine.settings.trust import is_vouched_for, same_server
+from pyengine.state_url import names_state
 
 _ARGUMENTS: Final = ("backend", "config")
+_MAY_READ: Final = re.compile(rb"terraform_remote_state|\bmodule\b(?!\.)")
+
+
+class _ShownVariable(msgspec.Struct):
+    value: msgspec.Raw = msgspec.Raw(b"null")
+
+
+class _ShownPlan(msgspec.Struct):
+    variables: dict[str, _ShownVariable] = {}
 
 
 class CheckedRoot(Protocol):
@@ -44,12 +59,14 @@ class CheckedRoot(Protocol):
     @property
     def configuration(self) -> Configuration: ...
 
+    def show_command(self, plan: Path, given: Sequence[str]) -> list[str]: ...
+
 
 def check_credentials(root: CheckedRoot, args: Sequence[str]) -> None:
     """Raise if a plan or apply would leak the user's token, or see a state without resources."""
     # `variables` has only what kl sets, so check 1 omits a password that the user has exported.
     if root.binary.variables.get("TF_HTTP_PASSWORD"):
-        _check_remote_states(root, Values(root.configuration, _variables(root, args)))
+        _check_remote_states(root, args)
     _require_resources(root)
 
 
@@ -77,36 +94,71 @@ def _variables(root: CheckedRoot, args: Sequence[str]) -> Variables:
     for name, value in root.binary.variables.items():
         if name.startswith("TF_VAR_") and value is not None:  # kl has prompted for it
             variables.assign(name.removeprefix("TF_VAR_"), value)
-    # A saved plan has its own values. As an unreadable file, it makes the variables unknown.
-    if len(args) > 1 and not args[-1].startswith("-"):
-        variables.unreadable[Path(args[-1])] = args[-1]
     return variables
 
 
-def _check_remote_states(root: CheckedRoot, values: Values) -> None:
-    """Refuse a data source that sends the token to an untrusted server. Warn if one might."""
+def _check_remote_states(root: CheckedRoot, args: Sequence[str]) -> None:
+    """Raise unless every data source that gets the token certainly reads a trusted server."""
     try:
-        unknown = list(root.configuration.unreadable)
+        unknown = _unreadable_readers(root.configuration)
     except KilolockError:  # a module is not installed, so Terraform stops before it reads anything
         return
-    for node, url, password in _http_remote_states(root.configuration, values):
-        has_own_password = password and password is not UNKNOWN
-        if has_own_password or (isinstance(url, str) and _is_trusted(root, url)):
-            continue
-        if password is UNKNOWN or not isinstance(url, str):
+    variables = _variables(root, args)
+    is_saved_plan = args[0] == "apply" and len(args) > 1 and not args[-1].startswith("-")
+    if is_saved_plan:
+        # The plan has its own values. Reading them costs a run, so first try with unknown ones.
+        plan = root.directory / args[-1]
+        variables.unreadable[plan] = args[-1]
+        if _unknown_readers(root, variables):
+            _assign_planned(root, variables, root.show_command(plan, args))
+    unknown += _unknown_readers(root, variables)
+    if unknown:
+        raise KilolockError(
+            "forbidden",
+            f"cannot tell which server is read in {shorten(sorted(set(unknown)))}, and"
+            f" {root.binary.name} would send it your token; build the address from literals,"
+            " variables and local values, or set a password in that config. If you trust every"
+            " server that this configuration reads, export your token as TF_HTTP_PASSWORD, with"
+            " TF_HTTP_USERNAME=kl",
+        )
+
+
+def _assign_planned(root: CheckedRoot, variables: Variables, command: Sequence[str]) -> None:
+    """Give the variables the values of the saved plan that a `show -json` command prints."""
+    shown = msgspec.json.decode(root.binary.output(command), type=_ShownPlan)
+    variables.unreadable.clear()
+    for name, variable in shown.variables.items():
+        variables.texts[name] = [b"json " + bytes(variable.value)]
+
+
+def _unreadable_readers(configuration: Configuration) -> list[str]:
+    """Describe the files that kl cannot parse, and that may lead to a remote state."""
+    found = []
+    for module in configuration.modules:
+        directory = configuration.module(module)
+        for file in directory.files:
+            if file.bad_line and _MAY_READ.search(directory.sources[file.name]):
+                path = Path(configuration.module_path(module), file.name)
+                found.append(f"{path} (kl cannot parse line {file.bad_line})")
+    return found
+
+
+def _unknown_readers(root: CheckedRoot, variables: Variables) -> list[str]:
+    """Return the data sources that send the token to an unknown server. Raise if untrusted."""
+    unknown = []
+    for node, address in _token_receivers(root.configuration, variables):
+        # The rest of an address can change its server, unless the state's name has begun.
+        is_server_known = isinstance(address, str) or names_state(known_text(address))
+        if not is_server_known:
             unknown.append(show(node))
-        else:
+        elif not _is_trusted(root, address if isinstance(address, str) else f"{address.text}any"):
             raise KilolockError(
                 "forbidden",
                 f"{root.binary.name} would send your token to the untrusted server that"
                 f" {show(node)} reads; set a password in its config, or, for a Kilolock server"
                 " that you trust, run: kl login URL",
             )
-    if unknown:
-        root.invocation.reporter.notice(
-            f"cannot tell which server or password is used in {shorten(sorted(set(unknown)))};"
-            f" {root.binary.name} sends your token to an http backend that has no password"
-        )
+    return unknown
 
 
 def _is_trusted(root: CheckedRoot, url: str) -> bool:
@@ -116,22 +168,25 @@ def _is_trusted(root: CheckedRoot, url: str) -> bool:
     return False
 
 
-def _http_remote_states(
-    configuration: Configuration, root_values: Values
-) -> Iterator[tuple[Node, Value, Value]]:
-    """Yield the address and the password of each instance that may have an `http` backend."""
+def _token_receivers(
+    configuration: Configuration, variables: Variables
+) -> Iterator[tuple[Node, Value]]:
+    """Yield the address of each instance that may have an `http` backend without a password."""
+    root_values = UrlValues(configuration, variables)
     for node in remote_states(configuration):
         given = _arguments(configuration, node)
         for module in root_values.in_module(node.module):
             for values in module.instances(given):
-                backend, config = (values.of(given.get(name, MISSING)) for name in _ARGUMENTS)
-                if backend not in ("http", UNKNOWN):
+                backend = values.of(given.get("backend", MISSING))
+                if isinstance(backend, str) and backend != "http":
                     continue
+                config = values.of(given.get("config", "{}"))
                 if not isinstance(config, dict):
-                    yield node, UNKNOWN, UNKNOWN
-                # Without an address, Terraform uses the user's own TF_HTTP_ADDRESS.
-                elif config.get("address"):
-                    yield node, config["address"], config.get("password")
+                    yield node, UNKNOWN
+                # Without an address, Terraform uses the user's own TF_HTTP_ADDRESS. A password
+                # counts even if it is UNKNOWN, because most come from a secret store.
+                elif config.get("address") and not config.get("password"):
+                    yield node, config["address"]
 
 
 def _arguments(configuration: Configuration, node: Node) -> dict[str, str]:
