@@ -45,7 +45,7 @@ def grant_options(command: Command) -> Command:
     )(command)
     for name, metavar, text in (
         ("--slice", "NAME", "Limit access to the slice with this name."),
-        ("--state-prefix", "TEXT", "Limit access to states whose name starts with TEXT."),
+        ("--state-prefix", "NAME", "Limit access to the state NAME and the states below NAME/."),
         ("--environment", "ENV", "Limit access to an environment: WORKSPACE/NAME, or its ID."),
     ):
         option = click.option(name, metavar=metavar, multiple=True, help=f"{text} Can be repeated.")
@@ -76,19 +76,6 @@ def with_grants(arguments: Mapping[str, Any]) -> dict[str, Any]:
         raise click.UsageError("Missing option '--permission' or '--grant'.")
     grants = _combinations(permissions, limits)
     return given | (grants[0] if len(grants) == 1 else {"grants": grants})
-
-
-def warn_of_open_prefixes(arguments: Mapping[str, Any]) -> None:
-    """Say what each prefix without a final slash also matches, for a result of `with_grants`."""
-    grants = arguments.get("grants", [arguments])
-    for prefix in dict.fromkeys(grant.get("state_prefix") for grant in grants):
-        if prefix and not prefix.endswith("/"):
-            click.echo(
-                f"Warning: the prefix {prefix!r} matches every state whose name starts with it,"
-                f" also {prefix + '-other/prod'!r}. To match only the states below it, use"
-                f" {prefix + '/'!r}.",
-                err=True,
-            )
 
 
 def _parse_grants(
@@ -146,10 +133,15 @@ def describe_grants(grants: Sequence[Mapping[str, Any]]) -> str:
     """Return the grants of a token or rule for a listing."""
     return "  +  ".join(
         f"{grant['environment'] or 'all environments'}  {','.join(grant['permissions'])}"
-        f"  {name_with_slice(grant['state_prefix'] or '*', grant['slice'])}"
+        f"  {name_with_slice(_describe_prefix(grant), grant['slice'])}"
         f"{_describe_conditions(grant.get('claims', {}))}"
         for grant in grants
     )
+
+
+def _describe_prefix(grant: Mapping[str, Any]) -> str:
+    prefix: str = grant["state_prefix"] or ""
+    return f"{prefix}*" if grant.get("is_open") or not prefix else prefix
 
 
 def _describe_conditions(claims: Mapping[str, str | list[str]]) -> str:

@@ -12,7 +12,6 @@ from server.commands.grants import (
     describe_grants,
     grant_options,
     parse_lifetime,
-    warn_of_open_prefixes,
     with_grants,
 )
 from server.commands.help import KldGroup, examples
@@ -121,7 +120,6 @@ def create_rule(context: click.Context, /, client_id: str | None, **arguments: o
     elif given.keys() & {"scopes", "client_secret"}:
         raise click.UsageError("--scopes and --client-secret-file need --client-id")
     call_as_administrator(context, "create_rule", **given)
-    warn_of_open_prefixes(given)
     print_line(f"created rule {given['name']}")
 
 

@@ -10,7 +10,6 @@ from server.commands.grants import (
     describe_grants,
     grant_options,
     parse_lifetime,
-    warn_of_open_prefixes,
     with_grants,
 )
 from server.commands.help import KldGroup, examples
@@ -59,7 +58,6 @@ def create_token(context: click.Context, /, *, as_json: bool, **arguments: objec
     """
     given = with_grants(arguments)
     (created,) = call_as_administrator(context, "create_token", **given)
-    warn_of_open_prefixes(given)
     if as_json:
         print_json(created)
     else:

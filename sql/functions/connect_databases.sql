@@ -86,7 +86,7 @@ begin
                 ' select u.* from ((%s) union all'
                 ' (select %s from kl_internal.%I as r'
                 ' where exists (select from kl_internal.readable_elsewhere(%5$L))'
-                ' and case when %7$s ^@ any ((select p.prefixes'
+                ' and case when kl_internal.ended_name(%7$s) ^@ any ((select p.prefixes'
                 ' from kl_internal.readable_elsewhere(%5$L) as p)::text[])'
                 ' then true end is not null'
                 ' and not kl_internal.is_local() %6$s)) as u %6$s',

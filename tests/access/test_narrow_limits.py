@@ -3,9 +3,7 @@
 import uuid
 
 import pytest
-from click.testing import CliRunner
 
-from server import commands
 from tests.support.documents import remote_state, resource, state
 from tests.support.monorepo import Monorepo
 from tests.support.terraform import Terraform, programs
@@ -107,22 +105,3 @@ def test_the_limit_of_a_group_covers_its_members(guarded):
         assert seen_by_member("group_a") == "a"
         assert seen_by_member("group_a, unlimited") == "ab"
         assert seen_by("kl_query") == "abc"
-
-
-@pytest.mark.variant
-@pytest.mark.parametrize(
-    "command",
-    ["token create", "rule create --issuer https://a.example.com --audience a --claim a=b"],
-)
-def test_kld_says_what_a_prefix_without_a_slash_matches(guarded, command):
-    def run(*options):
-        env = {"KL_DATABASE_URL": guarded.server.database.conninfo("postgres")}
-        words = [*command.split(), uuid.uuid4().hex, *options]
-        result = CliRunner().invoke(commands.kld, words, env=env)
-        assert result.exit_code == 0
-        assert result.stdout.count("\n") == 1
-        return result.stderr
-
-    assert "also 'shop-other/prod'" in run("--permission=state:read", "--state-prefix=shop")
-    assert "also 'shop-other/prod'" in run("--grant=state:read state-prefix=a/ state-prefix=shop")
-    assert run("--grant=state:read state-prefix=shop/", "--grant=state:view") == ""

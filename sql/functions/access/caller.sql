@@ -47,7 +47,7 @@ begin
             p_environment_ids => case
                 when g.environment_id is not null then array[g.environment_id]
             end,
-            p_state_prefix => g.state_prefix,
+            p_state_prefix => granted.prefix,
             p_slice => g.slice,
             p_identity => coalesce(t.identity, '{}') || jsonb_build_object('token_name', t.name)
         ))
@@ -55,6 +55,8 @@ begin
         from kl_internal.tokens as t
         cross join clock_timestamp() as n (now)
         cross join lateral kl_internal.stored_grants(t.grants) as g
+        cross join lateral unnest(kl_internal.granted_prefixes(g.state_prefix, g.is_bounded))
+            as granted (prefix)
         where t.hash = sha256(convert_to(v_token, 'UTF8')) and t.revoked_at is null
             and (t.expires_at is null or t.expires_at > n.now - case
                 when g.permissions && '{state:write,admin}' then interval '12 hours'

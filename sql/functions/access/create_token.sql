@@ -46,10 +46,11 @@ comment on function kl.create_token(text, text[], text, text, interval, text, js
 'Create a token for the server. The token is returned only once; the database stores its hash.
 
 p_permissions: state:view, state:read, state:write, outputs:read, metrics:read, admin.
-p_environment: only states of this environment. p_state_prefix: only states whose name starts with
-this prefix. p_slice: only the slice of this name in them. p_lifetime: null for a token that never
-expires. p_grants: instead of the permissions and limits, several sets of them: [{"permissions",
-"environment", "state_prefix", "slice"}]. A request must be allowed by a single grant.
+p_environment: only states of this environment. p_state_prefix: only the state of this name and
+those below it: "shop" covers shop and shop/prod, and "shop/" only the latter. p_slice: only the
+slice of this name in them. p_lifetime: null for a token that never expires. p_grants: instead of
+the permissions and limits, several sets of them: [{"permissions", "environment", "state_prefix",
+"slice"}]. A request must be allowed by a single grant.
 Raises: KL001, KL101, KL102, KL206.
 Tags: public.';
 
@@ -93,7 +94,8 @@ comment on function kl.list_tokens() is
 hint: the first characters of the token. scopes: the same as permissions. identity: for a
 token from a rule, the claims that the identity provider verified, and an unverified username.
 grants: as in kl.create_token. With several grants, permissions is their union, and environment,
-state_prefix and slice are null unless all grants agree.
+state_prefix and slice are null unless all grants agree. A grant with "is_open" covers every name
+that starts with its state_prefix.
 Raises: KL101, KL102.
 Tags: public, report.';
 

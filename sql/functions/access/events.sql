@@ -7,8 +7,8 @@ select
 from kl_internal.events as e
 cross join kl_internal.readable_places() as r
 left join kl_internal.states as s on s.id = e.state_id
-where coalesce(s.name, '') ^@ any (r.prefixes)
-    or (s.environment_id || s.name) ^@ any (r.placed_prefixes);
+where coalesce(kl_internal.ended_name(s.name), '') ^@ any (r.prefixes)
+    or (s.environment_id || kl_internal.ended_name(s.name)) ^@ any (r.placed_prefixes);
 
 comment on view kl.events is
 'The audit trail: locks, forced writes, deletions, tags, tokens, revealed secrets, and more.

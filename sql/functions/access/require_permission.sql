@@ -104,5 +104,5 @@ returns boolean
 language sql immutable
 as $$
     select (p_grant.environment_ids is null or p_environment_id = any (p_grant.environment_ids))
-        and pg_catalog.starts_with(p_name, coalesce(p_grant.state_prefix, ''));
+        and kl_internal.ended_name(p_name) ^@ coalesce(p_grant.state_prefix, '');
 $$;

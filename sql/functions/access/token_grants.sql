@@ -31,6 +31,9 @@ begin
     end if;
     for v_given in select g.value from jsonb_array_elements(p_grants) as g loop
         perform kl_internal.check_grant(v_given);
+        if v_given ->> 'state_prefix' not like '%/' then
+            v_given := v_given || '{"is_bounded": true}';  -- see core/state_prefixes.sql
+        end if;
         v_grants := v_grants || (v_given - 'environment' || jsonb_build_object(
             'environment_id', case when v_given ->> 'environment' is not null
                 then kl_internal.find_environment(v_given ->> 'environment')
@@ -69,6 +72,9 @@ begin
                 ' such as {"groups": "shop"}'
         when p_grant ->> 'state_prefix' = ''
             then 'the state prefix is empty; omit it to allow all states'
+        when p_grant ->> 'state_prefix' ~ '[-_.:*]$|[[:cntrl:]]'
+            then 'a state prefix must end at a slash, as "shop/" does, or be the whole name of a'
+                ' state, such as "shop/prod"; it has no wildcards'
         when p_grant ->> 'slice' = '' then 'the name of the slice is empty'
         when p_grant ->> 'slice' is not null
             and not v_permissions <@ '["state:read", "state:write", "outputs:read"]'
@@ -99,18 +105,26 @@ $$;
 
 -- One row for each grant in a stored JSON array. The column "no" is its position. Inlined.
 create or replace function kl_internal.stored_grants(p_grants jsonb)
-returns table (permissions text[], environment_id uuid, state_prefix text, slice text, no bigint)
+returns table (
+    permissions    text[],
+    environment_id uuid,
+    state_prefix   text,
+    is_bounded     boolean,
+    slice          text,
+    no             bigint
+)
 language sql stable
 as $$
     select g.*
     from rows from (pg_catalog.jsonb_to_recordset(p_grants) as (
-        permissions text[], environment_id uuid, state_prefix text, slice text
+        permissions text[], environment_id uuid, state_prefix text, is_bounded boolean, slice text
     )) with ordinality as g;
 $$;
 
 -- Describe stored grants for a listing. The column grants has the format that kl.create_token
 -- takes. The other columns are a summary that never understates access: they have the permissions
--- of all grants together, and only the limits that all grants share.
+-- of all grants together, and only the limits that all grants share. A grant whose prefix
+-- does not end at a boundary of the name has "is_open", which kl.create_token refuses.
 create or replace function kl_internal.describe_grants(p_grants jsonb)
 returns table (permissions text[], environment text, state_prefix text, slice text, grants jsonb)
 language sql stable
@@ -119,7 +133,8 @@ as $$
     with named as (
         select
             g.permissions, w.public_id || '/' || e.public_id as environment, g.state_prefix,
-            g.slice, g.no
+            g.slice, g.no,
+            g.state_prefix not like '%/' and g.is_bounded is null as is_open
         from kl_internal.stored_grants(p_grants) as g
         left join kl_internal.environments as e on e.id = g.environment_id
         left join kl_internal.workspaces as w on w.id = e.workspace_id
@@ -136,9 +151,10 @@ as $$
         case when count(distinct row(n.state_prefix)) = 1 then min(n.state_prefix) end,
         case when count(distinct row(n.slice)) = 1 then min(n.slice) end,
         jsonb_agg(
-            to_jsonb(n) - 'no' || jsonb_strip_nulls(
-                jsonb_build_object('claims', p_grants -> (n.no::integer - 1) -> 'claims')
-            )
+            to_jsonb(n) - 'no' - 'is_open' || jsonb_strip_nulls(jsonb_build_object(
+                'claims', p_grants -> (n.no::integer - 1) -> 'claims',
+                'is_open', nullif(n.is_open, false)
+            ))
             order by n.no
         )
     from named as n;

@@ -115,7 +115,7 @@ where case
     when (
         -- The name alone decides for a grant that covers all environments. For the EXISTS, the
         -- planner may read all states.
-        indexed.state_name ^@ any (
+        kl_internal.ended_name(indexed.state_name) ^@ any (
             (select place.prefixes from kl_internal.readable_places() as place)::text[]
         ) or exists (
             select from kl_internal.permitted_states as state where state.id = indexed.state_id

@@ -167,7 +167,7 @@ begin
         where not state.encrypted
             and (v_environment is null or state.env_public_id = v_environment)
             and (p_names is null or state.state_name = any (p_names))
-            and (p_visible is null or state.state_name ^@ any (p_visible))
+            and (p_visible is null or kl_internal.ended_name(state.state_name) ^@ any (p_visible))
     );
 end;
 $$;

@@ -133,7 +133,10 @@ begin
     return query
     select state.id
     from kl_internal.states as state
-    where state.environment_id = p_environment_id and state.name collate "C" ^@ p_prefix;
+    where state.environment_id = p_environment_id
+        -- The index has the names without the end mark (core/state_prefixes.sql).
+        and state.name collate "C" ^@ rtrim(p_prefix, kl_internal.ended_name(''))
+        and kl_internal.ended_name(state.name) ^@ p_prefix;
 end;
 $$;
 
@@ -271,7 +274,8 @@ declare
 begin
     -- postgres_fdw cannot send a comparison of rows.
     return query execute format(
-        'select * from %s where state_name ^@ any ($1) and ($2 is null or author = $2)'
+        'select * from %s where kl_internal.ended_name(state_name) ^@ any ($1)'
+            ' and ($2 is null or author = $2)'
             ' and created_at between $3 and $4'
             ' and (created_at < $4 or state_id < $5 or state_id = $5 and version_no < $6)'
             ' order by created_at desc, state_id desc, version_no desc limit $7',

@@ -241,10 +241,11 @@ create or replace view kl_internal.permitted_states as
 select s.*
 from kl_internal.states as s
 where exists (select from kl_internal.readable_places() as r) and case
-    when s.name ^@ any ((select r.prefixes from kl_internal.readable_places() as r)::text[])
-        or (s.environment_id || s.name) ^@ any (
-            (select r.placed_prefixes from kl_internal.readable_places() as r)::text[]
-        )
+    when kl_internal.ended_name(s.name) ^@ any (
+        (select r.prefixes from kl_internal.readable_places() as r)::text[]
+    ) or (s.environment_id || kl_internal.ended_name(s.name)) ^@ any (
+        (select r.placed_prefixes from kl_internal.readable_places() as r)::text[]
+    )
     then true
 end is not null;
 

@@ -87,7 +87,10 @@ begin
     join kl_internal.state_versions as v on v.state_id = s.id and v.version_no = s.version_no
     cross join kl_internal.readable_places() as r
     where s.deleted_at is not null and not v.pruned
-        and (s.name ^@ any (r.prefixes) or (s.environment_id || s.name) ^@ any (r.placed_prefixes))
+        and (
+            kl_internal.ended_name(s.name) ^@ any (r.prefixes)
+            or (s.environment_id || kl_internal.ended_name(s.name)) ^@ any (r.placed_prefixes)
+        )
     order by s.deleted_at desc;
 end;
 $$;
