@@ -432,6 +432,16 @@ create index events_planned_idx on kl_internal.events (state_id) where kind = 'l
 create index events_rare_idx on kl_internal.events (state_id, kind, occurred_at) where kind = any
         (array['backup', 'export', 'switch']);
 
+-- The attributes whose words show even if they are not plain: see
+-- functions/masking/exempt_attribute.sql.
+create table kl_internal.exempt_attributes (
+    -- A resource type, or '' for outputs.
+    type       text not null,
+    -- A path without list indexes, such as environment.variables.RELEASE.
+    attribute  text not null,
+    constraint exempt_attributes_pkey primary key (type, attribute)
+);
+
 -- The objects that the plan of a running kl apply has found changed outside Terraform. The first
 -- save of that run turns them into drift, and removes these rows.
 -- stored_path: where the object is in the state. path: where it will be, after the plan's moves.
@@ -914,6 +924,12 @@ create table kl_internal.resource_cache (
     -- Equal for objects with the same attribute names and masks: see
     -- functions/cache/object_groups.sql. The installer invalidates the cached rows.
     outline                uuid,
+    -- The attributes in which words are hidden because they are not plain. Null if there are none.
+    hidden_words           text[],
+    -- The digests of the identifiers in those words: see references/resource_identifiers.sql.
+    hidden_identifiers     jsonb,
+    -- The length of the attributes as text, before any word is hidden.
+    bytes                  integer,
     constraint resource_cache_pkey primary key (state_id, id)
 );
 create index resource_cache_arn_idx on kl_internal.resource_cache (arn) where arn is not null;
