@@ -43,6 +43,12 @@ async def refuse_other_users(request: Request) -> None:
     assert connection is not None
     if not hasattr(connection.ctx, "owner"):
         connection.ctx.owner = await _find_owner(connection.peername, connection.sockname)
+    if connection.ctx.owner is None:
+        raise KilolockError(
+            "forbidden",
+            "this server needs no token, and cannot confirm that this connection belongs to the"
+            " user who started it; start kld serve with --auth database, and use a token",
+        )
     if connection.ctx.owner not in (os.geteuid(), _ROOT):
         raise KilolockError(
             "forbidden",
