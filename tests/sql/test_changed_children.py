@@ -176,6 +176,9 @@ def of_provider(resource_type, name, attributes, source=None):
         ("vault_role", "vault_grant", {"id": "web", "name": "web", "project": "web"}, False),
         ("vault_role", "vault_grant", {"role": "web", "tags": None}, False),
         ("vault_role", "vault_grant", WEB, False),
+        ("vault_role", "vault_kv_secret_v2", {"mount": "web"}, False),
+        ("google_bucket", "google_storage_bucket_iam_member", {"bucket": "web"}, False),
+        ("google_set", "google_bigquery_dataset_iam_member", {"dataset_id": "web"}, True),
         ("vault_role", "consul_grant", {"role": "web"}, False),
         ("acme_role", "acme_grant", {"project": "web"}, True),
         ("random_pet", "random_id", {"prefix": "web"}, False),
@@ -193,6 +196,26 @@ def test_an_entry_of_the_provider_needs_no_reference(
     backend.post(state(2, *versions[1])).raise_for_status()
     expected = {f"{entry_type}.e": f"{parent_type}.p"} if is_child else {}
     assert causes(backend, [f"{parent_type}.p"]) == expected
+
+
+@pytest.mark.parametrize(
+    ("path", "is_child"),
+    [
+        ("secret/wiki/config", False),
+        ("secret/shop/config", True),
+        ("https://vault.test/v1/Secret/shop/config/", True),
+        ("shop/config", True),
+        ("config", True),
+    ],
+)
+def test_another_path_with_the_same_last_segment_names_no_parent(each_service, path, is_child):
+    backend = each_service.backend()
+    parent = of_provider("vault_generic_secret", "p", {"id": "secret/shop/config"})
+    backend.post(state(1, parent)).raise_for_status()
+    create_plan(backend, "p", "vault_generic_secret.p")
+    other = of_provider("vault_generic_secret", "e", {"id": path, "path": path})
+    backend.post(state(2, parent, other)).raise_for_status()
+    assert bool(causes(backend, ["vault_generic_secret.p"])) == is_child
 
 
 def test_an_entry_of_another_registry_may_hold_a_number(each_service):

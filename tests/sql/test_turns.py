@@ -76,6 +76,7 @@ def second_waits(backend, first, second):
 
 GOOGLE_BETA = "registry.opentofu.org/hashicorp/google-beta"
 FORK = "registry.terraform.io/acme/vault"
+FUNCTION = "arn:aws:lambda:eu-west-1:123456789012:function"
 
 
 @pytest.mark.parametrize(
@@ -86,6 +87,8 @@ FORK = "registry.terraform.io/acme/vault"
         (member("g1"), member(None), False),
         (member(""), member(""), False),
         (member("/groups/G1/"), member("arn:vault:g1"), True),
+        (member(f"{FUNCTION}:shop:live"), member("shop"), True),
+        (member(f"{FUNCTION}:shop:live"), member(f"{FUNCTION}:wiki:live"), False),
         (member("g1", "aws_member"), member("g1"), False),
         (member('{"a": "b"}'), member('{"a": "b"}'), False),
         (member("a\nb"), member("a\nb"), False),
@@ -312,7 +315,7 @@ def test_only_a_slice_that_is_still_queued_waits_for_a_holder(backend):
     assert holders("bob") == []
 
 
-ARGUMENTS = ["id", "name", "region", "key_type", "tenant_id", "role", "group_id"]
+ARGUMENTS = ["id", "name", "region", "key_type", "org_id", "tenant_id", "role", "group_id"]
 
 
 @pytest.mark.parametrize(

@@ -52,8 +52,8 @@ as $$
         when p_argument in ('id', 'arn', 'name', 'display_name') then false
         when not p_is_examined then true
         when p_argument in (
-            'account_id', 'aws_account_id', 'location', 'project', 'region', 'resource_group_name',
-            'subscription_id', 'tenant_id', 'zone'
+            'account_id', 'aws_account_id', 'location', 'org_id', 'project', 'region',
+            'resource_group_name', 'subscription_id', 'tenant_id', 'zone'
         ) then false
         else p_argument not in ('api_version', 'kind', 'protocol', 'type')
             and p_argument not like '%\_type'
@@ -71,6 +71,7 @@ $$;
 -- Return the form in which an identifier and a name of a parent are compared, or null if the value
 -- names nothing, as with a document. A name, an ARN and a path-like ID of one object end in the
 -- same word, and Azure ignores its case. Two parents with the same key only wait needlessly.
+-- The ARN of a Lambda function is an exception: it may go on with an alias or a version.
 create or replace function kl_internal.parent_key(p_value text)
 returns text
 language sql immutable parallel safe
@@ -78,15 +79,30 @@ as $$
     select case
         when p_value in ('*', '{}', '[]') then null
         when p_value like E'%\n%' or p_value like '%{%"%' then null
+        when p_value like 'arn:%:function:%:%'
+            then pg_catalog.lower(pg_catalog.split_part(p_value, ':', 7))
         else nullif(pg_catalog.lower(pg_catalog.split_part(
             pg_catalog.rtrim(pg_catalog.translate(p_value, ':', '/'), '/'), '/', -1
         )), '')
     end;
 $$;
 
--- Return the keys by which a stored object may name a parent. A state has no schema, so each
+-- Whether two values with one key are different paths, such as shop/config and wiki/config. A path
+-- that ends in the other one may be a longer spelling of it, as a URL is.
+create or replace function kl_internal.are_different_paths(p_one text, p_other text)
+returns boolean
+language sql immutable parallel safe
+set search_path = pg_catalog, pg_temp
+as $$
+    select paths.one like '%/%' and paths.other like '%/%'
+        and right(paths.one, length(paths.other)) <> paths.other
+        and right(paths.other, length(paths.one)) <> paths.one
+    from (values (lower(btrim(p_one, '/')), lower(btrim(p_other, '/')))) as paths (one, other);
+$$;
+
+-- Return the values by which a stored object may name a parent. A state has no schema, so each
 -- argument counts, even an optional one or a list. Many providers have numbers as IDs.
-create or replace function kl_internal.named_keys(p_attributes jsonb, p_is_examined boolean)
+create or replace function kl_internal.named_values(p_attributes jsonb, p_is_examined boolean)
 returns text[]
 language plpgsql immutable parallel safe
 set search_path = pg_catalog, pg_temp
@@ -103,7 +119,7 @@ begin
             select 'metadata.0.' || field.key, field.value
             from kl_internal.members(p_attributes #> '{metadata,0}') as field
         )
-        select array_agg(kl_internal.parent_key(element.value #>> '{}'))
+        select array_agg(element.value #>> '{}')
         from arguments
         cross join jsonb_path_query(arguments.value, 'lax $[*]') as element (value)
         where not (select kl_internal.is_standalone(array_agg(each.name)) from arguments as each)
@@ -114,6 +130,19 @@ begin
             end
     );
 end;
+$$;
+
+-- Whether kl.independent_types lists a resource type.
+create or replace function kl_internal.is_independent_type(p_type text)
+returns boolean
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select exists (
+        select
+        from kl.independent_types as independent
+        where p_type like replace(replace(independent.type, '_', '\_'), '*', '%')
+    );
 $$;
 
 -- Return what is known of the provider of a resource type. p_provider: a source, or a provider's

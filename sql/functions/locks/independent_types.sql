@@ -1,5 +1,6 @@
--- The resource types that take no turn for the objects that they name (turns.sql). A missing type
--- only waits needlessly, but a wrong one can lose an update. So a type is listed only if:
+-- The resource types that take no turn for the objects that they name (turns.sql), and that are
+-- children only with a reference (plans/changed_children.sql). A missing type only waits or stops
+-- needlessly, but a wrong one can lose an update. So a type is listed only if:
 --
 -- - it writes no other object, or the service refuses such a write if it is out of date; and
 -- - the update of an object that it names does not send the type's objects back.

@@ -96,11 +96,7 @@ begin
             and not kl_internal.is_standalone(given.arguments)
             and kl_internal.may_name_parent(argument.name, p_is_examined => true)
             and given.is_independent is not true
-            and not exists (
-                select
-                from kl.independent_types as independent
-                where given.type like replace(replace(independent.type, '_', '\_'), '*', '%')
-            )
+            and not (select kl_internal.is_independent_type(given.type))
     ) as entry (candidates);
 end;
 $$;
