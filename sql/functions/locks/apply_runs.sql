@@ -6,7 +6,9 @@ as
 select
     r.id as apply_id, r.state_id, s.name as state_name, r.from_version_id, r.to_version_id, r.actor,
     r.principal, r.status, r.source_serial, r.last_serial as committed_serial, r.info,
-    r.resources_planned, r.resources_applied, r.error_summary, r.started_at, r.finished_at,
+    r.resources_planned, r.resources_applied,
+    kl_internal.shown_reason(r.error_summary, r.status) as error_summary,
+    r.started_at, r.finished_at,
     r.lane, r.git_commit,
     coalesce(nullif(r.info ->> 'invocation', ''), r.id::text) as invocation_id,
     r.info ->> 'root' as root,
@@ -53,6 +55,9 @@ comment on column kl.apply_runs.result is
 'The outcome that kl reports: applied, unchanged, failed, stopped, not run or incomplete. If kl
 reported no outcome and the run''s status is not committed, this equals the column status.
 error_summary has the reason.';
+comment on column kl.apply_runs.error_summary is
+'Why the run did not complete. A reason that may name other states is hidden from a caller who is
+limited to some states or environments.';
 comment on column kl.apply_runs.job_url is 'The http or https URL of the CI job.';
 comment on column kl.apply_runs.reviewed is
 'Whether the apply was limited to the changes in a review file.';

@@ -82,7 +82,11 @@ as $$
         'actor', run.actor, 'status', run.status, 'source_serial', run.source_serial,
         'started_at', kl_internal.wire_time(run.started_at), 'to_version_id', run.to_version_id,
         'committed_serial', run.last_serial, 'resources_planned', run.resources_planned,
-        'resources_applied', run.resources_applied, 'error_summary', run.error_summary,
+        'resources_applied', run.resources_applied,
+        'error_summary', case
+            when run.principal = (kl_internal.caller()).principal then run.error_summary
+            else kl_internal.shown_reason(run.error_summary, run.status)
+        end,
         'finished_at', kl_internal.wire_time(run.finished_at), 'lane', run.lane,
         'git_commit', run.git_commit
     )

@@ -3,7 +3,7 @@ with (security_barrier)
 as
 select
     s.id as state_id, s.name as state_name, a.id as apply_id, a.status, a.actor, a.git_commit,
-    a.error_summary, a.finished_at, a.person
+    kl_internal.shown_reason(a.error_summary, a.status) as error_summary, a.finished_at, a.person
 from kl_internal.visible_states as s
 cross join lateral (
     select
