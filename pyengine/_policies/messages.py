@@ -33,6 +33,8 @@ class EncodedPlan(Struct, frozen=True):
     upstream_outputs: Raw = Raw(b"[]")
     # The plan has been applied, so the stored values stand in for the planned ones.
     is_applied: bool = False
+    # The plan is never applied. Its apply plans again, and may then know more values.
+    is_preview: bool = False
 
     # The other fields are only for /v1/plan-values. The first three have more secrets to search
     # for: the outputs that the plan has read, root variables by name, and SHA-1 checksums.
@@ -55,7 +57,7 @@ class CheckRequest(Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Violation(Struct, frozen=True):
-    """A row that a policy has returned."""
+    """A row that a policy has returned, or a value that stops it."""
 
     state_name: str
     address: str
@@ -69,6 +71,8 @@ class UncheckedValue(Struct, frozen=True):
     address: str
     path: str
     reason: str
+    # The value stops the plan, and so is also listed as a violation.
+    stops: bool = False
 
 
 class PolicyResult(Struct, frozen=True):
@@ -89,6 +93,10 @@ class PolicyResult(Struct, frozen=True):
     violations: list[Violation] = []
     unchecked_count: int = 0
     unchecked: list[UncheckedValue] = []
+    # The number of unchecked values that stop the plan.
+    stop_count: int = 0
+    # The policy reads an unknown value, even if that is not listed as unchecked.
+    has_unknown_values: bool = False
     # The time for both runs and their subtraction.
     seconds: float = 0
 

@@ -4,8 +4,10 @@ from typing import Final
 
 import pglast
 import psycopg
+from pglast import ast
 
 from pyengine import _statements, db
+from pyengine._statements.tree import function_name, own_tables, walk
 from pyengine.errors import KilolockError
 
 PLANNED_VIEWS: Final = frozenset({"planned_resources", "planned_changes"})
@@ -17,6 +19,11 @@ _VIEWS_READ: Final = """
     join pg_class as view on view.oid = held.relation
     where held.pid = pg_backend_pid()
         and view.relnamespace in ('kl'::regnamespace, 'kl_internal'::regnamespace)
+"""
+_HAS_OTHER_FUNCTIONS: Final = """
+    select exists (
+        select from pg_proc where proname = any (%s) and pronamespace <> 'pg_catalog'::regnamespace
+    )
 """
 _COLUMNS: Final = ("state_name", "address", "message")
 _COMMENTS: Final = ("SQL_COMMENT", "C_COMMENT")
@@ -55,6 +62,22 @@ async def find_views_read(conn: db.Connection) -> set[str]:
     """Return our views and tables that the transaction has read, also through a user's views."""
     cursor = await conn.execute(_VIEWS_READ)
     return {name for (name,) in await cursor.fetchall()}
+
+
+async def reads_only_planned_views(conn: db.Connection, statement: str) -> bool:
+    """Return whether a valid policy is known to read nothing outside its own environment."""
+    statements = _statements.parse(statement)
+    if not statements:
+        return False
+    functions = []
+    for node, parents in walk(statements[0].stmt):
+        if isinstance(node, ast.FuncCall):
+            functions.append(function_name(node))
+        elif isinstance(node, ast.RangeVar):
+            is_own = not node.schemaname and node.relname in own_tables(parents)
+            if not is_own and node.relname not in PLANNED_VIEWS:
+                return False
+    return not await db.fetch_value(conn, _HAS_OTHER_FUNCTIONS, (functions,))
 
 
 def _refused(statement: str, reason: str) -> KilolockError:

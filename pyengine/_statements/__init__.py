@@ -201,7 +201,7 @@ async def find_unknown_names(
 
 
 def _read_statement(text: str) -> Reads | None:
-    statements = _parse(text)
+    statements = parse(text)
     try:
         return find_reads(statements[0].stmt) if statements else None
     except RecursionError:
@@ -274,7 +274,7 @@ def _position_after(start: str) -> tuple[int, int]:
     return start.count("\n") + 1, len(start) - start.rfind("\n")
 
 
-def _parse(text: str) -> Any:  # noqa: ANN401 - the nodes of pglast
+def parse(text: str) -> Any:  # noqa: ANN401 - the nodes of pglast
     """Return the statements of a text, or None if it cannot be parsed."""
     if len(text) > _LONGEST_PARSED:
         return None
@@ -286,7 +286,7 @@ def _parse(text: str) -> Any:  # noqa: ANN401 - the nodes of pglast
 
 def find_reason(text: str) -> str | None:
     """Return why a statement is refused. None: it is a query, or it cannot be parsed."""
-    statements = _parse(text)
+    statements = parse(text)
     if statements is None:
         return None
     if len(statements) != 1:

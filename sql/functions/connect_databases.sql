@@ -187,7 +187,12 @@ with views as (
 )
 select
     c.id, c.name,
-    string_agg('r.' || quote_ident(a.attname), ', ' order by a.attnum) as columns,
+    string_agg(case
+        -- The other database does not know the caller, on whom this column depends.
+        when c.name in ('apply_runs', 'failed_applies') and a.attname = 'error_summary'
+            then 'kl_internal.shown_reason(r.error_summary, r.status)'
+        else 'r.' || quote_ident(a.attname)
+    end, ', ' order by a.attnum) as columns,
     case when bool_or(a.attname = 'state_name') then 'r.state_name' else '''''' end as state_name
 from views as c
 join pg_attribute as a on a.attrelid = c.id and a.attnum > 0 and not a.attisdropped

@@ -31,15 +31,18 @@ missing as materialized (
 -- its provider tell which ones it will get.
 others as materialized (
     select stored.state_name, stored.provider, stored.tags, stored.attributes -> 'tags' as own_tags
-    from kl.inventory as stored
-    where stored.attributes ? 'tags_all' and stored.state_id = any (array(
+    from kl.planned_resources as stored
+    where not stored.is_planned and stored.attributes ? 'tags_all' and stored.state_id = any (array(
         select state_id from missing where is_new and shows_no_defaults or has_unknown_defaults
     ))
     union
     select
-        change.state_name, change.provider, change.attributes -> 'tags_all',
-        change.attributes -> 'tags'
+        change.state_name, change.provider, side.attributes -> 'tags_all',
+        side.attributes -> 'tags'
     from kl.planned_changes as change
+    cross join lateral (
+        values (change.attributes), (change.previous_attributes)
+    ) as side (attributes)
 ),
 examples as materialized (
     select * from others where jsonb_typeof(tags) = 'object' and own_tags <> '"(sensitive value)"'

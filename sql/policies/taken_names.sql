@@ -10,7 +10,9 @@ with named as materialized (
             else r.properties ->> 'name'
         end as name
     from kl.planned_resources as r
-    where r.deposed_key is null and r.type in (
+    -- A name that is unknown until the apply usually has a random part. Delete the condition on
+    -- unknown_paths to stop such a plan.
+    where r.deposed_key is null and not 'name' = any (r.unknown_paths) and r.type in (
         'aws_sqs_queue', 'aws_sns_topic', 'aws_cloudwatch_log_group', 'aws_cloudwatch_event_rule',
         'aws_iam_role'
     )

@@ -7,7 +7,7 @@ from pyengine._workflows.policies.checking import check_plans
 from pyengine._workflows.policies.plans import read_plan
 from pyengine.settings import load
 from tests.support.documents import instance, resource, state
-from tests.support.policies import TAKEN, change, plan, queues, stored
+from tests.support.policies import HIDDEN, TAKEN, change, plan, queues, stored
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("kl")]
 
@@ -61,7 +61,18 @@ def test_a_stored_secret_stays_masked(apply):
     marks = [[{"type": "get_attr", "value": "name"}]]
     secret = resource("new", instance({"name": "jobs"}, sensitive_attributes=marks), type="queue")
     notices = apply(ECHO, UNKNOWN, app=state(1, secret))
-    assert notices == [f"{ADDED}queue.new in app: (sensitive value)"]
+    assert notices == [
+        f"{ADDED}queue.new in app: (sensitive value)",
+        "after the apply, policy names could not check name of queue.new in app (masked)",
+    ]
+
+
+def test_a_hidden_word_of_a_known_value_adds_no_violation(apply):
+    known = {"script": "verify k7Qx9Lm2Vb8Rt4Zp6Hn3"}
+    policy = f"{ECHO} and attributes ->> 'script' <> '{known['script']}'"
+    new = change("queue.new", "create", None, known, after_unknown={"name": True})
+    applied = resource("new", instance(known | {"name": "jobs"}), type="queue")
+    assert apply(policy, new, app=state(1, applied)) == []
 
 
 def test_a_slice_token_gets_only_the_values_of_its_slice(server, apply):
@@ -69,7 +80,7 @@ def test_a_slice_token_gets_only_the_values_of_its_slice(server, apply):
     server.backend("app").slice("mine", "queue.new")
     outside = change("queue.other", "create", None, {}, after_unknown={"name": True})
     assert apply(ECHO, UNKNOWN, outside, slice_name="mine") == [
-        f"{ADDED}queue.new in app: jobs",
+        f"{ADDED}queue.new in app: {HIDDEN}",
         "after the apply, policy names could not check name of queue.other in app (unknown)",
     ]
 

@@ -1,10 +1,8 @@
-"""Policies see the table of secrets as the views show it."""
-
-import json
+"""What policies tell of the table of secrets."""
 
 import pytest
 
-from tests.support.named_secrets import SHOWN, decoded, planted
+from tests.support.named_secrets import PLANTED, document, planted
 from tests.support.policies import change, plan, queues
 
 pytestmark = pytest.mark.slow
@@ -18,24 +16,26 @@ def stored_state(server):
 
 
 @pytest.mark.parametrize("column", ["attributes", "previous_attributes"])
-def test_a_policy_sees_no_secret(found, column):
+def test_no_message_has_a_secret(found, column):
     policy = f"""
-        select state_name, address, jsonb_build_object(field.key, field.value)::text as message
-        from planned_changes, jsonb_each({column}) as field
+        select state_name, address, part.text as message
+        from planned_changes, jsonb_path_query({column}, 'strict $.**') as value,
+            lateral (values (value::text), (value #>> '{{}}')) as part (text)
+        where part.text ~ '{PLANTED}'
     """
-    seen = {}
-    for _, _, message in found(policy, app=PLAN):
-        seen |= json.loads(message)
-    assert decoded(seen) == SHOWN
+    messages = [message for _, _, message in found(policy, app=PLAN)]
+    assert messages
+    assert [message for message in messages if PLANTED in message] == []
 
 
 @pytest.mark.parametrize(
     ("field", "paths"), [("image", []), ("options", ["containers.0.options.splunk-token"])]
 )
-def test_a_masked_field_of_a_json_string_is_listed_as_unchecked(check, field, paths):
+def test_a_masked_field_of_a_stored_json_string_is_listed(server, check, field, paths):
+    server.backend("stored").post(document(1))
     policy = f"""
-        select state_name, address, 'no' as message from planned_changes
+        select state_name, address, 'no' as message from planned_resources
         where (attributes ->> 'containers')::jsonb -> 0 ->> '{field}' = 'x'
     """
-    (result,) = check({"app": PLAN}, "-json", policy=policy).json["policies"]
+    (result,) = check({}, "-json", policy=policy).json["policies"]
     assert [value["path"] for value in result["unchecked"]] == paths

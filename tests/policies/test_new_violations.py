@@ -134,14 +134,17 @@ def test_both_runs_share_one_snapshot(server):
     assert (result["error"], result["violations"]) == (None, [])
 
 
-def test_what_a_policy_cannot_read_is_named_and_fails_nothing(server, check):
+def test_what_a_policy_cannot_read_is_named(server, check):
     marks = [[{"type": "get_attr", "value": "name"}]]
     hidden = resource("a", instance({"name": "x"}, sensitive_attributes=marks), type="queue")
     server.backend("app").post(state(1, hidden))
     server.backend("vault").post(ENCRYPTED)
     unknown = {"name": True, "id": True, "url": True}
     changes = [change(a, "create", None, {}, after_unknown=unknown) for a in ("queue.b", "topic.c")]
-    done = check({"app": plan(*changes)}, policy=f"{TAKEN} and name <> 'url'")
+    handles_both = (
+        TAKEN.replace("where type", "where unknown_paths = '{}' and type") + "and name <> 'url'"
+    )
+    done = check({"app": plan(*changes)}, policy=handles_both)
     assert done.lines == [
         (
             "policy draft could not check name of queue.b in app (unknown),"

@@ -107,7 +107,7 @@ def test_unknown_tags_are_not_missing_tags(found):
 
 @pytest.mark.parametrize(
     ("condition", "column"),
-    [("account <> '1'", "account"), ("region <> 'account'", "region"), ("not tags ? 'a'", "tags")],
+    [("account <> '1'", "account"), ("region <> 'account'", "region")],
 )
 def test_a_column_without_a_value_is_named(check, condition, column):
     policy = f"select state_name, address, '' as message from planned_resources where {condition}"

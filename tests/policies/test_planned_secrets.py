@@ -1,4 +1,4 @@
-"""No secret of a plan reaches the query role, and no planned value is stored or logged."""
+"""No known secret of a plan reaches the query role, and no planned value is stored or logged."""
 
 import json
 from pathlib import Path
@@ -61,12 +61,21 @@ def test_stored_marks_follow_a_move(server, seen):
     assert seen(app=plan(moved)) == {"name": MASK}
 
 
-def test_likely_secrets(seen):
-    assert seen(app=plan(change("db.a", "create", None, LOGIN)))["password"] == MASK
-
-
-def test_a_terraform_that_omits_marks(seen):
-    assert seen(app=plan(COPY, terraform_version="1.4.7")) == {"url": MASK, "region": MASK}
+@pytest.mark.parametrize(
+    ("planned", "shown"),
+    [
+        (plan(change("db.a", "create", None, LOGIN)), LOGIN | {"password": MASK}),
+        (plan(COPY, terraform_version="1.4.7"), {"url": MASK, "region": MASK}),
+    ],
+    ids=["a likely secret", "a Terraform that omits marks"],
+)
+def test_a_guess_is_masked_only_in_the_message(found, planned, shown):
+    policy = """
+        select state_name, address, attributes::text as message from planned_changes
+        where attributes::text ~ 'planted'
+    """
+    ((_, _, message),) = found(policy, app=planned)
+    assert json.loads(message) == shown
 
 
 def test_unknown_paths_do_not_show_the_keys_of_a_secret(seen):

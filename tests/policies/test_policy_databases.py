@@ -17,6 +17,7 @@ from pyengine.errors import KilolockError
 from pyengine.places import Places
 from pyengine.query import Limits, QueryDoor
 from server.commands import kld
+from tests.support.guarded import Guarded
 from tests.support.policies import TAKEN, change, plan, queues, stored
 from tests.support.replicas import following
 from tests.support.service import running_server
@@ -88,6 +89,22 @@ def test_policies_follow_their_environment(server, newest_cluster):
         assert violating(server, applied=unknown) == ["queue.b", "queue.c"]
         administer(server, *place)
     assert violating(server) == ["queue.a", "queue.b"]
+
+
+def test_the_reason_of_a_run_elsewhere_is_hidden_from_a_limited_reader(server, newest_cluster):
+    place = ("environment", "place", "default/default")
+    run = {"result": "not run", "reason": "pay failed", "actor": "ci", "info": {"invocation": "1"}}
+    token = Guarded(server).token("state:view", state_prefix="shop")
+    query = "select error_summary from kl.apply_runs"
+    with newest_cluster.empty_database() as away:
+        administer(server, *place, "--database-url", away.conninfo("postgres"))
+        server.call("record_apply_result", state="shop", **run)
+        with server.database.connect("kl_query") as conn, conn.transaction():
+            assert conn.execute(query).fetchall() == [("pay failed",)]
+            conn.execute("select set_config('kl.token', %s, true)", (token,))
+            ((reason,),) = conn.execute(query).fetchall()
+        administer(server, *place)
+    assert reason.startswith("the reason is hidden")
 
 
 def test_an_outage_affects_only_its_environment(server, newest_cluster):

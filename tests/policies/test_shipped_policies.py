@@ -101,7 +101,10 @@ def addresses(result, state="platform"):
 @pytest.mark.costly
 def test_overlapping_ranges(results):
     inside, secondary = 'aws_vpc.new["inside"]', "aws_vpc_ipv4_cidr_block_association.new"
-    assert violations(results["overlapping_vpcs"]) == {
+    found = violations(results["overlapping_vpcs"])
+    stops = {row for row in found if row[1].startswith("cannot read cidr_block")}
+    assert {address for address, _ in stops} == {"aws_vpc.masked", 'aws_vpc.new["unknown"]'}
+    assert found - stops == {
         (inside, "10.0.1.0/24 overlaps 10.0.0.0/16 of aws_vpc.main in platform"),
         (secondary, "10.0.2.0/24 overlaps 10.0.0.0/16 of aws_vpc.main in platform"),
         ("aws_vpc.main", f"10.0.0.0/16 overlaps 10.0.1.0/24 of {inside} in platform"),
@@ -138,6 +141,7 @@ def test_public_ingress(results):
         ),
         ("aws_security_group.masked", UNREADABLE),
         ("aws_security_group.unknown_blocks", UNREADABLE),
+        ("aws_security_group.unknown_list", UNREADABLE),
         ("aws_security_group.public_beside_unknown", UNREADABLE),
         ('aws_security_group.new["unknown"]', UNREADABLE),
         ('aws_security_group.office["edited"]', UNREADABLE),

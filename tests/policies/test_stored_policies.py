@@ -5,7 +5,7 @@ import pytest
 from pyengine._workflows.policies.checking import check_plans, stored_policies
 from pyengine._workflows.policies.plans import read_plan
 from pyengine.settings import load
-from tests.support.policies import TAKEN, change, plan, queues, stored
+from tests.support.policies import HIDDEN, TAKEN, change, plan, queues, stored
 from tests.support.service import serving
 
 pytestmark = pytest.mark.slow
@@ -73,7 +73,7 @@ def test_a_limited_token_gets_only_counts_of_other_states(server, check, sign_in
     sign_in("state:read", **limit)
     with stored(server, "names", TAKEN):
         assert check({name: ADD_JOBS}).lines[:-1] == [
-            "policy names: queue.new in app: the name jobs is taken",
+            f"policy names: queue.new in app: {HIDDEN}",
             "policy names: 1 violation in states that this token cannot view",
         ]
 
@@ -141,7 +141,10 @@ def test_the_web_ui_shows_the_violations_that_a_token_may_view(server, sign_in):
     cookie = {"Cookie": f"kilolock_token={sign_in('state:view', state_prefix='app')}"}
     with stored(server, "names", TAKEN):
         page = server.client.get("/ui/policies", headers=cookie).text
-    assert "the name &lt;b&gt; is taken" in page
+        cookie = {"Cookie": f"kilolock_token={sign_in('state:view')}"}
+        whole = server.client.get("/ui/policies", headers=cookie).text
+    assert "the name &lt;b&gt; is taken" in whole
+    assert HIDDEN in page
     assert "1 violation in states that you cannot view" in page
     assert "shop" not in page
 

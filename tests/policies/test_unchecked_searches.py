@@ -45,5 +45,7 @@ def test_a_search_of_the_properties_reads_every_attribute(check):
     """
     done = check({"new": plan(new)}, "-json", policy=policy)
     (result,) = done.json["policies"]
-    assert [violation["message"] for violation in result["violations"]] == ["{}"]
+    own, stop = (violation["message"] for violation in result["violations"])
+    assert own == "{}"
+    assert stop.startswith("cannot read policy,")
     assert [value["path"] for value in result["unchecked"]] == ["policy"]

@@ -5,6 +5,10 @@ from contextlib import contextmanager
 
 from tests.support.documents import instance, resource, state
 
+# What a limited token gets instead of a policy's message.
+HIDDEN = (
+    "violates the policy, whose message is hidden because it may name states that you cannot view"
+)
 # Each queue whose name another queue has too.
 TAKEN = """
     select state_name, address, format('the name %s is taken', name) as message

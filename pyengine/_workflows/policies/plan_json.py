@@ -19,6 +19,8 @@ from pyengine import textfile
 from pyengine.errors import KilolockError
 
 Json = Any
+# The attribute names, map keys and list indexes that lead to a part of a value.
+Path = tuple[str | int, ...]
 
 decode_values: Final = msgspec.json.Decoder(float_hook=Decimal).decode
 
@@ -92,14 +94,20 @@ class ResourceBlock(Struct):
     expressions: dict[str, Raw] | None = None
 
 
+class _Variable(Struct):
+    default: Json = None
+
+
 class ConfiguredModule(Struct):
     """The blocks of a module."""
 
     resources: list[ResourceBlock] = []
     module_calls: dict[str, "_ModuleCall"] = {}
+    variables: dict[str, _Variable] = {}
 
 
 class _ModuleCall(Struct):
+    expressions: dict[str, Json] = {}
     module: ConfiguredModule = field(default_factory=ConfiguredModule)
 
 
@@ -164,6 +172,17 @@ def parse_plan(data: bytes, name: str) -> PlanJson:
     if plan.errored:
         raise _refused(name, "is a plan that failed, so it lacks changes")
     return plan
+
+
+def true_paths(tree: Json, path: Path = ()) -> Iterator[Path]:
+    """Yield the path to each `true` in a tree such as `after_unknown` or `after_sensitive`."""
+    if tree is True:
+        yield path
+    elif isinstance(tree, dict | list):
+        children = tree.items() if isinstance(tree, dict) else enumerate(tree)
+        for step, child in children:
+            if child:  # most are false or empty
+                yield from true_paths(child, (*path, step))
 
 
 def _describe_non_plan(fields: dict[str, Raw]) -> str:

@@ -87,6 +87,35 @@ returns table (
     added_by    text,
     added_at    timestamptz
 )
+language sql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+    select
+        policy.name, policy.environment, policy.is_advisory,
+        case when '' = any (scope.visible) then policy.statement end, policy.added_by,
+        policy.added_at
+    from kl.policies_to_run(p_environment) as policy
+    cross join kl.check_scope(policy.environment, p_has_plan => true) as scope
+    order by policy.environment, policy.name;
+$$;
+
+comment on function kl.list_policies(text) is
+'List the policies of the environments in which the caller may view a state or a slice.
+
+p_environment is WORKSPACE/ENVIRONMENT, empty for the default environment, or null for all.
+A statement can name any state, so it is null unless the caller may view the whole environment.
+Raises: KL101, KL102, KL206.
+Tags: analysts.';
+
+create or replace function kl.policies_to_run(p_environment text)
+returns table (
+    name        text,
+    environment text,
+    is_advisory boolean,
+    statement   text,
+    added_by    text,
+    added_at    timestamptz
+)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
@@ -111,12 +140,12 @@ begin
 end;
 $$;
 
-comment on function kl.list_policies(text) is
-'List the policies of the environments in which the caller may view a state or a slice.
+comment on function kl.policies_to_run(text) is
+'Return the rows of kl.list_policies with all statements (called by the server).
 
-p_environment is WORKSPACE/ENVIRONMENT, empty for the default environment, or null for all.
+The server runs the statements, and must not pass them on to its caller.
 Raises: KL101, KL102, KL206.
-Tags: analysts.';
+Tags: private, direct.';
 
 -- Return the environment of this name, or the default one for the empty name. Raises: KL206.
 create or replace function kl_internal.named_environment(p_environment text)

@@ -1,10 +1,13 @@
 -- Prepare the second policy check of a plan, which runs after the apply. It finds violations in
 -- values that were unknown during the first check.
 --
--- Each applied change in the setting kl.plan gets the attributes that are stored now. A policy runs
--- once without and once with the plan (run_policy.sql). The run without the plan still sees the
--- values from before the plan, so only this apply's violations are reported, even if other states
--- have changed meanwhile. An object that a failed apply did not create is left out.
+-- Each applied change in the setting kl.plan gets the stored values of the attributes that had an
+-- unknown part. The others keep their planned values, because stored ones have more masks, and
+-- would look changed.
+--
+-- A policy runs once without and once with the plan (run_policy.sql). The run without the plan
+-- still sees the values from before the plan, so only this apply's violations are reported, even if
+-- other states have changed meanwhile. An object that a failed apply did not create is left out.
 create or replace function kl_internal.use_applied_values()
 returns void
 language plpgsql stable
@@ -28,25 +31,29 @@ begin
     end if;
     v_addresses := array(select planned.address from kl_internal.plan_objects as planned);
     with stored as materialized (
-        select jsonb_object_agg(
-            concat(object.state_id, object.address),
-            jsonb_build_object('after', object.attributes, 'unknown_paths', '[]'::jsonb)
-        ) as by_key
+        select jsonb_object_agg(concat(object.state_id, object.address), object.attributes)
+            as by_key
         from kl_internal.secured_resources as object
         where object.state_id = any (v_state_ids) and object.address = any (v_addresses)
             and object.deposed_key is null
     )
-    select coalesce(jsonb_agg(planned.object || replacement.fields), '[]')
+    select coalesce(jsonb_agg(planned.object || case
+        when planned.object ? 'is_applied' then jsonb_build_object(
+            'after', applied.attributes || ((planned.object -> 'after') - array(
+                select split_part(path.text, '.', 1)
+                from jsonb_array_elements_text(planned.object -> 'unknown_paths') as path (text)
+            )),
+            'unknown_paths', '[]'::jsonb
+        )
+        else '{}'
+    end), '[]')
     into v_applied
     from jsonb_array_elements(v_plan) as planned (object)
     cross join lateral (
-        select case
-            when planned.object ? 'is_applied' then (select stored.by_key from stored)
-                -> concat(planned.object ->> 'state_id', planned.object ->> 'address')
-            else '{}'
-        end
-    ) as replacement (fields)
-    where replacement.fields is not null;
+        select (select stored.by_key from stored)
+            -> concat(planned.object ->> 'state_id', planned.object ->> 'address')
+    ) as applied (attributes)
+    where applied.attributes is not null or not planned.object ? 'is_applied';
     perform set_config('kl.plan', v_applied::text, true);
 end;
 $$;

@@ -24,8 +24,8 @@ from pyengine._workflows.configuration.secret_flow import (
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.records.planned_reads import planned_urls
 from pyengine._workflows.planning.values.identifiers import Identifiers
-from pyengine._workflows.policies.plan_json import Json, PlanJson, ResourceChange
-from pyengine._workflows.policies.plans import marked_parts, true_paths
+from pyengine._workflows.policies.plan_json import Json, PlanJson, ResourceChange, true_paths
+from pyengine._workflows.policies.plans import marked_parts
 from pyengine._workflows.terraform.plan import Plan
 from pyengine.errors import KilolockError
 from pyengine.state_url import StateUrl

@@ -40,8 +40,7 @@ from pyengine._workflows.configuration.value_flow import INSTANCES, AnyRead, Rea
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.reporting.summary import ChangeRecord
 from pyengine._workflows.planning.values.masking import PlanValues
-from pyengine._workflows.policies.plan_json import Json, PriorResource, decode_values
-from pyengine._workflows.policies.plans import true_paths
+from pyengine._workflows.policies.plan_json import Json, PriorResource, decode_values, true_paths
 from pyengine._workflows.roots.reviewing.digests import is_switch, password_variables
 
 

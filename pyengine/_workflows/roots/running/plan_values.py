@@ -62,4 +62,6 @@ def pass_on_json(
     """Give the plan's JSON to -plan-json and to the policies, if they need it."""
     if directory := task.options.plan_json:
         write_plan(directory, task.root, show())
-    outcome.policy_plan = prepare_plan(module, last.plan, show, secrets)
+    plan = prepare_plan(module, last.plan, show, secrets)
+    is_preview = outcome.plan == "preview"
+    outcome.policy_plan = plan.marked(is_preview=True) if plan and is_preview else plan
