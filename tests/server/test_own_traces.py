@@ -10,6 +10,8 @@ from tests.support.documents import output, resource, state
 from tests.support.service import running_server
 
 MASK = "(sensitive value)"
+# Under this name a random-looking word shows, unless a secret is found in it.
+NAME = "checksum"
 TOKEN = "wintergardenpath42"
 PRIVATE_KEY = f"-----BEGIN PRIVATE KEY-----\n{TOKEN}\n-----END PRIVATE KEY-----\n"
 
@@ -29,7 +31,7 @@ def parameter(value, name="/shop/pin", kind="SecureString"):
 def review(backend, before, after, holder=(), slice_name="", **more):
     """Return the result for an object, beside the old and new form of a parameter."""
     change = {"address": "thing.a", "type": "thing", "actions": ["update"]}
-    objects = [change | {"before": {"a": before}, "after": {"a": after}, **more}]
+    objects = [change | {"before": {NAME: before}, "after": {NAME: after}, **more}]
     if holder:
         names = {"address": "aws_ssm_parameter.a", "type": "aws_ssm_parameter"}
         objects.append(change | names | dict(zip(("before", "after"), holder, strict=True)))
@@ -40,7 +42,7 @@ def review(backend, before, after, holder=(), slice_name="", **more):
 
 
 def shown(backend, value, holder):
-    return review(backend, None, value, (None, holder))["values"]["after"]["a"]
+    return review(backend, None, value, (None, holder))["values"]["after"][NAME]
 
 
 def store(backend, secret, serial=1, **top):
@@ -107,8 +109,8 @@ def test_other_values_show(backend, holder, value):
 def test_a_secret_outside_the_plan_counts(backend, version):
     store(backend, "4711", terraform_version=version)
     values = review(backend, f"v1 {md5('4711')}", f"v2 {md5('4711')}")["values"]
-    assert values["before"]["a"] == MASK
-    assert values["after"]["a"] == "(new sensitive value)"
+    assert values["before"][NAME] == MASK
+    assert values["after"][NAME] == "(new sensitive value)"
 
 
 @pytest.mark.variant
@@ -116,7 +118,7 @@ def test_the_secret_before_a_rotation_counts(backend):
     store(backend, "4711")
     store(backend, "0815", serial=2)
     values = review(backend, f"sum {md5('4711')}", f"sum {md5('0815')}")["values"]
-    assert values["before"]["a"] == MASK
+    assert values["before"][NAME] == MASK
 
 
 @pytest.mark.parametrize(("name", "is_found"), [("holder", True), ("other", False)])
@@ -125,7 +127,7 @@ def test_a_slice_cannot_test_a_guess_of_another(backend, name, is_found):
     backend.slice("holder", "aws_ssm_parameter.a")
     backend.slice("other", "terraform_data.other")
     values = review(backend, None, f"sum {md5('4711')}", slice_name=name)["values"]
-    assert (values["after"]["a"] == MASK) is is_found
+    assert (values["after"][NAME] == MASK) is is_found
 
 
 def test_an_output_with_a_checksum_is_secret(backend):
@@ -160,4 +162,4 @@ def test_the_search_needs_no_md5(database):
         backend = server.backend("fips")
         store(backend, "4711")
         checksum = hashlib.sha256(b"4711").hexdigest()
-        assert review(backend, None, f"sum {checksum}")["values"]["after"]["a"] == MASK
+        assert review(backend, None, f"sum {checksum}")["values"]["after"][NAME] == MASK

@@ -8,17 +8,14 @@ import pytest
 from tests.support.documents import resource, state
 
 MASK = "(sensitive value)"
+# Under this name a random-looking word shows, unless a secret is found in it.
+NAME = "checksum"
 URL = "postgres://readonly:WinterGarden7@orders.c9akciq32.eu-west-1.internal:5432/production"
 SALTED = hashlib.sha256(f"salt{URL}".encode())
 
 
 def encoded(text):
     return base64.b64encode(text.encode()).decode()
-
-
-def in_text(word):
-    """Put a random-looking word beside a plain one, which shows unless a secret is found."""
-    return f"run {word}"
 
 
 def reader_of(backend, secret, *, held, outputs=()):
@@ -38,11 +35,11 @@ def reader_of(backend, secret, *, held, outputs=()):
 
 def shown_before(backend, old, new="none", secrets=(URL,), **more):
     change = {"address": "thing.a", "type": "thing", "actions": ["update"], "had_upstream": True}
-    change |= {"before": {"a": old}, "after": {"a": new}, **more}
+    change |= {"before": {NAME: old}, "after": {NAME: new}, **more}
     plan = {"state": backend.name, "terraform_version": "1.15.0", "objects": [change]}
     plan["read_secrets"] = secrets
     (found,) = backend.server.client.post("/v1/plan-values", json=plan).json()
-    return found["values"]["before"]["a"]
+    return found["values"]["before"][NAME]
 
 
 @pytest.mark.parametrize(
@@ -51,9 +48,9 @@ def shown_before(backend, old, new="none", secrets=(URL,), **more):
         "jdbc://db1/x?password=WinterGarden7&ssl=true",
         "WINTERGARDEN7",
         {"WinterGarden7": 1},
-        *(in_text(encoded(f"{start}=WinterGarden7\nH=db1")) for start in ("P", "PW", "PWD")),
-        in_text(hashlib.sha512(URL.encode()).hexdigest()[:8]),
-        in_text(encoded("content: H4sIAAAAAAAA/0rLz")),
+        *(encoded(f"{start}=WinterGarden7\nH=db1") for start in ("P", "PW", "PWD")),
+        hashlib.sha512(URL.encode()).hexdigest()[:8],
+        encoded("content: H4sIAAAAAAAA/0rLz"),
         "admin:$2a$10$abc",
     ],
 )
@@ -70,7 +67,7 @@ def test_an_old_value_with_a_secret_is_masked(backend, old):
         ("arn:aws:sns:eu-west-1:1:production-a", "arn:aws:sns:eu-west-1:1:production-b"),
         ("shop:" + "3f" * 20, "shop:v2"),
         ("shop@sha256:" + "3f" * 32, "shop:v2"),
-        (f"{SALTED.hexdigest()} 1", f"{SALTED.hexdigest()} 2"),
+        (f"{SALTED.hexdigest()}-1", f"{SALTED.hexdigest()}-2"),
     ],
 )
 def test_an_unrelated_old_value_shows(backend, old, new):
@@ -91,12 +88,12 @@ def test_a_tiny_secret_counts_only_as_a_whole_string(backend, old):
 
 @pytest.mark.variant
 def test_a_secret_outlasts_the_dependencies_of_its_object(backend):
-    assert shown_before(backend, in_text(encoded("WinterGarden7")), had_upstream=False) == MASK
+    assert shown_before(backend, encoded("WinterGarden7"), had_upstream=False) == MASK
 
 
 @pytest.mark.variant
 def test_a_credential_is_masked_although_the_new_value_has_it_too(backend):
-    copy = in_text(encoded("WinterGarden7"))
+    copy = encoded("WinterGarden7")
     assert shown_before(backend, copy, copy, actions=["delete", "create"]) == MASK
 
 
@@ -132,7 +129,7 @@ def test_a_replacement_shows_no_change_where_there_is_none(backend):
 @pytest.mark.variant
 def test_a_masked_new_value_does_not_make_a_secret_public(backend):
     old, new = {"b": "WinterGarden7"}, {"b": "none", "c": "WinterGarden7"}
-    safe = {"a": {"b": True}}
+    safe = {NAME: {"b": True}}
     assert shown_before(backend, old, new, shown_before=safe, shown_after=safe) == MASK
 
 

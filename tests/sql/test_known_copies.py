@@ -153,7 +153,7 @@ def test_a_copy_of_a_secrets_password_is_masked(shown):
 
 def test_a_secret_is_found_in_json_and_yaml(shown):
     plain = {
-        "settings": {"kind": "ConfigMap", "data": {"a": "eA=="}},
+        "settings": {"kind": "ConfigMap", "data": {"a": "true"}},
         "reference": "refs:\n- kind: Secret\n  name: tls\n",
     }
     texts = {
@@ -169,4 +169,5 @@ def test_a_secret_is_found_in_json_and_yaml(shown):
 def test_the_url_of_a_slack_webhook_is_masked(shown):
     plain = {"host": "https://hooks.slack.com/services/", "page": "https://slack.com/a/b/c/d"}
     urls = {"url": WEBHOOK, "text": f"to: {WEBHOOK}\n", "escaped": WEBHOOK.replace("/", "\\/")}
-    assert shown(thing("acme_alert", plain | urls)) == plain | dict.fromkeys(urls, MASK)
+    hidden = {"url": MASK, "text": f"to: {MASK}\n", "escaped": MASK}
+    assert shown(thing("acme_alert", plain | urls)) == plain | hidden

@@ -53,7 +53,7 @@ HARMLESS = {
         "access_token": 60,
         "DB_PASSWORD": "",
     },
-    "idempotency": {"creation_token": "shop-files", "client_token": f"terraform-{'2' * 26}"},
+    "idempotency": {"creation_token": "shop-files", "client_token": f"terraform-2024{'1' * 22}"},
     "references": {
         "JWT_SECRET": "/prod/api/signing",
         "DB_PASS": "prod/db/app",
