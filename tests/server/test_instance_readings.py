@@ -37,6 +37,7 @@ class Boxes:
         name = f"run-{uuid.uuid4()}"
         self.call("create_slice", slice=name, writes=[BLOCK], permanent=False)
         assert self.call("narrow_slice", slice=name, writes=[address], reads=[])
+        self.call("request_turns", slice=name, types=[], names=[], updates=[])
         return self.backend.slice(name)
 
 
