@@ -1,7 +1,6 @@
 """Which edits of shared values make the plan of another instance stale.
 
 Each test has a base, Ann's edit and Bob's edit, and names an instance that each one changes.
-`differences` repeats the comparison of changed_source.sql, which tests/sql covers.
 """
 
 import json
@@ -12,6 +11,7 @@ import pytest
 from pyengine._workflows.applying.shared_values import Hasher, hash_values
 from pyengine._workflows.configuration.checkout import Checkout
 from tests.support.scoped_plans import files_of
+from tests.support.shared_values import differences
 
 DATA = """
 -- cfg.yml --
@@ -52,19 +52,6 @@ def hashes(tmp_path_factory):
         )
 
     return compute
-
-
-def differences(own, later):
-    found = set()
-    for name in own.values.keys() & later.values.keys():
-        one, other = own.values[name], later.values[name]
-        if one.hash != other.hash and (one.is_read or other.is_read):
-            found.add(one.label)
-    for name in own.loops.keys() & later.loops.keys():
-        differing = own.loops[name].inputs.items() ^ later.loops[name].inputs.items()
-        if len(dict(differing)) > 1:
-            found.add(f"loop {own.loops[name].label}")
-    return found
 
 
 @pytest.fixture
@@ -428,6 +415,67 @@ def test_a_new_block_does_not_bring_back_a_removed_key(compare):
     block = ("-- org", 'R "new" { for_each = toset(local.org.people) }\n-- org')
     assert compare(text, block, 'T.new["q"]', LEAVER, '-T.x["q"]')
     assert not compare(text, ("[p, q]", "[p, q, n]"), 'T.x["n"]', LEAVER, '-T.x["q"]')
+
+
+@pytest.mark.parametrize("name", ["basename(path.cwd)", "basename(abspath(path.module))"])
+def test_the_name_of_the_directory_selects_a_value(tmp_path, name):
+    def with_days(days):
+        stages = f'locals {{ stages = {{ "{tmp_path.name}" = {days} }} }}'
+        block = f'resource "t" "x" {{ days = lookup(local.stages, {name}, 0) }}'
+        (tmp_path / "main.tf").write_text(f"{stages}\n{block}")
+        checkout = Checkout(tmp_path)
+        return hash_values(checkout, checkout.variables, Hasher(b"key"), written=["t.x"])
+
+    assert differences(with_days(1), with_days(2))
+
+
+def test_an_alias_reads_its_anchor_and_no_other(compare):
+    anchors = "one: &one {days: 1}\ntwo: &two {days: 2}\nbuckets:\n  e: *one\n  f: *two"
+    text = loop(BUCKETS, "each.value").replace("buckets:", anchors)
+    add = ("#more", "c: {<<: [*one], size: small}")
+    assert compare(text, add, 'T.x["c"]', ("days: 1", "days: 3"), 'T.x["e"]') == {"cfg.yml: &one"}
+    assert not compare(text, add, 'T.x["c"]', ("days: 2", "days: 3"), 'T.x["f"]')
+
+
+def test_an_edited_row_of_a_table_is_the_same_row(compare):
+    rows = '{ for r in csvdecode(file("t.csv")) : "${r.env}/${r.size}" => r }'
+    text = loop(BUCKETS, f'{rows}["prod/${{each.value.size}}"].cpu')
+    text += "-- t.csv --\nenv,size,cpu\nprod,small,two\nprod,large,ten\n"
+    assert compare(text, ADD_C, 'T.x["c"]', ("two", "six"), 'T.x["a"]')
+    assert not compare(text, ADD_C, 'T.x["c"]', ("ten", "six"), 'T.x["b"]')
+
+
+def test_two_new_rows_may_begin_alike(compare):
+    rows = '[{ env = "prod", id = "a", ports = [] }, /**/]'
+    text = loop(f"{{ for row in {rows} : row.id => row }}", "each.value")
+    ann, bob = (("/**/", f'{{ env = "prod", id = "{key}", ports = [] }}') for key in "cd")
+    assert not compare(text, ann, 'T.x["c"]', bob, 'T.x["d"]')
+
+
+def test_a_new_block_does_not_bring_back_a_removed_row(compare):
+    for_each = "{ for user in local.users : user.name => user }"
+    text = loop(for_each, "1", 'locals { users = [{ name = "p" }, { name = "q" }] } #new')
+    block = ("#new", f'\nR "new" {{ for_each = {for_each} }}')
+    assert compare(text, block, 'T.new["q"]', (', { name = "q" }', ""), '-T.x["q"]')
+
+
+def test_the_fallback_of_a_failed_constructor_counts(compare):
+    text = loop(BUCKETS, "try([each.value.acl], [local.cfg.acl])")
+    assert compare(text, ADD_C, 'T.x["c"]', PRIVATE, 'T.x["a"]') == {"cfg.yml: acl"}
+
+
+def test_only_the_default_tags_of_a_provider_count(compare):
+    provider = 'provider "p" {\n token = "mine"\n default_tags { tags = { a = local.cfg.acl } }\n}'
+    text = f'{provider}\nresource "p_x" "x" {{}}\nresource "p_x" "y" {{}}\n{DATA}'
+    assert compare(text, (), "p_x.x", PRIVATE, "p_x.y") == {"cfg.yml: acl"}
+    assert compare(text, (), "p_x.x", ("{ a =", "{ b ="), "p_x.y") == {"provider.p"}
+    assert not compare(text, (), "p_x.x", ("mine", "yours"), "p_x.y")
+
+
+def test_an_error_of_the_tracer_differs_from_every_run(compare):
+    text = loop(BUCKETS, "local.cfg.acl")
+    endless = ("acl: public", "acl: &loop [*loop]")
+    assert compare(text, endless, 'T.x["a"]', (), "T.gone") == {"source code that kl cannot trace"}
 
 
 def test_a_large_collection_is_recorded_whole(hashes):

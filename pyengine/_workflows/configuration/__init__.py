@@ -12,8 +12,8 @@ call. A node is an item's address.
 - Cutting: `cut` chooses the items to keep, and `scratch` writes them into a `shadow` of the file
   system. `side_effects` knows the blocks whose plan does more than read, and `anchor` keeps
   -target from dropping values.
-- Values: `evaluation` computes simple expressions, with `variables` and `conversion`. A cut never
-  depends on them.
+- Values: `evaluation` computes simple expressions, with `terms`, `variables` and `conversion`. A
+  cut never depends on them.
 - Changes: `fingerprints` hashes the inputs of each block. `file_reads` says which files an item
   reads, with `computed_paths`, `named_files` and `data_files`, and for `fileset` with `file_sets`
   and `listed_values`. `input_files` matches edited files with those answers.

@@ -24,8 +24,9 @@ from pyengine._workflows.configuration.expressions import ANY, FILE_CALL, MODULE
 from pyengine._workflows.configuration.file_sets import MAX_FILES, Listing
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.items import Item, UnreadableError
-from pyengine._workflows.configuration.listed_values import ListedValues, Superset, children
+from pyengine._workflows.configuration.listed_values import ListedValues, Superset
 from pyengine._workflows.configuration.syntax import NativeFile
+from pyengine._workflows.configuration.terms import children
 from pyengine._workflows.configuration.value_flow import native_texts
 from pyengine._workflows.configuration.variables import Variables
 

@@ -5,18 +5,18 @@ paths of files. These are usually built from literals, templates, variables, loc
 conditionals and a few functions, so only those are supported.
 
 A known value is exactly Terraform's, unless Terraform rejects the configuration. `conversion` has
-the rules for values. This module walks tree-sitter's syntax tree, and looks up variables and local
+the rules for values. This module walks the result of `terms`, and looks up variables and local
 values.
 """
 
-import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Final, Self
+from typing import Final, Self
 
 import msgspec
 
 from pyengine import hcl
+from pyengine._workflows.configuration import terms
 from pyengine._workflows.configuration.addresses import parent
 from pyengine._workflows.configuration.arguments import to_native
 from pyengine._workflows.configuration.conversion import (
@@ -31,13 +31,10 @@ from pyengine._workflows.configuration.conversion import (
 )
 from pyengine._workflows.configuration.directory import ModuleDirectory
 from pyengine._workflows.configuration.graph import Configuration
-from pyengine._workflows.configuration.items import kind_of
+from pyengine._workflows.configuration.items import UnreadableError, kind_of
 from pyengine._workflows.configuration.syntax import NativeElement, NativeFile
 from pyengine._workflows.configuration.variables import Variables
 from pyengine.quoting import quoted, quoted_template
-
-if TYPE_CHECKING:
-    from tree_sitter import Node as Syntax
 
 __all__ = [
     "MISSING",
@@ -47,6 +44,7 @@ __all__ = [
     "arguments",
     "assigned_in_file",
     "constant",
+    "expression_in_file",
     "parse_type",
 ]
 
@@ -55,10 +53,7 @@ MISSING: Final = "?"
 
 # A larger `count` is treated as unknown.
 _MOST_INSTANCES: Final = 1000
-# A quoted string without escapes or interpolations, which needs no parser.
-_PLAIN_STRING: Final = re.compile(r'"[^"\\$%\n]*"')
 _decode: Final = msgspec.json.Decoder(float_hook=msgspec.Raw).decode  # a number keeps its text
-_KEYWORDS: Final = {"true": True, "false": False, "null": None}
 _TYPES: Final = {name: name for name in ("string", "number", "bool", "any")}
 
 
@@ -91,9 +86,14 @@ def constant(text: str) -> Value:
 
 def assigned_in_file(text: str) -> Value:
     """Return the value of an assignment in a variable file, as `Variables` has its text."""
+    return constant(expression_in_file(text))
+
+
+def expression_in_file(text: str) -> str:
+    """Return the expression of such an assignment, in native syntax."""
     if text.startswith("json "):
-        return constant(to_native(_decode(text.removeprefix("json ")), quoted))
-    return constant(text.partition("=")[2].strip())
+        return to_native(_decode(text.removeprefix("json ")), quoted)
+    return text.partition("=")[2].strip()
 
 
 @dataclass(frozen=True)
@@ -114,14 +114,10 @@ class Values:
 
     def of(self, text: str) -> Value:
         """Return the value of an expression. A collection can have UNKNOWN inside."""
-        if _PLAIN_STRING.fullmatch(text):
-            return _literal(text)
-        root = hcl.parser().parse(f"x = {text}\n".encode()).root_node
-        if root.has_error:
+        try:
+            return self._value(terms.parse(text))
+        except UnreadableError:
             return UNKNOWN
-        body = _parts(root)[0]
-        assignment = _parts(body)[0]
-        return self._value(_parts(assignment)[-1])
 
     def instances(self, given: Mapping[str, str]) -> Iterator[Self]:
         """Yield the values in each instance of the block whose `arguments` are given.
@@ -197,98 +193,41 @@ class Values:
         caller = self._before_expansion(parent(module).module)
         return Values(self.configuration, self.variables, module, caller)
 
-    def _value(self, node: "Syntax") -> Value:
-        """Evaluate a node of the syntax tree."""
-        parts = _parts(node)
-        match node.type:
-            case "expression" | "literal_value" | "collection_value" | "template_expr":
-                return self._traverse(parts)
-            case "string_lit" | "quoted_template":
-                return self._template(node)
-            case "heredoc_template":
-                return _literal(_text(node))
-            case "numeric_lit" | "bool_lit" | "null_lit":
-                return _KEYWORDS.get(_text(node), convert(_text(node), "number"))
-            case "tuple":
-                return [self._value(part) for part in parts if part.type == "expression"]
-            case "object":
-                return self._object(parts)
-            case "conditional":
-                return self._conditional(parts)
-            case "function_call" if len(parts) == 2:
-                given = _parts(parts[1])
-                if all(part.type == "expression" for part in given):  # and none is `...`
-                    return self._call(_text(parts[0]), [self._value(part) for part in given])
+    def _value(self, term: terms.Term) -> Value:
+        match term:
+            case terms.Literal(value):
+                return value
+            case terms.Step(terms.Name("var" | "local" as kind), terms.Literal(str(name))):
+                return self._look_up(f"{kind}.{name}")
+            case terms.Step(base, key):
+                return element(self._value(base), self._value(key))
+            case terms.Name("path") if self.configuration:
+                return {"module": self.configuration.module_path(self.module), "root": "."}
+            case terms.Name(name):
+                return self.bound.get(name, UNKNOWN)
+            case terms.Tuple(items):
+                return list(map(self._value, items))
+            case terms.Object(fields):
+                return {name: self._value(inner) for name, inner in fields.items()}
+            case terms.Call(function, given, expands=False):
+                return self._operate(function, list(map(self._value, given)))
         return UNKNOWN
+
+    def _operate(self, function: str, values: Sequence[Value]) -> Value:
+        """Return the result of a function, or of the syntax that `terms` treats as one."""
+        match function, values:
+            case "?", _:
+                return choose(*values)
+            case "template", _:
+                return concatenate(values)
+            case "zipmap", [list(keys), list(inner)]:  # an object with computed keys
+                names = [concatenate([key]) for key in keys]
+                return UNKNOWN if UNKNOWN in names else dict(zip(names, inner, strict=False))
+        return self._call(function, values) if function.isidentifier() else UNKNOWN
 
     def _call(self, function: str, values: Sequence[Value]) -> Value:
         """Return the result of a function. Subclasses know other functions."""
         return call(function, values)
-
-    def _conditional(self, parts: Sequence["Syntax"]) -> Value:
-        # The grammar reads `a ? b : c ? d : e` as `(a ? b : c) ? d : e`. HCL groups from the right.
-        while (first := _parts(parts[0])[0]).type == "conditional":
-            parts = [*_parts(first), *parts[1:]]
-        *rest, result = map(self._value, parts)
-        while rest:
-            *rest, condition, if_true = rest
-            result = choose(condition, if_true, result)
-        return result
-
-    def _object(self, parts: Sequence["Syntax"]) -> Value:
-        found = {}
-        for key, value in (_parts(part) for part in parts if part.type == "object_elem"):
-            is_name = re.fullmatch(r"[^\W\d][\w-]*", _text(key))
-            name = concatenate([_text(key) if is_name else self._value(key)])
-            if name is UNKNOWN:
-                return UNKNOWN
-            found[name] = self._value(value)
-        return found
-
-    def _traverse(self, parts: Sequence["Syntax"]) -> Value:
-        """Return the value of a term with its attribute names and indexes."""
-        first, *rest = parts
-        steps = [self._step(part) for part in rest]
-        if first.type != "variable_expr":
-            value = self._value(first)
-        elif _text(first) in ("var", "local") and steps and isinstance(steps[0], str):
-            value = self._look_up(f"{_text(first)}.{steps.pop(0)}")
-        elif _text(first) == "path" and self.configuration:
-            value = {"module": self.configuration.module_path(self.module), "root": "."}
-        else:
-            value = self.bound.get(_text(first), UNKNOWN)
-        for step in steps:
-            value = element(value, step)
-        return value
-
-    def _step(self, node: "Syntax") -> Value:
-        """Return the key that `.name` or `[index]` selects. Any other step is UNKNOWN."""
-        inner = next(iter(_parts(node)), node)
-        if node.type == "get_attr":
-            return _text(inner)
-        return self._value(_parts(inner)[0]) if inner.type == "new_index" else UNKNOWN
-
-    def _template(self, node: "Syntax") -> Value:
-        """Evaluate a quoted string. A `%{` directive or a `~` marker makes it UNKNOWN."""
-        source = node.text or b""
-        position = 1  # after the opening quote
-        # Literal text and interpolated values alternate. The first and the last piece are text.
-        pieces = []
-        for part in _parts(node):
-            expressions = [inner for inner in _parts(part) if inner.type == "expression"]
-            if part.type == "template_directive" or (expressions and "~" in _text(part)):
-                return UNKNOWN
-            if expressions:
-                before = source[position : part.start_byte - node.start_byte].decode()
-                if before.endswith("$"):  # HCL reads `$$${` as text, unlike the grammar
-                    return UNKNOWN
-                pieces += [_literal(f'"{before}"'), self._value(expressions[0])]
-                position = part.end_byte - node.start_byte
-        pieces.append(_literal(f'"{source[position:-1].decode()}"'))
-
-        # HCL does not convert the value of "${x}" to a string.
-        is_single_interpolation = pieces[::2] == ["", ""]
-        return pieces[1] if is_single_interpolation else concatenate(pieces)
 
     def _look_up(self, key: str) -> Value:
         """Return a variable or a local value."""
@@ -356,23 +295,6 @@ def parse_type(text: str) -> Type:
     written = constant(text)  # a string in a JSON file
     names = _TYPES | {"list": ("list", "any"), "map": ("map", "any")}
     return _Types(None, None, bound=names).of(written if isinstance(written, str) else text)
-
-
-def _literal(text: str) -> Value:
-    """Return a quoted string or a heredoc without interpolations."""
-    if _PLAIN_STRING.fullmatch(text):
-        return concatenate([text[1:-1]])
-    if "\r" in text:  # `hcl.parse` would drop it
-        return UNKNOWN
-    return concatenate([hcl.parse(f"x = {text}", "a string", recover=True).literals().get("x")])
-
-
-def _parts(node: "Syntax") -> list["Syntax"]:
-    return [child for child in node.named_children if child.type != "comment"]
-
-
-def _text(node: "Syntax") -> str:
-    return (node.text or b"").decode().strip()
 
 
 def _native_arguments(block: NativeElement) -> dict[str, str]:

@@ -5,20 +5,16 @@ So such a collection is not an exact value, but a `Superset`. A loop over it yie
 real paths. Any other use, such as an index or `join`, is UNKNOWN.
 """
 
-import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Final, Self
+from typing import Final, Self
 
+from pyengine._workflows.configuration import terms
 from pyengine._workflows.configuration.evaluation import MISSING, UNKNOWN, Value, Values
 from pyengine._workflows.configuration.file_sets import FileSet, Listing
 
-if TYPE_CHECKING:
-    from tree_sitter import Node as Syntax
-
 # The evaluator would not notice that a loop gives these names another meaning.
 _RESERVED_NAMES: Final = frozenset({"var", "local", "path"})
-_LOOP: Final = re.compile(rb"[\[{]\s*for\s")
 
 
 @dataclass(frozen=True, eq=False)
@@ -79,34 +75,35 @@ class ListedValues(Values):
         listing = self.listings[file_set]
         return Superset(listing.names, listing=listing) if listing else UNKNOWN
 
-    def _value(self, node: "Syntax") -> Value:
-        if node.type == "for_expr":
-            return self._loop(node.named_children[0])
-        return super()._value(node)
+    def _value(self, term: terms.Term) -> Value:
+        return self._loop(term) if isinstance(term, terms.For) else super()._value(term)
 
-    def _loop(self, node: "Syntax") -> Value:
+    def _loop(self, term: terms.For) -> Value:
         """Evaluate a `for` expression over a `Superset`."""
-        (head,) = children(node, "for_intro")
-        names = [(name.text or b"").decode().strip() for name in children(head, "identifier")]
-        collection = self._value(children(head, "expression")[0])
-        is_supported = _RESERVED_NAMES.isdisjoint(names) and not children(node, "ellipsis")
+        collection = self._value(term.collection)
+        is_supported = _RESERVED_NAMES.isdisjoint(term.names) and not term.groups
         if not is_supported or not isinstance(collection, Superset):
             return UNKNOWN
 
-        iterations = list(self.iterations(names, collection))
-        *key, value = children(node, "expression")
-        return Superset(_strings(value, iterations), _strings(key[0], iterations) if key else None)
+        iterations = list(self.iterations(term.names, collection))
+        keys = self._strings(term.key, iterations) if term.key else None
+        return Superset(self._strings(term.value, iterations), keys)
+
+    @classmethod
+    def _strings(cls, term: terms.Term, iterations: Sequence[Self]) -> list[Value]:
+        """Return the string that a term has in each iteration, or else UNKNOWN."""
+        if _has_loop(term):  # nested loops would take quadratic time
+            return [UNKNOWN for _ in iterations]
+        values = (cls._value(iteration, term) for iteration in iterations)
+        return [value if isinstance(value, str) else UNKNOWN for value in values]
 
 
-def children(node: "Syntax", *types: str) -> list["Syntax"]:
-    """Return the children of a syntax node that have one of some types."""
-    return [child for child in node.named_children if child.type in types]
-
-
-def _strings(expression: "Syntax", iterations: Sequence[Values]) -> list[Value]:
-    """Return the string that an expression has in each iteration, or else UNKNOWN."""
-    text = expression.text or b""
-    if _LOOP.search(text):  # nested loops would take quadratic time
-        return [UNKNOWN for _ in iterations]
-    values = (iteration.of(f"({text.decode()}\n)") for iteration in iterations)
-    return [value if isinstance(value, str) else UNKNOWN for value in values]
+def _has_loop(term: terms.Term) -> bool:
+    match term:
+        case terms.Call(_, parts) | terms.Tuple(parts):
+            return any(map(_has_loop, parts))
+        case terms.Object(fields):
+            return any(map(_has_loop, fields.values()))
+        case terms.Step(base, key):
+            return _has_loop(base) or _has_loop(key)
+    return isinstance(term, terms.For)

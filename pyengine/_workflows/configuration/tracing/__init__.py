@@ -8,7 +8,7 @@ Terraform cannot say where a value comes from, and `evaluation` knows too few ex
 package evaluates the configuration just far enough to follow keys and indexes. Its values never
 reach a plan. A value that it cannot compute is *opaque*, and reads all its inputs whole.
 
-- `terms` parses an expression, and `definitions` the blocks and variables that have expressions.
+- `definitions` reads the expressions of blocks and variables as terms.
 - `sources` names the parts, and `traced` has the values that remember them.
 - `evaluator` computes a term, with `functions` for collections, `scalars` for strings and
   operators, and `files` and `documents` for data files.

@@ -4,24 +4,24 @@ A source is named by its module's directory, so two calls of one module share it
 """
 
 import os
+from collections.abc import Callable
 from functools import cache
 from typing import Final, NamedTuple
 
-import msgspec
-
+from pyengine._workflows.configuration import terms
 from pyengine._workflows.configuration.addresses import Node, show
-from pyengine._workflows.configuration.arguments import to_native
-from pyengine._workflows.configuration.evaluation import arguments
+from pyengine._workflows.configuration.evaluation import arguments, expression_in_file
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.syntax import NativeElement, NativeFile
-from pyengine._workflows.configuration.tracing import terms
+from pyengine._workflows.configuration.terms import Term
 from pyengine._workflows.configuration.tracing.sources import ABSENT, Source
-from pyengine._workflows.configuration.tracing.terms import Term
 from pyengine._workflows.configuration.variables import Variables
 from pyengine.quoting import quoted
 
 # These give an object none of its values. A connection often has an engineer's own key.
 _META: Final = ("for_each", "count", "provider", "depends_on", "lifecycle", "connection")
+# The settings of a provider that become values of its objects. Others may be an engineer's own.
+_PROVIDER_DEFAULTS: Final = ("default_tags", "default_labels")
 
 
 class Definition(NamedTuple):
@@ -48,9 +48,13 @@ class Definitions:
         return self._define(node, name, None if text is None else terms.parse(text), label)
 
     def _read_body(self, node: Node) -> Definition:
-        """Return all that a resource or a data source sets, as one object."""
+        """Return all that a resource, a data source or a provider gives objects, as one term."""
+
+        def counts(name: str) -> bool:
+            return name in _PROVIDER_DEFAULTS if node.kind == "provider" else name not in _META
+
         texts = self.texts(node)
-        fields = {name: terms.parse(texts[name]) for name in texts if name not in _META}
+        fields = {name: terms.parse(texts[name]) for name in texts if counts(name)}
         directory = self._configuration.module(node.module)
         blocks: list[Term] = []
         for file in directory.files_of(node.key):
@@ -58,7 +62,7 @@ class Definitions:
             for item in () if file.is_json else file.items(node.kind):
                 if item.key == node.key:
                     text = directory.sources[file.name][item.start : item.end]
-                    blocks += _inner_blocks(NativeFile(text + b"\n").elements()[0])
+                    blocks += _inner_blocks(NativeFile(text + b"\n").elements()[0], counts)
         return self._define(node, "", terms.Tuple([terms.Object(fields), *blocks]), show(node))
 
     def _read_root_variable(self, node: Node) -> Definition:
@@ -85,14 +89,18 @@ def _as_expression(assignment: bytes, *, is_text: bool) -> str:
     if text.startswith('raw "'):
         raw = text.removeprefix('raw "').removesuffix('"')
         return quoted(raw) if is_text else raw.strip()
-    if text.startswith("json "):
-        return to_native(msgspec.json.decode(text.removeprefix("json ")), quoted)
-    return text.partition("=")[2].strip()
+    return expression_in_file(text)
 
 
-def _inner_blocks(block: NativeElement) -> list[Term]:
+def _inner_blocks(
+    block: NativeElement, counts: Callable[[str], bool] = lambda name: name not in _META
+) -> list[Term]:
     """Return each inner block as an object. Their order counts only among those of one type."""
-    inner = [each for each in block.members() if each.is_block and each.name not in _META]
+    inner = [
+        each
+        for each in block.members()
+        if each.is_block and counts(each.labels[0] if each.name == "dynamic" else each.name)
+    ]
     inner.sort(key=lambda each: each.name)
     return [terms.Object({" ".join([each.name, *each.labels]): _block(each)}) for each in inner]
 

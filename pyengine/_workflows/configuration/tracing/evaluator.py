@@ -6,13 +6,14 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final, Protocol
 
+from pyengine._workflows.configuration import terms
 from pyengine._workflows.configuration.conversion import UNKNOWN, convert
 from pyengine._workflows.configuration.expressions import ANY
 from pyengine._workflows.configuration.items import FallbackError
-from pyengine._workflows.configuration.tracing import functions, terms
+from pyengine._workflows.configuration.terms import Term
+from pyengine._workflows.configuration.tracing import functions
 from pyengine._workflows.configuration.tracing.files import DECODERS, Files, reads_file
 from pyengine._workflows.configuration.tracing.sources import NOTHING, Aspect, Reads, Source
-from pyengine._workflows.configuration.tracing.terms import Term
 from pyengine._workflows.configuration.tracing.traced import (
     ERROR,
     Collection,
@@ -22,6 +23,7 @@ from pyengine._workflows.configuration.tracing.traced import (
     collection_of,
     in_order,
     listed,
+    name_first,
     opaque,
     select,
     written_list,
@@ -120,8 +122,8 @@ class Evaluator:
     def _constructor(self, term: terms.Tuple | terms.Object, source: Source) -> Traced:
         if isinstance(term, terms.Object):
             return Traced(written_map(source, term.fields, self.written))
-        collection = written_list(source, term.items, self.written, _identify)
-        if not all(isinstance(item, terms.Literal) for item in term.items):
+        collection = written_list(source, term.items, self.written, _name_parts)
+        if not all(isinstance(item, terms.Literal | terms.Object) for item in term.items):
             collection.shape_at = None  # the names of its elements are not their values
         return Traced(collection)
 
@@ -159,13 +161,12 @@ class Evaluator:
         match function, arguments:
             case "try", _:
                 return functions.first_valid(arguments)
-            case "can", [value] if value.content is not UNKNOWN:
-                is_computed = isinstance(value.content, Collection) and not value.content.source
-                return (
-                    opaque(value)
-                    if is_computed
-                    else Traced(value.content is not ERROR, value.reads)
-                )
+            case "can", [value]:
+                if functions.may_hide_error(value):
+                    return opaque(value)
+                return Traced(value.content is not ERROR, value.reads)
+            case "abspath", [Traced(str(path)) as given]:
+                return Traced(self.files.absolute(path), given.reads)
             case "split", [Traced(str(separator)) as first, Traced(str()) as text] if (
                 separator and text.file
             ):
@@ -223,6 +224,9 @@ class Evaluator:
             result.shape_at = lambda key: collection.deciding(key) | conditions.get(key, NOTHING)
         else:
             result.shape = shape.union(*(entry.key.reads for entry in entries))
+            # A computed key is usually the name of its element. An index depends on all others.
+            has_index = collection.kind == "list" and len(term.names) == 2
+            result.removal = (lambda _: collection.shape) if has_index else collection.absence
         return Traced(functions.grouped(result, as_lists=term.groups), over.reads)
 
     def _iteration(self, term: terms.For, entry: Entry) -> "Evaluator":
@@ -237,13 +241,14 @@ def _keeps_keys(term: terms.For, collection: Collection) -> bool:
     return term.key == terms.Name(term.names[-1])
 
 
-def _identify(item: Term) -> object:
-    """Name an element of a tuple, by the rules of `documents._identify`."""
+def _name_parts(item: Term) -> Sequence[object]:
+    """Return the parts that may name an element of a tuple. Without any, its position does."""
     if isinstance(item, terms.Literal):
-        return item.value
-    if not isinstance(item, terms.Object) or not item.fields:
-        return None  # by its position
-    if "name" in item.fields:
-        return [item.fields["name"]]
-    is_row = all(isinstance(field, terms.Literal) for field in item.fields.values())
-    return item if is_row else [next(iter(item.fields.values()))]
+        return [item.value]
+    if not isinstance(item, terms.Object):
+        return []
+    return [
+        part.value if isinstance(part, terms.Literal) else part
+        for part in name_first(item.fields)
+        if not isinstance(part, terms.Tuple | terms.Object)
+    ]

@@ -35,8 +35,10 @@ def reads_file(function: str) -> bool:
 class Files:
     """The data files of one root module. Each is read and decoded once."""
 
-    def __init__(self, configuration: Configuration) -> None:
+    def __init__(self, configuration: Configuration, started_in: Path) -> None:
         self._configuration = configuration
+        # The value of `path.cwd`.
+        self.started_in = started_in
         self._source = cache(self._make_source)
         self._matching = cache(self._find_matching)
         self._list = cache(self._search)
@@ -63,6 +65,10 @@ class Files:
         if function == "file":
             return Traced(self._text(path) if exists else ERROR, given.reads | {source}, source)
         return given.reading(frozenset([source]))
+
+    def absolute(self, path: str) -> str:
+        """Return the result of `abspath`."""
+        return os.path.normpath(self._configuration.directory.absolute() / path)
 
     def decode(self, function: str, text: Traced, separator: str = "") -> Traced:
         """Return the parts of a file's text. They do not read the whole file."""

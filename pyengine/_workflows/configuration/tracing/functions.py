@@ -34,15 +34,15 @@ _MAX_PRODUCT: Final = 100_000
 def call(function: str, arguments: Sequence[Traced]) -> Traced:
     """Return the result of a function that reads no file."""
     if any(argument.content is ERROR for argument in arguments):
-        return Traced(ERROR, _reads(arguments))
+        # Some releases do not evaluate the needless operand of these two.
+        return Traced(UNKNOWN if function in ("&&", "||") else ERROR, _reads(arguments))
     match function, arguments:
-        # The result of `abspath` or `pathexpand` names the same file.
-        case "sensitive" | "nonsensitive" | "tomap" | "abspath" | "pathexpand", [value]:
+        case "sensitive" | "nonsensitive" | "tomap", [value]:
             return value
         case "merge" | "concat" | "setunion", _:
             return call_expanded(function, tuple_of(arguments))
         case "lookup", [table, key, *default] if len(default) < 2:
-            return first_valid([select(table, key), *default])
+            return _lookup(table, key, *default)
         case "coalesce", _:
             return _coalesce(arguments)
         case "setproduct", _:
@@ -74,12 +74,17 @@ def first_valid(candidates: Sequence[Traced]) -> Traced:
         errors, later = candidates[:number], candidates[number + 1 :]
         if value.content is ERROR:
             continue
-        # Such a value may hide an error.
-        is_computed = isinstance(value.content, Collection) and value.content.source is None
-        if is_computed or value.content is UNKNOWN:
+        if may_hide_error(value):
             return value.reading(_reads(errors), opaque(*later).reads)
         return value.reading(_reads(errors))
     return Traced(ERROR, _reads(candidates))
+
+
+def may_hide_error(value: Traced) -> bool:
+    """Return whether Terraform may fail on a value. kl computes an element only on first use."""
+    if isinstance(value.content, Collection):
+        return not value.content.is_data
+    return value.content is UNKNOWN
 
 
 def either(first: Traced, second: Traced) -> Traced:
@@ -188,6 +193,8 @@ def _combine(function: str, collection: Collection, *others: Traced) -> Traced |
     match function, others:
         case "setsubtract", [other]:
             return to_set(_subtract(collection, other))
+        case "element", [Traced(int(index)) as given] if index in collection.by_key:
+            return select(Traced(collection), given)
         case "contains", [wanted]:
             return _contains(call("toset", [Traced(collection)]), wanted)
         case "zipmap", [Traced(Collection() as values) as second]:
@@ -319,6 +326,12 @@ def _zip(keys: Collection, values: Collection) -> Traced:
         key = as_key(name.value)
         entries.append(Entry(key, entry.compute, entry.reads | key.reads))
     return Traced(Collection("map", entries, keys.whole))
+
+
+def _lookup(table: Traced, key: Traced, *default: Traced) -> Traced:
+    found = select(table, key)
+    is_certain = found.content is not ERROR and found.content is not UNKNOWN
+    return found if is_certain else first_valid([found, *default])
 
 
 def _coalesce(values: Sequence[Traced]) -> Traced:

@@ -26,6 +26,7 @@ _ON_ONE_STRING: Final[dict[str, Callable[[str], Value]]] = {
     "lower": str.lower,
     "upper": str.upper,
     "trimspace": lambda text: text.strip(string.whitespace),
+    "pathexpand": posixpath.expanduser,
     "chomp": lambda text: text.rstrip("\r\n"),
 }
 _ON_TWO_STRINGS: Final[dict[str, Callable[[str, str], Value]]] = {

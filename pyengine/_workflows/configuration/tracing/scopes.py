@@ -1,8 +1,9 @@
 """Resolve the references in one instance of a module, and find what its instances read.
 
 The search follows local values, variables, the arguments and outputs of modules, and the arguments
-of data sources. It stops at resources, because an apply locks those that it reads. It never enters
-a provider block, so an engineer's own token is no source, and neither is an ephemeral variable.
+of data sources. It stops at resources, because an apply locks those that it reads. Of a provider
+block it reads only the default tags, so an engineer's own token is no source, and neither is an
+ephemeral variable.
 """
 
 from collections.abc import Callable
@@ -13,12 +14,12 @@ from pyengine._workflows.configuration.addresses import Node, parent
 from pyengine._workflows.configuration.conversion import UNKNOWN
 from pyengine._workflows.configuration.evaluation import parse_type
 from pyengine._workflows.configuration.graph import Configuration
+from pyengine._workflows.configuration.terms import Literal
 from pyengine._workflows.configuration.tracing.definitions import Definition, Definitions
 from pyengine._workflows.configuration.tracing.evaluator import Budget, Evaluator
 from pyengine._workflows.configuration.tracing.files import Files
 from pyengine._workflows.configuration.tracing.functions import to_set
 from pyengine._workflows.configuration.tracing.sources import NOTHING, Aspect, Reads
-from pyengine._workflows.configuration.tracing.terms import Literal
 from pyengine._workflows.configuration.tracing.traced import (
     Collection,
     Entry,
@@ -52,6 +53,7 @@ class Scope:
         self._values: dict[str, Traced] = {}
         self.loop = cache(self._evaluate_loop)
         self.called = cache(self._enter)
+        self.reads_of_provider = cache(self._trace_provider)
 
     def reads_of_body(self, block: Node, key: Key) -> Reads:
         """Return the sources of the arguments of a resource's instance."""
@@ -66,7 +68,8 @@ class Scope:
         if loop is None:
             return NOTHING
         if self._configuration.repetition(block) == "count":
-            return _without_keys(loop.reads)  # such as those of `length(var.names)`
+            # A shorter list moves the position of an element that another branch has appended.
+            return loop.reads if is_removed else _without_keys(loop.reads)
         collection = loop.content
         if not isinstance(key, str) or not isinstance(collection, Collection):
             return loop.whole()
@@ -77,7 +80,9 @@ class Scope:
             return reads | entry.reads
         if not is_removed:
             return reads | (collection.unnamed.reads if collection.unnamed else collection.whole)
-        # No source stands for the absence of a computed key. loop_inputs.py covers those.
+        if collection.removal:
+            reads |= collection.removal(key)
+        # No source stands for the absence of a combined key. loop_inputs.py covers those.
         return reads | _without_keys(collection.shape_at(key) if collection.shape_at else NOTHING)
 
     def look_up(self, address: str) -> Traced:
@@ -92,6 +97,12 @@ class Scope:
         if node.kind == "resource" and node in self._configuration:
             return self._instances(node, lambda _: Traced(UNKNOWN))
         return self.look_up(address)
+
+    def _trace_provider(self, prefix: str) -> Reads:
+        """Return the sources of the default tags for the types with a prefix, such as "aws"."""
+        keys = self._configuration.module(self._module).keys("provider")
+        blocks = (Node(self._module, key) for key in keys if key.startswith(f"provider.{prefix}"))
+        return NOTHING.union(*(self._body(block, self._evaluator).reads for block in blocks))
 
     def _evaluate_loop(self, block: Node) -> Traced | None:
         """Return the value of a block's `for_each` or `count`."""
@@ -141,10 +152,15 @@ class Scope:
 
     def _resolve(self, address: str) -> Traced:
         node = Node(self._module, address)
-        if address == "path.module":
-            return Traced(self._configuration.module_path(self._module))
-        if address in ("path.root", "path.cwd"):
-            return Traced(".")
+        match address:
+            case "path.module":
+                return Traced(self._configuration.module_path(self._module))
+            case "path.root":
+                return Traced(".")
+            case "path.cwd":
+                return Traced(str(self._files.started_in))
+            case "terraform.workspace":  # the http backend has no other
+                return Traced("default")
         if node not in self._configuration:
             return Traced(UNKNOWN)
         match node.kind:

@@ -84,10 +84,12 @@ class Collection:
     shape_at: Callable[[str], Reads] | None = None
     # Where it is written, unless an expression has made it.
     source: Source | None = None
-    # It is a part of a data file, so its elements refer to nothing else.
+    # It is a part of a data file without anchors, so its elements refer to nothing else.
     is_data: bool = False
     # The shape of each nested loop or filter that has made its elements (loop_inputs.py).
     combinations: tuple[Reads, ...] = ()
+    # Returns the further sources that a plan reads if it removes the instance of a key.
+    removal: Callable[[str], Reads] | None = None
     # The results of functions such as `keys`, which the body of a loop may call for each element.
     results: dict[str, Traced | None] = field(default_factory=dict, init=False)
 
@@ -117,6 +119,11 @@ class Collection:
             return self.shape_at(key)
         return NOTHING if key in self.by_key else self.shape
 
+    def absence(self, name: str) -> Reads:
+        """Return the sources that say that no element with a name is written."""
+        reads = self.shape_at(name) if self.shape_at else NOTHING
+        return frozenset(source for source in reads if source.content == ABSENT)
+
 
 def opaque(*inputs: Traced) -> Traced:
     """Return a value that kl cannot compute, and that therefore reads its inputs whole."""
@@ -145,7 +152,7 @@ def as_key(value: Traced) -> Traced:
 def select(value: Traced, key: Traced) -> Traced:
     """Return `value[key]`."""
     collection = value.content
-    if collection is None or collection is ERROR or key.content is ERROR:
+    if collection is None or collection is ERROR or key.content in (None, ERROR):
         return Traced(ERROR, value.reads | key.reads)
     if not isinstance(collection, Collection):
         return opaque(value, key)
@@ -206,26 +213,48 @@ def written_list(
     source: Source,
     items: Sequence[T],
     trace: Callable[[T, Source], Traced],
-    identify: Callable[[T], object],
+    name_parts: Callable[[T], Sequence[object]],
 ) -> Collection:
     """Return a list that is written at a source.
 
-    Two branches that append an element each use the same position. So an element is named by what
-    `identify` returns, and by its position only among those for which that is the same.
+    Two branches that append an element each use the same position. So an element is named by its
+    `name_parts`, and by its position only among those for which they are the same.
     """
     entries, names = [], []
     seen: Counter[object] = Counter()
-    for position, item in enumerate(items):
-        identity = identify(item)
-        name = (
-            convert(identity, "string") if isinstance(identity, str | int) else digest_of(identity)
-        )
+    for position, name in enumerate(_shortest_names(list(map(name_parts, items)))):
+        item = items[position]
         child = source.child((name, seen[name]) if seen[name] else name, item, "[*]")
         seen[name] += 1
         names.append(child.step)
         key = Traced(position, frozenset([source.child(position, child.step, "[*]")]))
         entries.append(Entry(key, partial(trace, item, child), frozenset([child.presence])))
     return _written("list", source, entries, names)
+
+
+def name_first(fields: Mapping[str, T]) -> list[T]:
+    """Return the values of a map's fields in the written order, but that of "name" first."""
+    return [fields[key] for key in sorted(fields, key=lambda key: key != "name")]
+
+
+def _shortest_names(rows: Sequence[Sequence[object]]) -> list[object]:
+    """Name each row by as few of its first parts as tell it from the others.
+
+    An edit of a later part then keeps the name, so that two branches can compare the row.
+    """
+    names: list[object] = [b""] * len(rows)
+    ambiguous, length = [number for number, row in enumerate(rows) if row], 1
+    while ambiguous:
+        for number in ambiguous:
+            parts = rows[number][:length]
+            is_scalar = length == 1 and isinstance(parts[0], str | int)
+            names[number] = convert(parts[0], "string") if is_scalar else digest_of(parts)
+        uses = Counter(names[number] for number in ambiguous)
+        ambiguous = [
+            number for number in ambiguous if uses[names[number]] > 1 and len(rows[number]) > length
+        ]
+        length += 1
+    return names
 
 
 def _written(

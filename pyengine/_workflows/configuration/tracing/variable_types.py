@@ -1,9 +1,9 @@
-"""Convert the value of a variable to its type, where that changes its keys."""
+"""Convert the value of a variable to its type, and keep the sources of each part."""
 
 from dataclasses import replace
 from functools import partial
 
-from pyengine._workflows.configuration.conversion import UNKNOWN, Type
+from pyengine._workflows.configuration.conversion import UNKNOWN, Type, convert
 from pyengine._workflows.configuration.tracing.functions import call, constant, to_set
 from pyengine._workflows.configuration.tracing.traced import (
     ERROR,
@@ -18,8 +18,11 @@ from pyengine._workflows.configuration.tracing.traced import (
 def with_type(value: Traced, kind: Type) -> Traced:
     """Return a value with the sets and the optional attributes of a type."""
     collection = value.content
-    if not isinstance(collection, Collection) or kind == "any":
+    if kind == "any" or collection is ERROR:
         return value
+    if not isinstance(collection, Collection):
+        scalar = convert(collection, kind)
+        return value if scalar is collection else Traced(scalar, value.reads)
     match kind:
         case "object", dict(attributes):
             entries = [

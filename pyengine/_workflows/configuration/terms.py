@@ -1,7 +1,7 @@
 """Turn the syntax tree of an expression into a *term*, which has no layout and no comments.
 
-A loop evaluates its body many times, and a term is much faster to walk than the tree. It is also
-what kl hashes as the text of an expression.
+`evaluation` and `tracing` compute values from terms. A term is also what kl hashes as the text of
+an expression.
 """
 
 import re
@@ -14,7 +14,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from pyengine import hcl
-from pyengine._workflows.configuration.evaluation import UNKNOWN, constant
+from pyengine._workflows.configuration.conversion import UNKNOWN, Value, concatenate, convert
 from pyengine._workflows.configuration.items import UnreadableError
 
 if TYPE_CHECKING:
@@ -33,9 +33,11 @@ _OPERATORS: Final = (
 _OPERATIONS: Final = ("operation", "binary_operation", "unary_operation", "conditional")
 _STEPS: Final = ("get_attr", "index", "splat")
 _NAME: Final = re.compile(r"[^\W\d][\w-]*")
+# A quoted string without escapes or interpolations, which needs no parser.
+_PLAIN_STRING: Final = re.compile(r'"[^"\\$%\n]*"')
 _KEYWORDS: Final = {"true": True, "false": False, "null": None}
 # A larger integer does not fit into the encoding that is hashed.
-_MAX_DIGITS: Final = 18
+_MAX_INTEGER: Final = 2**63 - 1
 # No configuration can spell this name.
 _SPLAT_ELEMENT: Final = "*"
 
@@ -97,7 +99,7 @@ class For(Term, frozen=True):
 
 
 class Unparsed(Term, frozen=True):
-    """Any other syntax, such as a heredoc, with the expressions inside it."""
+    """Any other syntax, such as a template with a directive, with the expressions inside it."""
 
     text: str
     parts: list[Term] = []
@@ -111,11 +113,13 @@ class Hole(Term, frozen=True):
 
 def parse(text: str) -> Term:
     """Parse an expression in native syntax. Raises UnreadableError."""
+    if _PLAIN_STRING.fullmatch(text):
+        return _string(text[1:-1])
     root = hcl.parser().parse(f"x = {text}\n".encode()).root_node
     if root.has_error:
         raise UnreadableError(0)
-    (body,) = _children(root, "body")
-    return _expression(_children(body.named_children[0], "expression")[0])
+    (body,) = children(root, "body")
+    return _expression(children(body.named_children[0], "expression")[0])
 
 
 def split_constructors(term: Term) -> tuple[Term, list[Tuple | Object]]:
@@ -196,10 +200,10 @@ def _step(base: Term, node: "Syntax") -> Term:
         case "identifier":
             return Step(base, Literal(_text(inner)))
         case "new_index":
-            return Step(base, _expression(_children(inner, "expression")[0]))
+            return Step(base, _expression(children(inner, "expression")[0]))
         case "full_splat":
             value: Term = Name(_SPLAT_ELEMENT)
-            for step in _children(inner, *_STEPS):
+            for step in children(inner, *_STEPS):
                 value = _step(value, step)
             return For([_SPLAT_ELEMENT], Call("[*]", [base]), value)
     return Unparsed(_text(node), [base, *_expressions_below(node)])
@@ -216,7 +220,7 @@ def _primary(node: "Syntax") -> Term:
         case "string_lit" | "quoted_template":
             return _template(node)
         case "tuple":
-            return Tuple(list(map(_expression, _children(node, "expression"))))
+            return Tuple(list(map(_expression, children(node, "expression"))))
         case "object":
             return _object(node)
         case "function_call":
@@ -227,13 +231,16 @@ def _primary(node: "Syntax") -> Term:
 
 
 def _literal(node: "Syntax") -> Term:
-    """Parse a keyword or an integer. Anything else stays unparsed."""
+    """Parse a keyword, an integer or a plain heredoc. Anything else stays unparsed."""
     text = _text(node)
     if text in _KEYWORDS:
         return Literal(_KEYWORDS[text])
-    if text.isdecimal() and len(text) <= _MAX_DIGITS:
-        return Literal(int(text))
+    number = convert(text, "number")
+    if number is not UNKNOWN and abs(number) <= _MAX_INTEGER:
+        return Literal(number)
     if node.type == "heredoc_template":
+        if (value := _unquoted(text)) is not UNKNOWN:
+            return Literal(value)
         opening, *lines, _ = text.splitlines()
         body = "\n".join(lines)
         text = textwrap.dedent(body) if opening.startswith("<<-") else body
@@ -244,31 +251,43 @@ def _template(node: "Syntax") -> Term:
     """Parse a quoted string. One with a directive or a `~` marker stays unparsed."""
     source, position = node.text or b"", 1
     pieces: list[Term] = []
-    for part in _children(node, "template_interpolation", "template_directive"):
+    for part in children(node, "template_interpolation", "template_directive"):
         before = source[position : part.start_byte - node.start_byte].decode()
-        inner = _children(part, "expression")
+        inner = children(part, "expression")
         has_marker = _text(part).startswith("${~") or _text(part).endswith("~}")
+        # HCL reads `$$${` as text, unlike the grammar.
         if not inner or has_marker or before.endswith("$"):
             return Unparsed(_text(node), list(_expressions_below(node)))
         pieces += [_string(before), _expression(inner[0])]
         position = part.end_byte - node.start_byte
     pieces.append(_string(source[position:-1].decode()))
 
-    pieces = [piece for piece in pieces if piece != Literal("")] or [Literal("")]
+    # HCL does not convert the value of "${x}" to a string.
+    if pieces[::2] == [Literal(""), Literal("")]:
+        return pieces[1]
     return pieces[0] if len(pieces) == 1 else Call("template", pieces)
 
 
 def _string(text: str) -> Term:
-    value = constant(f'"{text}"')
+    value = _unquoted(f'"{text}"')
     return Unparsed(text) if value is UNKNOWN else Literal(value)
+
+
+def _unquoted(text: str) -> Value:
+    """Return the value of a quoted string or a heredoc, unless it has interpolations."""
+    if _PLAIN_STRING.fullmatch(text):
+        return concatenate([text[1:-1]])
+    if "\r" in text:  # `hcl.parse` would drop it
+        return UNKNOWN
+    return concatenate([hcl.parse(f"x = {text}", "a string", recover=True).literals().get("x")])
 
 
 def _object(node: "Syntax") -> Term:
     keys: list[Term] = []
     values = []
-    for element in _children(node, "object_elem"):
-        key, value = _children(element, "expression")
-        keys.append(Literal(_text(key)) if _NAME.fullmatch(_text(key)) else _expression(key))
+    for element in children(node, "object_elem"):
+        key, value = children(element, "expression")
+        keys.append(_string(_text(key)) if _NAME.fullmatch(_text(key)) else _expression(key))
         values.append(_expression(value))
     names = [key.value for key in keys if isinstance(key, Literal) and isinstance(key.value, str)]
     if len(names) == len(keys):
@@ -278,23 +297,23 @@ def _object(node: "Syntax") -> Term:
 
 def _call(node: "Syntax") -> Term:
     function = "".join(_text(node).partition("(")[0].split()).removeprefix("core::")
-    for given in _children(node, "function_arguments"):
-        arguments = list(map(_expression, _children(given, "expression")))
-        return Call(function, arguments, expands=bool(_children(given, "ellipsis")))
+    for given in children(node, "function_arguments"):
+        arguments = list(map(_expression, children(given, "expression")))
+        return Call(function, arguments, expands=bool(children(given, "ellipsis")))
     return Call(function, [])
 
 
 def _for(node: "Syntax") -> Term:
-    (head,) = _children(node, "for_intro")
-    *key, value = map(_expression, _children(node, "expression"))
-    conditions = [_children(each, "expression")[0] for each in _children(node, "for_cond")]
+    (head,) = children(node, "for_intro")
+    *key, value = map(_expression, children(node, "expression"))
+    conditions = [children(each, "expression")[0] for each in children(node, "for_cond")]
     return For(
-        names=list(map(_text, _children(head, "identifier"))),
-        collection=_expression(_children(head, "expression")[0]),
+        names=list(map(_text, children(head, "identifier"))),
+        collection=_expression(children(head, "expression")[0]),
         value=value,
         key=key[0] if key else None,
         condition=_expression(conditions[0]) if conditions else None,
-        groups=bool(_children(node, "ellipsis")),
+        groups=bool(children(node, "ellipsis")),
     )
 
 
@@ -306,7 +325,8 @@ def _expressions_below(node: "Syntax") -> Iterator[Term]:
             yield from _expressions_below(child)
 
 
-def _children(node: "Syntax", *types: str) -> list["Syntax"]:
+def children(node: "Syntax", *types: str) -> list["Syntax"]:
+    """Return the children of a syntax node that have one of some types."""
     return [child for child in node.named_children if child.type in types]
 
 
