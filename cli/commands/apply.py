@@ -237,8 +237,9 @@ def recover(ctx: click.Context) -> None:
     Run this in the root module. It does not affect an apply that is still running. It names
     any other lock, and the command that releases it.
 
-    Exits with status 1 if errored.tfstate cannot be saved, or if the server has lost the record of
-    the run. In both cases, you may have to import the run's objects.
+    Exits with status 1 if errored.tfstate cannot be saved, if Terraform was killed while objects
+    that it was creating were unsaved, or if the server has lost the record of the run. In each
+    case, you may have to import the run's objects.
 
     Examples:
       kl recover

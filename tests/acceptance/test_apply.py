@@ -153,7 +153,9 @@ def test_kl_frees_the_lock_of_a_killed_terraform(kl: Terraform, backend: Backend
         done = run.finish()
     assert done.exit_code == 1
     assert "was killed" in done.out
+    assert "terraform_data.slow (was being created)" in done.out
     assert locks(backend) == 0
+    assert kl.attempt("recover").exit_code == 1
 
 
 @pytest.mark.slow
@@ -163,7 +165,7 @@ def test_recover_frees_the_lock_if_both_were_killed(kl: Terraform, backend: Back
         run.kill()
     assert locks(backend) == 1
     assert "did not finish; run: kl recover" in kl.attempt("status").err
-    kl("recover")
+    assert "may be in no state" in kl.attempt("recover").err
     assert "did not finish" not in kl.attempt("status").err
     assert locks(backend) == 0
     go(kl)
@@ -210,7 +212,8 @@ def test_kills_at_any_moment(kl: Terraform, backend: Backend, victims: str) -> N
             run.process.send_signal(signal.SIGCONT)
             run.process.wait()
             psutil.wait_procs(children)
-        kl("recover")
+        recovered = kl.attempt("recover")
+        assert recovered.exit_code == 0 or "may be in no state" in recovered.err
         assert locks(backend) == 0
         kl("apply", "-f", "main.tf", "-auto-approve")
         assert names(backend) == ["r"] * 20

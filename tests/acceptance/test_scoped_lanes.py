@@ -83,7 +83,7 @@ def test_recover_ends_the_row(terraform, backend, lane):
     write_version(terraform, WORKING, 1)
     with kl(terraform).running("apply", "-f", "main.tf", "-auto-approve"):
         wait_for((terraform.folder / "begun").exists)
-    done = run(terraform, "recover")
+    done = run(terraform, "recover", 1)  # an object was being created
     if lane == "full-trunk-fallback":  # it could be the lock of another job of this user
         run(terraform, done.err.partition("run: kl ")[2].splitlines()[0])
     assert _runs(backend, "lane, status") == [(lane, "failed")]

@@ -192,7 +192,6 @@ def _complete_manifest(
     manifest = msgspec.structs.replace(
         saved or saved_plan.describe_foreign(root, path),
         changes_state=changes_state(plan),
-        deletes_objects=saved_plan.deletes_objects(plan),
     )
     if manifest.lane == NATIVE:  # the manifest of an encrypted plan lacks them
         manifest = msgspec.structs.replace(manifest, blocks=saved_plan.changed_blocks(plan))

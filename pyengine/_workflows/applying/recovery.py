@@ -5,7 +5,7 @@ An apply that is killed, or that loses the server, can leave two things in its d
 - errored.tfstate, the state that Terraform could not upload. It is saved unless that could
   overwrite the changes of another run. In that case, the error says how to proceed by hand.
 - The files of an unfinished run, below .terraform/kl. They name its row in kl.apply_runs, which is
-  then finished.
+  then finished. They also show the objects that a killed Terraform has left in no state.
 
 A scoped apply in the native lane works on a temporary slice of the state, so its errored.tfstate
 has only that slice. An apply in the fallback lane works on the backend's own address, which is a
@@ -20,10 +20,15 @@ import msgspec
 
 from pyengine._workflows.applying import apply_run
 from pyengine._workflows.applying.outputs.pending import PendingOutputs
+from pyengine._workflows.applying.unsaved_objects import (
+    describe_unsaved,
+    find_unsaved,
+    managed_ids,
+)
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.preparing.runs import ERRORED, Run
 from pyengine._workflows.planning.reporting.unfinished_runs import report_remaining_locks
-from pyengine._workflows.terraform.state_blocks import NO_STATE, object_address, read_blocks
+from pyengine._workflows.terraform.state_blocks import NO_STATE
 from pyengine.errors import KilolockError
 from pyengine.wording import count
 
@@ -55,6 +60,7 @@ def _finish_runs(root: RootModule) -> None:
     elif not unfinished:
         root.reporter.notice("nothing to recover in this directory")
 
+    unsaved = [each for run in unfinished for each in find_unsaved(root, run)]
     lost_runs = []
     for apply_id, status in statuses.items():
         if not _is_recorded(root, apply_id):
@@ -67,6 +73,15 @@ def _finish_runs(root: RootModule) -> None:
         root.runs.end(run)
     if unfinished:
         root.reporter.notice(f"ended {count(len(unfinished), 'unfinished run')}")
+    _require_no_loss(root, lost_runs, unsaved)
+
+
+def _require_no_loss(root: RootModule, lost_runs: list[str], unsaved: list[str]) -> None:
+    """Raise if the state may lack objects that the ended runs have created."""
+    if unsaved and not lost_runs:
+        raise KilolockError("invalid_request", describe_unsaved(unsaved))
+    if unsaved:
+        root.reporter.notice(describe_unsaved(unsaved))
     if lost_runs:
         raise KilolockError(
             "apply_run_not_found",
@@ -142,10 +157,10 @@ def _unknown_run(root: RootModule, document: bytes) -> KilolockError:
 
     Only the run's record tells which part of the state the document replaces.
     """
-    stored = _managed_ids(root.state.read(root.state.slice_name) or NO_STATE)
+    stored = managed_ids(root.state.read(root.state.slice_name) or NO_STATE)
     missing = [
         address
-        for address, object_id in _managed_ids(document).items()
+        for address, object_id in managed_ids(document).items()
         if address not in stored or stored[address] != object_id
     ]
     advice = "The state has all its objects, so check a plan, and delete the file"
@@ -160,20 +175,6 @@ def _unknown_run(root: RootModule, document: bytes) -> KilolockError:
         f"the server has no record of the run that wrote {ERRORED}, as after a restore of its"
         f" database, so the file was not saved. {advice}",
     )
-
-
-def _managed_ids(document: bytes) -> dict[str, object]:
-    """Map the address of each managed object in a state document to its attribute `id`."""
-    ids = {}
-    for node, instances in read_blocks(document).items():
-        if node.kind != "resource":
-            continue
-        for key, instance in instances.items():
-            address = object_address(node, key)
-            if instance.deposed:
-                address += f" (deposed object {instance.deposed})"
-            ids[address] = (msgspec.json.decode(instance.attributes) or {}).get("id")
-    return ids
 
 
 def _save_to_temporary_slice(root: RootModule, document: bytes, row: dict[str, Any]) -> None:

@@ -1,7 +1,7 @@
 """Capture the output of `terraform apply` while passing it on, to learn why an apply fails.
 
 Terraform writes to files, which kl follows like `tail -f`. After a failure, apply.py gives their
-text to diagnosis.py.
+text to diagnosis.py. After a kill, unsaved_objects.py reads them.
 
 Only Terraform's error proves that it refused a plan as stale. The server cannot always tell a write
 of another run from one of an apply that failed halfway, and such an apply must not be repeated.
@@ -12,6 +12,7 @@ import subprocess
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
+from pathlib import Path
 from typing import BinaryIO, Final
 
 from pyengine._workflows.planning.preparing.runs import Run
@@ -45,7 +46,7 @@ def run_reading(
     `has_own_targets` says that kl has given the plan its targets, so the user needs no warning.
     """
     # Not pipes: if kl is killed, Terraform must still be able to save the state.
-    paths = {name: run.output.with_suffix(f".{name}") for name in names}
+    paths = {name: _path_of(run, name) for name in names}
     destinations = {"stdout": reporter.output, "stderr": reporter.error_output}
     with ExitStack() as stack:
         redirections = {}
@@ -71,6 +72,16 @@ def run_reading(
             if code:
                 printed[name] = stream.read_all()
     return code, printed
+
+
+def read_printed(run: Run, name: str) -> bytes:
+    """Return what Terraform has printed to a stream, or nothing if kl has not read along."""
+    path = _path_of(run, name)
+    return path.read_bytes() if path.exists() else b""
+
+
+def _path_of(run: Run, name: str) -> Path:
+    return run.output.with_suffix(f".{name}")
 
 
 def withheld_error(printed: bytes) -> bytes:

@@ -1,0 +1,54 @@
+"""`kl recover` fails if a killed apply may have left objects in no state."""
+
+import re
+
+import pytest
+
+from tests.support.scoped_plans import kl
+from tests.support.waiting import wait_for
+
+WORKING = """
+resource "terraform_data" "first" { triggers_replace = 1 }
+resource "terraform_data" "slow" {
+  depends_on = [terraform_data.first]
+  provisioner "local-exec" {
+    command = <<-END
+      echo ${terraform_data.first.id} >id; mv id begun
+      until [ -e go ]; do sleep 0.02; done
+    END
+  }
+}
+"""
+
+
+def _kill_during_creation(terraform, *flags):
+    """Kill an apply that has created one object, and begun another. Return the ID of the first."""
+    terraform.write(WORKING)
+    with kl(terraform).running("apply", "-auto-approve", *flags) as running:
+        wait_for(lambda: "local-exec" in running.log.read_text("utf-8"))
+        wait_for((terraform.folder / "begun").exists)
+        running.kill()
+    (terraform.folder / "go").touch()
+    return (terraform.folder / "begun").read_text("utf-8").strip()
+
+
+@pytest.mark.opentofu
+@pytest.mark.real_executables
+def test_recover_names_the_objects_of_a_killed_apply_once(terraform):
+    created = _kill_during_creation(terraform, "-f", "main.tf")
+    done = kl(terraform).attempt("recover")
+    assert done.exit_code == 1
+    assert f"terraform_data.first (created with the ID {created})" in done.err
+    assert "terraform_data.slow (was being created)" in done.err
+    kl(terraform)("recover")
+
+
+@pytest.mark.slow
+@pytest.mark.real_executables
+def test_a_colleagues_object_at_the_address_hides_no_unsaved_one(terraform, folder, backend):
+    created = _kill_during_creation(terraform, "-json")
+    backend.server.call("force_unlock", state=backend.name)
+    folder(backend).apply('resource "terraform_data" "first" {}')
+    done = kl(terraform).attempt("recover")
+    assert done.exit_code == 1
+    assert re.findall(r"created with the ID ([\w-]+)", done.err) == [created]
