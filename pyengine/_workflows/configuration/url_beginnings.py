@@ -4,16 +4,12 @@ The end of an address is often computed, as in "${var.server}/v1/states/${lower(
 `Values` makes the whole string UNKNOWN, although its server is certain.
 """
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from os.path import commonprefix
-from typing import TYPE_CHECKING
 
+from pyengine._workflows.configuration.conversion import concatenate
 from pyengine._workflows.configuration.evaluation import UNKNOWN, Value, Values
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from tree_sitter import Node as Syntax
 
 
 @dataclass(frozen=True)
@@ -33,28 +29,17 @@ def known_text(value: Value) -> str:
 class UrlValues(Values):
     """Evaluates a template or a conditional to a `Beginning` where `Values` has UNKNOWN."""
 
-    def _template(self, node: "Syntax") -> Value:
-        whole = super()._template(node)
+    def _operate(self, function: str, values: Sequence[Value]) -> Value:
+        whole = super()._operate(function, values)
         if whole is not UNKNOWN:
             return whole
-        # Drop the last interpolation and what follows it, until the rest can be evaluated.
-        source = node.text or b""
-        starts = [
-            part.start_byte - node.start_byte
-            for part in node.named_children
-            if part.type == "template_interpolation"
-        ]
-        if not starts or b"~" in source:  # that marker strips the text before it
-            return UNKNOWN
-        return _beginning(known_text(self.of(source[: starts[-1]].decode() + '"')))
-
-    def _conditional(self, parts: "Sequence[Syntax]") -> Value:
-        chosen = super()._conditional(parts)
-        is_chain = parts[0].named_children[0].type == "conditional"
-        if chosen is not UNKNOWN or is_chain:
-            return chosen
-        results = [known_text(self._value(part)) for part in parts[1:]]
-        return _beginning(commonprefix(results))  # noqa: RUF071 - they are not paths
+        if function == "?":
+            results = list(map(known_text, values[1:]))
+            return _beginning(commonprefix(results))  # noqa: RUF071 - they are not paths
+        if function == "template":
+            count = [concatenate([piece]) for piece in values].index(UNKNOWN)
+            return _beginning(concatenate([*values[:count], known_text(values[count])]))
+        return UNKNOWN
 
 
 def _beginning(text: str) -> Value:
