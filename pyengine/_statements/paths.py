@@ -61,7 +61,7 @@ def find_paths(
     if not paths:
         is_counted = function_name(above[-1]) == "jsonb_array_length"
         needs_no_value = is_counted or isinstance(above[-1], ast.NullTest)
-        is_compared = not (needs_no_value or _is_only_shown(node, above))
+        is_compared = not (needs_no_value or is_only_shown(node, above))
         paths = [
             Path(
                 steps,
@@ -200,7 +200,7 @@ def _only_tests_null(parents: list[Any]) -> bool:
     )
 
 
-def _is_only_shown(value: Any, parents: list[Any]) -> bool:  # noqa: ANN401
+def is_only_shown(value: Any, parents: list[Any]) -> bool:  # noqa: ANN401
     """Return whether a value goes unchanged into the statement's result, or only arranges it."""
     above = list(parents)
     while isinstance(above[-1], ast.CoalesceExpr | ast.ResTarget | ast.SortBy):

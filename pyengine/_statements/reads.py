@@ -22,6 +22,7 @@ from pyengine._statements.names import (
     find_typed_paths,
     find_types,
 )
+from pyengine._statements.paths import is_only_shown
 from pyengine._statements.tree import function_name, own_tables, source_name, walk
 
 # The columns that hold all attributes of an object.
@@ -43,6 +44,9 @@ class Reads(Struct):
     # The query may read attributes that it does not name, or even such columns.
     whole_documents: bool = False
     whole_rows: bool = False
+    # It compares a whole document as text, or a column "value", as of an output.
+    compares_text: bool = False
+    compares_values: bool = False
     # The objects that it asks about, and the resource types and attribute paths that it names.
     scans: list[Scan] = []
     types: set[str] = set()
@@ -91,9 +95,26 @@ def find_reads(statement: ast.Node) -> Reads:
                 keys = _keys_taken(node, parents[-1]) if name in _DOCUMENTS else []
                 reads.attributes.update(keys or ())
                 reads.whole_documents |= keys is None
+                reads.compares_text |= name in _DOCUMENTS and _is_compared_as_text(parents)
+                reads.compares_values |= name == "value" and _is_compared(node, parents)
                 reads.whole_rows |= name in rows and not _only_counts(parents[-1])
         reads.whole_rows |= _renames_columns(node, has_passed_on=has_passed_on)
     return reads
+
+
+def _is_compared_as_text(parents: tuple[Any, ...]) -> bool:
+    """Return whether the query searches the text of a value, as in `attributes::text like ...`."""
+    cast, user = parents[-1], parents[-2]
+    return (
+        isinstance(cast, ast.TypeCast)
+        and cast.typeName.names[-1].sval in ("text", "varchar")
+        and not function_name(user).endswith("length")
+        and _is_compared(cast, parents[:-1])
+    )
+
+
+def _is_compared(value: Any, parents: tuple[Any, ...]) -> bool:  # noqa: ANN401
+    return not is_only_shown(value, list(parents))
 
 
 def _only_counts(user: Any) -> bool:  # noqa: ANN401

@@ -29,3 +29,60 @@ begin
     limit 1;
 end;
 $$;
+
+-- The warning for a statement that searches the whole text of the attributes, or no row if no word
+-- is hidden there. p_environment, p_states and p_types select the objects. Null means all.
+create or replace function kl_internal.describe_hidden_text(
+    p_environment text,
+    p_states      text[],
+    p_types       text[]
+)
+returns setof text
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_custom_plan  -- as above
+as $$
+declare
+    v_state_ids constant uuid[] := kl_internal.states_in_focus(p_environment, p_states);
+begin
+    return query
+    select format(
+        'results may be incomplete: words are hidden in %s, so the statement cannot find them; if'
+            ' they are harmless, an administrator can show them with'
+            ' kl.exempt_attribute(TYPE, ATTRIBUTE); see the column hidden_words of resources',
+        kl_internal.describe_objects(
+            count(*), array_agg(distinct object.type),
+            jsonb_build_array(array_agg(distinct object.state_id))
+        )
+    )
+    from kl_internal.secured_resources as object
+    where object.hidden_words is not null and object.state_id = any (v_state_ids)
+        and (p_types is null or object.type = any (p_types))
+    having count(*) > 0;
+end;
+$$;
+
+-- The warning for a statement that compares the values of outputs, or no row if only sensitive
+-- outputs are masked. p_environment and p_states select the states. Null means all.
+create or replace function kl_internal.describe_masked_outputs(p_environment text, p_states text[])
+returns setof text
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_custom_plan  -- as above
+as $$
+declare
+    v_state_ids constant uuid[] := kl_internal.states_in_focus(p_environment, p_states);
+begin
+    return query
+    select format(
+        'results may be incomplete: the statement cannot see the whole value of these outputs: %s;'
+            ' if their hidden words are harmless, an administrator can show them with'
+            ' kl.exempt_attribute(''output'', NAME)',
+        kl_internal.first_names(array_agg(distinct output.name collate "C"))
+    )
+    from kl.outputs as output
+    where output.state_id = any (v_state_ids) and not output.sensitive
+        and strpos(output.value::text, '(sensitive value)') > 0
+    having count(*) > 0;
+end;
+$$;

@@ -1,0 +1,84 @@
+"""Which words show, and which are hidden because they are not plain."""
+
+import base64
+import json
+
+import pytest
+from psycopg.types.json import Jsonb
+
+MASK = "(sensitive value)"
+TOKEN = "k7Qx9Lm2Vb8Rt4Zp6Hn3"
+UUID = "3f0c9a52-7d1e-4b6a-9c38-5e2f8a41d7b0"
+CERTIFICATE = f"-----BEGIN CERTIFICATE-----\n{TOKEN}\n{TOKEN}==\n-----END CERTIFICATE-----\n"
+SSH_KEY = f"ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAI{TOKEN} ann@example.com"
+
+
+def encoded(text):
+    return base64.b64encode(text.encode()).decode()
+
+
+def shown(conn, attributes):
+    query = "select kl_internal.plain_value(%s, 'acme_thing')"
+    return conn.execute(query, [Jsonb(attributes)]).fetchone()[0]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "@",
+        "#!/bin/sh\r\n\tagent  join\t@ --port 443\r\n\n",
+        "export SALT=@ && run --seed=@",
+        "routing:\n  - @\n",
+        "line\n" * 120 + "last @",
+        CERTIFICATE + "then @",
+    ],
+)
+def test_only_the_word_is_hidden(owner_conn, text):
+    def places(word):
+        value = text.replace("@", word)
+        return {
+            "a": value,
+            "b": [{"c": [1, value]}],
+            "d": json.dumps({"e": value, "f": "t3.small"}),
+        }
+
+    assert shown(owner_conn, places(TOKEN)) == places(MASK)
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [
+        ("user_data", encoded("#!/bin/sh\nexport DB_PASSWORD=sunshine\n")),
+        ("endpoint", f"https://events.example.com/{TOKEN}/enqueue"),
+        ("address", f"ann:{TOKEN}@db"),
+        ("secret_id", UUID),
+        ("password_hash", TOKEN),
+        ("data", encoded(CERTIFICATE + TOKEN)),
+    ],
+)
+def test_a_name_or_a_form_that_only_seems_harmless(owner_conn, name, value):
+    assert shown(owner_conn, {name: value}) == {name: MASK}
+
+
+def test_a_uuid_needs_a_name_unless_it_is_an_attribute(owner_conn):
+    found = shown(owner_conn, {"owners": [UUID], "env": {"LICENSE": UUID, "KEY_ID": UUID}})
+    assert found == {"owners": [UUID], "env": {"LICENSE": MASK, "KEY_ID": UUID}}
+
+
+@pytest.mark.parametrize(
+    "attributes",
+    [
+        {"a": "m7i-flex.12xlarge Standard_D4ds_v5 ec2:DescribeVpcEndpoints kms:ReEncrypt*"},
+        {"a": f"arn:aws:kms:eu-west-1:111122223333:key/{UUID} subnet-0a1b2c3d4e5f67890"},
+        {"a": "shop.c9akciq32xyz.eu-west-1.rds.amazonaws.com:5432 worker001"},
+        {"tags": {"Build": TOKEN}, "metadata": [{"labels": {"build": TOKEN}}]},
+        {"id": f"zone/{TOKEN}", "part": TOKEN},
+        {"source_code_hash": TOKEN, "env": [{"name": "GIT_COMMIT", "value": TOKEN}]},
+        {"script": f"login --tenant-id {UUID} KEY_ID={UUID}\nclientId: {UUID}\nzone_id = {TOKEN}"},
+        {"command": ["run", "--key-id", TOKEN]},
+        {"a": CERTIFICATE, "b": encoded(CERTIFICATE), "c": f"keys:\n  - {SSH_KEY}\n"},
+        {"document": f'{{ "keyId":"{TOKEN}" }}'},
+    ],
+)
+def test_what_shows(owner_conn, attributes):
+    assert shown(owner_conn, attributes) == attributes
