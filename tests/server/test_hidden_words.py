@@ -188,9 +188,9 @@ def test_an_exemption_unmasks_no_secret(database):
 
 
 @pytest.mark.slow
-def test_a_word_in_another_database(newest_cluster, other_cluster):
+def test_a_word_in_another_database(newest_cluster):
     user = block("aws_instance", {"id": "i", "script": f"unseal {KEY}"})
-    with newest_cluster.clone() as main, other_cluster.empty_database() as away:
+    with newest_cluster.clone() as main, newest_cluster.empty_database() as away:
         with main.connect("postgres") as conn:
             conn.execute("select kl.create_workspace('acme')")
             (prefix,) = conn.execute("select kl.create_environment('acme', 'prod')").fetchone()
