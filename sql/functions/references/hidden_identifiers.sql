@@ -28,6 +28,18 @@ begin
     from kl_internal.members(p_shown) as attribute
     where attribute.value <> p_with_words -> attribute.key;
 
+    -- Searching a long text is slow, so first test whether a changed line can have an identifier.
+    if not exists (
+        select
+        from (
+            select string_to_table(v_with_words::text, '\n')
+            except
+            select string_to_table(v_shown::text, '\n')
+        ) as line (text)
+        where kl_internal.may_have_identifier(line.text)
+    ) then
+        return null;
+    end if;
     return jsonb_agg(
         jsonb_build_object(
             'identifier', kl_internal.hidden_identifier(lost.identifier),

@@ -147,10 +147,9 @@ begin
             from jsonb_array_elements(case jsonb_typeof(b.value) when 'array' then b.value end)
                 with ordinality as e (value, no)
         ) as m (key, no, value)
-        -- Both conditions only save time: a string has no nested values, and a value that does not
-        -- match the pattern contains no identifier.
-        where jsonb_typeof(b.value) <> 'string'
-            and m.value::text collate "C" ~ '/|arn:|-[0-9a-f]{4}|[A-Z0-9]{13}'
+        -- Both conditions only save time: a string has no nested values, and a value that fails
+        -- the prefilter contains no identifier.
+        where jsonb_typeof(b.value) <> 'string' and kl_internal.may_have_identifier(m.value::text)
     )
     select distinct w.identifier, b.path, case
         when p_mode <> 'managed' or not w.is_whole then 'mention'
@@ -173,6 +172,14 @@ begin
         from kl_internal.identifiers_in(p_attributes ->> 'id') as w;
     end if;
 end;
+$$;
+
+-- A fast prefilter, which is false if a text contains no identifier. Inlined.
+create or replace function kl_internal.may_have_identifier(p_text text)
+returns boolean
+language sql immutable parallel safe
+as $$
+    select p_text collate "C" ~ '/|arn:|-[0-9a-f]{4}|[A-Z0-9]{13}';
 $$;
 
 -- Return the names of the attributes that hold another spelling of an object's own ID, such as a
