@@ -84,6 +84,14 @@ def test_the_lock_of_a_slice_is_released_only_at_its_address(written):
     assert holders(written) == []
 
 
+def test_the_id_of_a_lock_at_another_address_is_refused(written):
+    written.slice("a", "terraform_data.a").lock(lock_info("crashed"))
+    refused = written.unlock(lock_info("crashed"))
+    assert refused.status_code == 409
+    assert f"kl unlock {written.name} crashed" in refused.text
+    assert holders(written) == ["crashed"]
+
+
 def test_callers_differ_by_token_and_user_name_unless_they_are_one_person(newest_cluster):
     with newest_cluster.clone() as database, running_server(database, KL_AUTH="database") as server:
         guarded, backend = Guarded(server), server.backend()

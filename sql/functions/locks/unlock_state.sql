@@ -33,6 +33,7 @@ begin
     if p_lock_id is null then
         perform kl_internal.release_refusing_lock(v_state.id, p_state, p_slice, p_username);
     elsif not kl_internal.release_locks(v_state.id, p_state, p_slice, p_lock_id, 'unlock') then
+        perform kl_internal.require_no_lock_elsewhere(v_state.id, p_state, p_lock_id);
         if exists (
             select from kl_internal.reservations as held
             where held.state_id = v_state.id and held.slice = p_slice and not held.waits
@@ -136,6 +137,34 @@ begin
             message = 'an unlock without an ID releases only a Terraform lock of this address that '
                 'has rejected the same caller, and never that of kl lock: '
                 || kl_internal.advise_release(p_state, v_blocker);
+    end if;
+end;
+$$;
+
+-- Raise KL304 if the lock p_lock_id is active at another address of the state, as that of a scoped
+-- apply is. tofu force-unlock would otherwise report success, although the lock remains.
+create or replace function kl_internal.require_no_lock_elsewhere(
+    p_state_id uuid,
+    p_state    text,
+    p_lock_id  text
+)
+returns void
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if exists (
+        select from kl_internal.reservations as held
+        where held.state_id = p_state_id and held.holder = p_lock_id and held.slice is not null
+            and not held.waits
+    ) then
+        raise exception using
+            errcode = 'KL304', detail = json_build_object('lock_id', p_lock_id),
+            message = format(
+                'that lock belongs to another address of this state; to release it, run:'
+                    ' kl unlock %s %s',
+                kl_internal.shell_word(p_state), kl_internal.shell_word(p_lock_id)
+            );
     end if;
 end;
 $$;
