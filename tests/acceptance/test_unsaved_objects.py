@@ -52,3 +52,18 @@ def test_a_colleagues_object_at_the_address_hides_no_unsaved_one(terraform, fold
     done = kl(terraform).attempt("recover")
     assert done.exit_code == 1
     assert re.findall(r"created with the ID ([\w-]+)", done.err) == [created]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("errors", "exit_code"),
+    [("Error: refused\n", 0), ("Two interrupts received.\n\nError: operation canceled\n", 1)],
+    ids=["failed", "second signal"],
+)
+def test_an_error_proves_a_save_unless_it_follows_a_second_signal(terraform, errors, exit_code):
+    terraform.write(WORKING)
+    run = terraform.folder / ".terraform" / "kl" / "run-1"
+    run.mkdir(parents=True)
+    (run / "output.stdout").write_text("terraform_data.first: Creating...\n", "utf-8")
+    (run / "output.stderr").write_text(errors, "utf-8")
+    assert kl(terraform).attempt("recover").exit_code == exit_code

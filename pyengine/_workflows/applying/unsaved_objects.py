@@ -37,7 +37,8 @@ def find_unsaved(root: RootModule, run: Run) -> list[str]:
     stdout, stderr = read_printed(run, "stdout"), read_printed(run, "stderr")
     progress = "\n".join(map(_message_of, plain_text(stdout).split("\n")))
     has_result = _SUCCESS.search(progress) or reports_error(stdout) or reports_error(stderr)
-    if has_result and not _SECOND_SIGNAL.search(progress):
+    is_cancelled = _SECOND_SIGNAL.search(progress) or _SECOND_SIGNAL.search(plain_text(stderr))
+    if has_result and not is_cancelled:
         return []  # Terraform prints its result after it has saved, or written errored.tfstate
 
     last_lines = {line["address"]: line for line in _CREATION.finditer(progress)}
