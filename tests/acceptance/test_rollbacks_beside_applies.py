@@ -35,6 +35,41 @@ def test_a_rollback_of_another_key_is_applied(folder, backend):
     assert team.has("docs-2")
 
 
+def test_an_apply_that_the_checkout_has_not_pulled_is_no_rollback(folder, backend):
+    team = Team(folder, backend, RELEASES)
+    ann, carol = team.clone("ann"), team.clone("carol")
+    team.main.commit("releases.yml", "shop-1", "shop-2")
+    team.main.kl(APPLY)
+    ann.commit("releases.yml", "docs-1", "docs-2")
+    carol.commit("main.tf", "old-banner", "new-banner")
+    with ann.applying(SKIP):
+        carol.kl(APPLY)
+        assert team.has("new-banner")
+        assert team.has("shop-2")
+        carol.commit("main.tf", "new-banner", "newer-banner")
+        carol.kl(f"{APPLY} -allow-reverts")
+    assert team.has("shop-1")
+
+
+@pytest.mark.costly
+def test_an_unpulled_apply_hides_no_rollback_of_a_squashed_one(folder, backend):
+    team = Team(folder, backend, f"{RELEASES}#\nblog: blog-1\n")
+    ann = team.clone("ann")
+    ann.commit("releases.yml", "shop-1", "shop-2")
+    ann.kl(APPLY)
+    team.merge(ann, squash=True)
+    bob, carol = team.clone("bob"), team.clone("carol")
+    team.main.commit("releases.yml", "blog-1", "blog-2")
+    team.main.kl(APPLY)
+    bob.commit("releases.yml", "docs-1", "docs-2")
+    carol.edit("main.tf", "old-banner", "new-banner")
+    carol.commit("releases.yml", "shop-2", "shop-1")
+    with bob.applying(SKIP):
+        carol.kl(SKIP)
+    assert team.has("shop-1")
+    assert team.has("blog-2")
+
+
 def test_a_rollback_of_the_running_apply_stops(folder, backend):
     team = Team(folder, backend, RELEASES)
     team.main.commit("releases.yml", "shop-1", "shop-2")

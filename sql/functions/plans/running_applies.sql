@@ -3,7 +3,9 @@
 -- functions here tell the two apart:
 --
 -- - Bob rolls back an apply that has ended. His receipt is older than that apply, so it would not
---   hold even without the running one (kl.receipts_before_applies).
+--   hold even without the running one (kl.receipts_before_applies). That is also true of Carol, who
+--   has merely not pulled the apply that has ended. So the runs that a checkout lacks are taken
+--   away, too. Her receipt then holds, and his does not.
 -- - Bob rolls back the running apply itself. His checkout has its commit, but other inputs for a
 --   block that it changes (kl.running_applies and kl.differing_inputs).
 
@@ -36,7 +38,11 @@ blocks: the blocks and outputs that the run''s plan changes.
 Raises: KL001, KL101, KL102, KL201, KL206.
 Tags: private.';
 
-create or replace function kl.receipts_before_applies(p_state text, p_digests text[])
+create or replace function kl.receipts_before_applies(
+    p_state        text,
+    p_digests      text[],
+    p_missing_runs uuid[] default '{}'
+)
 returns text[]
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -61,7 +67,7 @@ begin
             where receipt.expires_at > now()
         ),
         -- A block's digest is the XOR of its objects' digests. So adding the objects that the
-        -- running applies have opened or closed gives the digest without those applies.
+        -- applies have opened or closed gives the digest without those applies.
         parts (no, digest) as (
             select present.no, present.own_digest
             from kl_internal.state_digests(
@@ -71,7 +77,7 @@ begin
             ) as present
             union all
             select own.no, written.digest
-            from kl_internal.written_by_running(v_state_id, v_key) as written
+            from kl_internal.written_by_applies(v_state_id, v_key, p_missing_runs) as written
             join own_blocks as own on kl_internal.config_path(rtrim(own.entry)) = written.block
         )
         select receipt.digest
@@ -83,17 +89,21 @@ begin
 end;
 $$;
 
-comment on function kl.receipts_before_applies(text, text[]) is
+comment on function kl.receipts_before_applies(text, text[], uuid[]) is
 'Return those of p_digests whose receipts would fit their blocks'' objects, if the running applies
-had saved nothing.
+and p_missing_runs had saved nothing.
 
-p_digests: as for kl.unmatched_receipts.
+p_digests: as for kl.unmatched_receipts. p_missing_runs: the runs whose edits the checkout lacks.
 Raises: KL001, KL101, KL102, KL201, KL206.
 Tags: private.';
 
--- Return each object that a running apply has opened or closed, with its digest as in
--- kl_internal.state_digests. An object that it has opened and closed appears twice.
-create or replace function kl_internal.written_by_running(p_state_id uuid, p_key bytea)
+-- Return each object that a running apply or one of p_runs has opened or closed, with its digest as
+-- in kl_internal.state_digests. An object that they have opened and closed appears twice.
+create or replace function kl_internal.written_by_applies(
+    p_state_id uuid,
+    p_key      bytea,
+    p_runs     uuid[]
+)
 returns table (block text, digest bigint)
 language sql stable
 set search_path = pg_catalog, pg_temp
@@ -115,5 +125,6 @@ as $$
         from kl_internal.objects as closed
         where closed.state_id = p_state_id and closed.closed_no = version.version_no
     ) as object
-    where run.state_id = p_state_id and run.awaits_finish and run.status = 'running';
+    where run.state_id = p_state_id
+        and (run.awaits_finish and run.status = 'running' or run.id = any (p_runs));
 $$;

@@ -132,17 +132,23 @@ class Receipts:
         unhashed = {node: PlanCause(Reason.INPUT) for node in volatile if node not in digests}
         return unhashed | self._unmatched(digests, refresh=False)
 
-    def find_rollbacks(self, blocks: Iterable[Node], state: PriorState | None = None) -> set[Node]:
+    def find_rollbacks(
+        self, blocks: Iterable[Node], missing_runs: Sequence[str], state: PriorState | None = None
+    ) -> set[Node]:
         """Return the blocks that would lack a receipt even if the running applies had not saved.
 
-        With `state`, this examines the second receipts, for the values of its data sources.
+        The writes of `missing_runs` do not count either. With `state`, this examines the second
+        receipts, for the values of its data sources.
         """
         known = self._with_data(state) if state else self.digests | self._texts
         digests = [(node, known[node].hex()) for node in blocks if node in known]
+        find_fitting = partial(
+            self._root.state.call, "receipts_before_applies", missing_runs=missing_runs
+        )
         fitting = set()
         for start in range(0, len(digests), _BATCH):
             batch = [digest for _, digest in digests[start : start + _BATCH]]
-            fitting.update(self._root.state.call("receipts_before_applies", digests=batch))
+            fitting.update(find_fitting(digests=batch))
         return {node for node, digest in digests if digest not in fitting}
 
     def find_read_drift(self, changing: set[Node], drift: Drift) -> set[Node]:

@@ -15,6 +15,7 @@ from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of
 from pyengine._workflows.configuration.units import unit_of
+from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.git import history
 from pyengine._workflows.planning.caching.reasons import PlanCause, Reason
 from pyengine._workflows.planning.caching.receipts import Receipts
@@ -22,7 +23,8 @@ from pyengine._workflows.planning.changed.causes import Causes
 from pyengine._workflows.planning.changed.outline import Outline
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.records.run_inputs import hash_digests
-from pyengine._workflows.planning.request import Request
+from pyengine._workflows.planning.request import ALLOW_REVERTS, Request
+from pyengine._workflows.planning.reverts.search import find_missing_runs
 from pyengine._workflows.planning.rounds.one_round import Round
 from pyengine._workflows.planning.scoping.orphans import Orphans
 from pyengine._workflows.text import shorten
@@ -137,22 +139,23 @@ class LockedBlocks:
     def _find_rollbacks(
         self, receipts: Receipts, nodes: set[Node], last: Round | None
     ) -> set[Node]:
-        """Return the blocks whose receipts the running applies alone cannot have ended.
+        """Return the blocks whose receipts no running or unpulled apply can have ended.
 
         That includes a block for which a planned data source has new values.
         """
-        found = receipts.find_rollbacks(nodes)
-        if last and last.cut:
-            planned = {node for node in last.cut.keep if node.kind == "data"}
-            readers = [
-                node
-                for node in nodes
-                if any(
-                    dependency in planned for dependency, _ in receipts.fingerprints.of(node).reads
-                )
-            ]
-            found |= receipts.find_rollbacks(readers, last.plan.state) if readers else set()
+        found = _find_unexplained(receipts, nodes, [], last)
+        if found and (missing_runs := self._find_unpulled(found)):
+            return _find_unexplained(receipts, found, missing_runs, last)
         return found
+
+    def _find_unpulled(self, blocks: set[Node]) -> list[str]:
+        """Return the runs that last changed some blocks, and that this plan must not revert."""
+        root = self._root
+        if ALLOW_REVERTS in root.invocation.overrides:
+            return []
+        variables = Variables(root.directory, self._request.flags)
+        reverts = find_missing_runs(root, variables, blocks=blocks)
+        return [revert.run.run_id for revert in reverts if revert.stops_apply]
 
     def _would_wait(self, node: Node) -> bool:
         """Return whether the plan of a node includes something that another run may write."""
@@ -183,3 +186,20 @@ def name_overtaken(root: RootModule, outline: Outline, flags: Sequence[str]) -> 
                 f" first: {root.command('abort', run['run_id'])}"
             )
     return None
+
+
+def _find_unexplained(
+    receipts: Receipts, nodes: set[Node], missing_runs: Sequence[str], last: Round | None
+) -> set[Node]:
+    """Apply `Receipts.find_rollbacks` to the first receipts, and to those with planned data."""
+    found = receipts.find_rollbacks(nodes, missing_runs)
+    if last and last.cut:
+        planned = {node for node in last.cut.keep if node.kind == "data"}
+        readers = [
+            node
+            for node in nodes
+            if any(dependency in planned for dependency, _ in receipts.fingerprints.of(node).reads)
+        ]
+        if readers:
+            found |= receipts.find_rollbacks(readers, missing_runs, last.plan.state)
+    return found
