@@ -71,6 +71,13 @@ def test_terraform_gets_the_lock_after_the_second_check(backend, terraform, name
     assert locks(backend) == []
 
 
+def test_a_terraform_with_another_host_name_gets_the_lock(backend, terraform, name):
+    outside_the_container = 'import socket; socket.gethostname = lambda: "elsewhere"'
+    run(terraform, "apply -auto-approve", 0, outside_the_container)
+    assert inputs(backend)["queue"] == name
+    assert locks(backend) == []
+
+
 @pytest.mark.usefixtures("name")
 def test_without_a_timeout_a_locked_state_fails_at_once(backend, terraform):
     run(terraform, "plan -f main.tf -out=saved")

@@ -2,6 +2,11 @@
 -- (policies/policy_basis.sql). It calls kl.lock_state with the ID of its run as the lock's ID.
 -- Terraform then requests its own lock, and gets that reservation under its own ID. So the lock is
 -- never released in between, and no other apply can overtake the check.
+--
+-- Without a temporary slice, only the name in the request ties a Terraform to the run, and a wrapper
+-- may start it in a container with another host name. So any apply of the same principal gets the
+-- lock, but with another name, the run gives up its claim to that lock and to the writes under it.
+-- If that was a stranger's Terraform, the run's own finds the state locked, or its plan stale.
 
 -- If p_info is the LockInfo of such a Terraform, give it its run's reservation.
 -- The caller holds the row lock of the state.
@@ -10,16 +15,23 @@ returns void
 language sql volatile
 set search_path = pg_catalog, pg_temp
 as $$
-    with passed as (
+    with run as (
+        select begun.id, begun.lane = 'native-slice' or begun.who = p_info ->> 'Who' as is_own
+        from kl_internal.apply_runs as begun
+        where begun.state_id = p_state_id and begun.slice = p_slice and begun.awaits_finish
+    ),
+    passed as (
         update kl_internal.reservations as held
         set holder = p_info ->> 'ID',
-            info = (p_info::jsonb || jsonb_build_object('Info', held.info ->> 'Info'))::json
-        from kl_internal.apply_runs as run
-        where run.state_id = p_state_id and run.slice = p_slice and run.awaits_finish
-            and held.state_id = p_state_id and held.holder = run.id::text and not held.waits
+            info = case
+                when run.is_own
+                then (p_info::jsonb || jsonb_build_object('Info', held.info ->> 'Info'))::json
+                else p_info
+            end
+        from run
+        where held.state_id = p_state_id and held.holder = run.id::text and not held.waits
             and p_info ->> 'Operation' = 'OperationTypeApply'
-            -- Without a slice of its own, only the name ties a Terraform to the run.
-            and (run.lane = 'native-slice' or run.who = p_info ->> 'Who')
+            and (run.is_own or held.principal = (kl_internal.caller()).principal)
             -- The request is neither from another kl apply, nor from a Terraform that is queued.
             and not exists (
                 select
@@ -32,10 +44,10 @@ as $$
                 from kl_internal.reservations as queued
                 where queued.state_id = p_state_id and queued.holder = p_info ->> 'ID'
             )
-        returning run.id
+        returning run.id, run.is_own
     )
     update kl_internal.apply_runs as run
-    set lock_id = p_info ->> 'ID'
+    set lock_id = case when passed.is_own then p_info ->> 'ID' end
     from passed
     where run.state_id = p_state_id and run.id = passed.id;
 $$;
