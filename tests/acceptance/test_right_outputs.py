@@ -96,6 +96,20 @@ def test_a_saved_plan_keeps_a_key_that_was_added_after_it(folder, backend):
     assert outputs(backend) == {"records": "a,b,c,d"}
 
 
+def test_a_retry_does_not_overwrite_the_output_that_the_apply_could_not_write(folder, backend):
+    text = 'output "keys" { value = trimspace(file("keys.txt")) }' + RECORDS
+    team = Team(folder, backend, text)
+    ann, bob = ann_and_bob(team)
+    bob.commit("keys.txt", "a b", "a b d")
+    bob.kl("plan -changed -out=plan.log")
+    ann.commit("keys.txt", "a b", "a b c")
+    ann.kl(APPLY)
+    assert f"{NOT_WRITTEN} output.keys" in bob.kl("apply plan.log", 1)
+    bob.commit("main.tf", "", 'R "banner" {}')
+    assert f"{NOT_WRITTEN} output.keys" in bob.kl(SKIP, 1)
+    assert outputs(backend)["keys"] == "a b c"
+
+
 def test_a_colleagues_new_output_fails_only_the_apply_that_outdates_it(folder, backend):
     team = Team(folder, backend, SERVICE)
     ann, bob = ann_and_bob(team)

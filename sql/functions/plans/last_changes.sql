@@ -88,7 +88,7 @@ $$;
 -- p_ignored: the runs to skip.
 --
 -- A run that succeeded (status committed) has changed exactly the objects of its plan, so no values
--- need to be compared.
+-- need to be compared. But the server may have withheld a planned output, so that needs a write.
 -- Any other write counts as a change only if the stored versions of the object differ.
 create or replace function kl_internal.last_change(
     p_state_id uuid,
@@ -110,13 +110,21 @@ declare
             and planned.path_digest = kl_internal.text_digest(spelled.path)
         where planned.run_id <> all (p_ignored)
     );
-    v_write record;
+    v_is_output  constant boolean := kl_internal.paths_below('{output}') @> p_paths[1];
+    v_write      record;
 begin
     select saved.version_no, run.id into version_no, run_id
     from unnest(v_planned_by) as planned (run_id)
     cross join lateral kl_internal.run_of(p_state_id, planned.run_id) as run
     cross join lateral kl_internal.last_version_of(p_state_id, run.id) as saved
-    where run.status = 'committed'
+    where run.status = 'committed' and (not v_is_output or exists (
+        select
+        from kl_internal.objects_ever_at(p_state_id, p_paths) as object
+        join kl_internal.state_versions as version
+            on version.state_id = p_state_id
+            and version.version_no in (object.opened_no, object.closed_no)
+        where version.run_id = run.id::text
+    ))
     order by saved.version_no desc
     limit 1;
 
