@@ -3,9 +3,9 @@
 -- Terraform then requests its own lock, and gets that reservation under its own ID. So the lock is
 -- never released in between, and no other apply can overtake the check.
 --
--- Without a temporary slice, only the name in the request ties a Terraform to the run, and a wrapper
--- may start it in a container with another host name. So any apply of the same principal gets the
--- lock, but with another name, the run gives up its claim to that lock and to the writes under it.
+-- Without a temporary slice, only the name in the request ties a Terraform to the run, and a
+-- wrapper may start it in a container with another host name. So any apply of the same principal
+-- gets the lock. With another name, the run gives up its claim to the lock and the writes under it.
 -- If that was a stranger's Terraform, the run's own finds the state locked, or its plan stale.
 
 -- If p_info is the LockInfo of such a Terraform, give it its run's reservation.
