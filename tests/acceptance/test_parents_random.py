@@ -3,6 +3,8 @@
 A lost removal is in no state, so only Vault and PostgreSQL can tell. After each round they must
 have exactly the edits whose applies have succeeded. An apply that was stopped must succeed from an
 updated checkout.
+
+Each round has one kind of conflict. Any two consecutive seeds have all kinds.
 """
 
 import copy
@@ -13,7 +15,8 @@ from contextlib import ExitStack
 import pytest
 
 from tests.support.branches import SKIP
-from tests.support.parents import Company, prompting
+from tests.support.loose_parents import LooseCompany
+from tests.support.parents import prompting
 from tests.support.scoped_plans import kl
 
 pytestmark = [pytest.mark.slow, pytest.mark.costly]
@@ -21,7 +24,13 @@ pytestmark = [pytest.mark.slow, pytest.mark.costly]
 FIRST_SEED = int(os.environ.get("KL_TEST_SEED", "1000"))
 SEEDS = range(FIRST_SEED, FIRST_SEED + int(os.environ.get("KL_TEST_PARENT_SEEDS", "2")))
 SAVE = "plan -changed -out=plan.log"
-CHILDREN = {"groups": "members", "roles": "grants"}
+# The file of the parents, by that of their children.
+PARENTS = {
+    "members": "groups",
+    "found_members": "groups",
+    "grants": "roles",
+    "literal_grants": "roles",
+}
 
 
 def attempt(engineer, line):
@@ -60,14 +69,61 @@ def apply_at_once(company, engineers):
     return [(0, ""), *((done.exit_code, done.out) for done in results)]
 
 
-def choose_edits(chance, entries, schedule):
-    """Return two or three edits of different entries. The first two concern one parent."""
-    parents = "groups" if schedule is apply_at_once else chance.choice(list(CHILDREN))
-    parent = chance.choice(list(entries[parents]))
-    children = [(CHILDREN[parents], key) for key in entries[CHILDREN[parents]] if parent in key]
-    chosen = chance.sample(children, 2)
-    if schedule is not apply_at_once:
-        chosen[0] = (parents, parent)
+def parent_and_child(chance, entries, children):
+    child = chance.choice(list(entries[children]))
+    return [(PARENTS[children], parent_of(child)), (children, child)]
+
+
+def child_by_reference(chance, entries):
+    return parent_and_child(chance, entries, chance.choice(["members", "grants"]))
+
+
+def child_by_literal(chance, entries):
+    return parent_and_child(chance, entries, "literal_grants")
+
+
+def child_by_data_source(chance, entries):
+    return parent_and_child(chance, entries, "found_members")
+
+
+def new_key_and_shared_value(chance, entries):
+    absent = [key for key, is_on in entries["apps"].items() if not is_on]
+    return [("apps", chance.choice(absent)), ("defaults", "limit")]
+
+
+def members_of_one_group(chance, entries):
+    group = chance.choice(list(entries["groups"]))
+    members = [
+        (name, key)
+        for name in ("members", "found_members")
+        for key in entries[name]
+        if parent_of(key) == group
+    ]
+    return chance.sample(members, 2)
+
+
+def entries_of_an_unlisted_type(chance, entries):
+    return [("labels", key) for key in chance.sample(list(entries["labels"]), 2)]
+
+
+# The conflicts for apply_saved and apply_beside_a_prompt, and then the one for apply_at_once.
+CONFLICTS = (
+    ([child_by_reference, child_by_data_source], entries_of_an_unlisted_type),
+    ([child_by_literal, new_key_and_shared_value], members_of_one_group),
+)
+
+
+def choose_rounds(chance, seed):
+    """Return each schedule with a conflict."""
+    in_sequence, overlapping = CONFLICTS[seed % len(CONFLICTS)]
+    schedules = chance.sample([apply_saved, apply_beside_a_prompt], 2)
+    rounds = [*zip(schedules, in_sequence, strict=True), (apply_at_once, overlapping)]
+    return chance.sample(rounds, len(rounds))
+
+
+def choose_edits(chance, entries, conflict):
+    """Return two or three edits of different entries. The first two are in conflict."""
+    chosen = conflict(chance, entries)
     if chance.random() < 0.7:
         others = [(name, key) for name in entries for key in entries[name]]
         chosen.append(chance.choice([each for each in others if each not in chosen]))
@@ -77,12 +133,18 @@ def choose_edits(chance, entries, schedule):
 def may_outdate(applied, planned):
     """Return whether the apply of one edit may make the plan of another one stale."""
     (applied_file, applied_key, _), (planned_file, planned_key, planned_value) = applied, planned
-    is_same_parent = applied_key.split("-")[0] == planned_key.split("-")[0]
-    if CHILDREN.get(planned_file) == applied_file:
+    if {applied_file, planned_file} == {"apps", "defaults"}:
+        return True
+    is_same_parent = parent_of(applied_key) == parent_of(planned_key)
+    if PARENTS.get(applied_file) == planned_file:
         return is_same_parent
     # The removal of a child depends on the whole block of its parents.
     is_removal = planned_value is False
-    return CHILDREN.get(applied_file) == planned_file and (is_same_parent or is_removal)
+    return PARENTS.get(planned_file) == applied_file and (is_same_parent or is_removal)
+
+
+def parent_of(key):
+    return key.partition("-")[0]
 
 
 def next_value(value):
@@ -95,14 +157,14 @@ def next_value(value):
 @pytest.mark.parametrize("seed", SEEDS)
 def test_the_services_have_exactly_the_applied_edits(folder, backend, vault, postgresql, seed):
     chance = random.Random(seed)
-    company = Company(folder, backend, vault=vault, postgresql=postgresql)
+    company = LooseCompany(folder, backend, vault=vault, postgresql=postgresql)
     expected = copy.deepcopy(company.first_entries)
 
-    for schedule in chance.sample([apply_saved, apply_beside_a_prompt, apply_at_once], 3):
-        edits = choose_edits(chance, expected, schedule)
+    for schedule, conflict in choose_rounds(chance, seed):
+        edits = choose_edits(chance, expected, conflict)
         engineers = [company.engineer(*each) for each in named(edits)]
         results = schedule(company, engineers)
-        story = (seed, schedule.__name__, edits, results)
+        story = (seed, schedule.__name__, conflict.__name__, edits, results)
 
         stopped = []
         for engineer, edit, (code, printed) in zip(engineers, edits, results, strict=True):

@@ -4,7 +4,7 @@ import subprocess
 from contextlib import contextmanager
 
 from tests.support.branches import Team
-from tests.support.scoped_plans import kl
+from tests.support.scoped_plans import files_of, kl
 from tests.support.waiting import wait_for
 
 GROUP_WRITE = "identity/group/id/"
@@ -65,15 +65,24 @@ class Company:
     """A team with one state for the given services."""
 
     def __init__(self, folder, backend, *, vault=None, postgresql=None):
-        self.vault, self._postgresql = vault, postgresql
+        self.vault, self.postgresql = vault, postgresql
         self.first_entries = (_VAULT_ENTRIES if vault else {}) | (
             _POSTGRESQL_ENTRIES if postgresql else {}
         )
         text = (_VAULT if vault else "") + (_POSTGRESQL if postgresql else "")
-        for name, entries in self.first_entries.items():
-            # The empty lines let git merge the edits of any two entries.
-            text += f"-- {name}.yaml --\n" + "\n".join(map(_line, entries, entries.values()))
+        text += _data_files(self.first_entries)
         self.team = Team(folder, backend, text, services=list(filter(None, (vault, postgresql))))
+
+    def extend(self, text, entries):
+        """Add files and entries to the default branch, and apply them with plain Terraform."""
+        main = self.team.main
+        for name, content in files_of(text + _data_files(entries), 1).items():
+            if content.strip():
+                main.terraform.write(content, name)
+        main.terraform.apply()
+        main.shell("commit extend")
+        main.kl("plan -changed -refresh")
+        self.first_entries = self.first_entries | entries
 
     def engineer(self, actor, *edit):
         """Return a new clone, with a commit of `edit`: a file, a key and a value."""
@@ -126,11 +135,11 @@ class Company:
 
     def _read_roles(self, role):
         query = "select rolconnlimit from pg_roles where rolname = %s"
-        return self._postgresql.api.execute(query, [role]).fetchone()[0]
+        return self.postgresql.api.execute(query, [role]).fetchone()[0]
 
     def _read_grants(self, role, granted):
         query = "select pg_has_role(%s, %s, 'member')"
-        return self._postgresql.api.execute(query, [role, granted]).fetchone()[0]
+        return self.postgresql.api.execute(query, [role, granted]).fetchone()[0]
 
 
 @contextmanager
@@ -156,6 +165,14 @@ def prompting(engineer, line):
 
         wait_for(lambda: "Enter a value" in log.read_text() or process.poll() is not None)
         yield approve
+
+
+def _data_files(files):
+    # The empty lines let git merge the edits of any two entries.
+    return "".join(
+        f"-- {name}.yaml --\n" + "\n".join(map(_line, entries, entries.values()))
+        for name, entries in files.items()
+    )
 
 
 def _line(key, value):
