@@ -43,7 +43,7 @@ def test_a_token_learns_no_name_from_other_states(kld, check, sign_in):
 
     sign_in("state:view", state_prefix="shop")
     printed = check({}).out
-    assert b"has the attribute codenam" in printed
+    assert b"codenam" not in printed  # a warning would quote the policy
     assert b"codename" not in printed
     assert b"corp_widget" not in printed
 
