@@ -51,6 +51,7 @@ def test_only_the_word_is_hidden(owner_conn, text):
         ("user_data", encoded("#!/bin/sh\nexport DB_PASSWORD=sunshine\n")),
         ("endpoint", f"https://events.example.com/{TOKEN}/enqueue"),
         ("address", f"ann:{TOKEN}@db"),
+        ("host", f"events.example.com/hook?code={TOKEN}"),
         ("secret_id", UUID),
         ("password_hash", TOKEN),
         ("data", encoded(CERTIFICATE + TOKEN)),
@@ -58,6 +59,12 @@ def test_only_the_word_is_hidden(owner_conn, text):
 )
 def test_a_name_or_a_form_that_only_seems_harmless(owner_conn, name, value):
     assert shown(owner_conn, {name: value}) == {name: MASK}
+
+
+@pytest.mark.parametrize("separator", ",;&")
+def test_an_identifier_does_not_cover_the_next_assignment(owner_conn, separator):
+    script = f"helm install --set image.tag=1.2{separator}license={TOKEN}"
+    assert shown(owner_conn, {"a": script}) == {"a": f"helm install --set image.tag={MASK}"}
 
 
 def test_a_uuid_needs_a_name_unless_it_is_an_attribute(owner_conn):
