@@ -12,7 +12,7 @@ from tests.support.scoped_plans import kl
 from tests.support.service import running_server
 
 REFUSED = "would send your token to the untrusted server that"
-UNSURE = "cannot tell which server is read in data.terraform_remote_state.dns"
+UNSURE = "would send your token to another server in data.terraform_remote_state.dns"
 RESOURCE = 'resource "terraform_data" "a" {}\n'
 
 
@@ -129,12 +129,32 @@ def test_a_reader_with_its_own_password_gets_no_token(root, other):
     assert set(received) == {"Basic YTpi"}
 
 
-@pytest.mark.slow
-def test_a_computed_password_counts(root, other):
+def test_a_password_that_may_be_empty_stops_the_plan(root, other):
     url, received = other
-    root.write(reader(f'{{ address = trimspace("{url}"), password = trimspace("b") }}'))
+    root.write(reader(f'{{ address = "{url}", password = trimspace(" ") }}'))
+    done = root.attempt("plan")
+    assert UNSURE in " ".join(done.err.split())
+    assert (done.exit_code, received) == (1, [])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("text", "expected"), [("b", {"Basic a2w6Yg=="}), (" ", set())])  # kl:b
+def test_a_computed_password_counts_in_coalesce(root, other, text, expected):
+    url, received = other
+    password = f'coalesce(trimspace("{text}"))'
+    root.write(reader(f'{{ address = trimspace("{url}"), password = {password} }}'))
     assert "your token" not in root.attempt("plan").err
-    assert set(received) == {"Basic a2w6Yg=="}  # kl:b
+    assert set(received) == expected
+
+
+@pytest.mark.slow
+def test_a_saved_plan_has_its_password(root, other):
+    url, received = other
+    config = f'{{ address = "{url}", password = var.password }}'
+    root.write(f'{RESOURCE}variable "password" {{}}\n{reader(config)}')
+    root("plan", "-out=saved", "-var=password=b")
+    root("apply", "saved")
+    assert set(received) == {"Basic a2w6Yg=="}
 
 
 @pytest.mark.parametrize(

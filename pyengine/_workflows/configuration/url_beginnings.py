@@ -1,7 +1,8 @@
 """Evaluate as much of a URL as is needed to tell its server.
 
 The end of an address is often computed, as in "${var.server}/v1/states/${lower(var.stage)}/net".
-`Values` makes the whole string UNKNOWN, although its server is certain.
+`Values` makes the whole string UNKNOWN, although its server is certain. The same evaluation tells
+whether the password for that server can be empty.
 """
 
 from collections.abc import Sequence
@@ -14,7 +15,10 @@ from pyengine._workflows.configuration.evaluation import UNKNOWN, Value, Values
 
 @dataclass(frozen=True)
 class Beginning:
-    """A string of which only the beginning is known. Any conversion makes it UNKNOWN."""
+    """A string that is not empty, and of which at most the beginning is known.
+
+    Any conversion makes it UNKNOWN.
+    """
 
     text: str
 
@@ -27,12 +31,14 @@ def known_text(value: Value) -> str:
 
 
 class UrlValues(Values):
-    """Evaluates a template or a conditional to a `Beginning` where `Values` has UNKNOWN."""
+    """Evaluates some operations to a `Beginning` where `Values` has UNKNOWN."""
 
     def _operate(self, function: str, values: Sequence[Value]) -> Value:
         whole = super()._operate(function, values)
         if whole is not UNKNOWN:
             return whole
+        if function == "coalesce":  # it fails instead of returning null or ""
+            return Beginning("")
         if function == "?":
             results = list(map(known_text, values[1:]))
             return _beginning(commonprefix(results))  # noqa: RUF071 - they are not paths

@@ -3,7 +3,7 @@
 1. The token must not reach an untrusted server. kl passes it in TF_HTTP_PASSWORD, which Terraform
    uses for every `http` backend without a password, including those of `terraform_remote_state`.
    Readers of our own states need that, so the variable cannot be avoided. A server that kl
-   cannot determine counts as untrusted.
+   cannot determine counts as untrusted, and a password that may be empty counts as none.
 2. Terraform must have `state:read`. With only `outputs:read`, it would get a state without
    resources, and plan to create them all again.
 """
@@ -115,11 +115,11 @@ def _check_remote_states(root: CheckedRoot, args: Sequence[str]) -> None:
     if unknown:
         raise KilolockError(
             "forbidden",
-            f"cannot tell which server is read in {shorten(sorted(set(unknown)))}, and"
-            f" {root.binary.name} would send it your token; build the address from literals,"
-            " variables and local values, or set a password in that config. If you trust every"
-            " server that this configuration reads, export your token as TF_HTTP_PASSWORD, with"
-            " TF_HTTP_USERNAME=kl",
+            f"cannot tell whether {root.binary.name} would send your token to another server in"
+            f" {shorten(sorted(set(unknown)))}; build the address from literals, variables and"
+            " local values, or set a password in that config. Write a computed password as"
+            " coalesce(VALUE), so that it cannot be empty. If you trust every server that this"
+            " configuration reads, export your token as TF_HTTP_PASSWORD, with TF_HTTP_USERNAME=kl",
         )
 
 
@@ -144,14 +144,17 @@ def _unreadable_readers(configuration: Configuration) -> list[str]:
 
 
 def _unknown_readers(root: CheckedRoot, variables: Variables) -> list[str]:
-    """Return the data sources that send the token to an unknown server. Raise if untrusted."""
+    """Return the data sources that may send the token to an untrusted server. Raise if one does."""
     unknown = []
-    for node, address in _token_receivers(root.configuration, variables):
+    for node, address, password in _token_receivers(root.configuration, variables):
         # The rest of an address can change its server, unless the state's name has begun.
         is_server_known = isinstance(address, str) or names_state(known_text(address))
-        if not is_server_known:
+        url = address if isinstance(address, str) else f"{known_text(address)}any"
+        if is_server_known and _is_trusted(root, url):
+            continue
+        if not is_server_known or password is UNKNOWN:
             unknown.append(show(node))
-        elif not _is_trusted(root, address if isinstance(address, str) else f"{address.text}any"):
+        else:
             raise KilolockError(
                 "forbidden",
                 f"{root.binary.name} would send your token to the untrusted server that"
@@ -170,8 +173,8 @@ def _is_trusted(root: CheckedRoot, url: str) -> bool:
 
 def _token_receivers(
     configuration: Configuration, variables: Variables
-) -> Iterator[tuple[Node, Value]]:
-    """Yield the address of each instance that may have an `http` backend without a password."""
+) -> Iterator[tuple[Node, Value, Value]]:
+    """Yield the address and password of each `http` backend whose password may be empty."""
     root_values = UrlValues(configuration, variables)
     for node in remote_states(configuration):
         given = _arguments(configuration, node)
@@ -182,11 +185,12 @@ def _token_receivers(
                     continue
                 config = values.of(given.get("config", "{}"))
                 if not isinstance(config, dict):
-                    yield node, UNKNOWN
-                # Without an address, Terraform uses the user's own TF_HTTP_ADDRESS. A password
-                # counts even if it is UNKNOWN, because most come from a secret store.
-                elif config.get("address") and not config.get("password"):
-                    yield node, config["address"]
+                    yield node, UNKNOWN, UNKNOWN
+                    continue
+                address, password = config.get("address"), config.get("password")
+                # Without an address, Terraform uses the user's own TF_HTTP_ADDRESS.
+                if address and (not password or password is UNKNOWN):
+                    yield node, address, password
 
 
 def _arguments(configuration: Configuration, node: Node) -> dict[str, str]:
