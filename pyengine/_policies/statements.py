@@ -20,9 +20,13 @@ _VIEWS_READ: Final = """
     where held.pid = pg_backend_pid()
         and view.relnamespace in ('kl'::regnamespace, 'kl_internal'::regnamespace)
 """
+# PostgreSQL marks none of its functions as parallel safe that run a query, such as query_to_xml.
 _HAS_OTHER_FUNCTIONS: Final = """
     select exists (
-        select from pg_proc where proname = any (%s) and pronamespace <> 'pg_catalog'::regnamespace
+        select
+        from pg_proc
+        where proname = any (%s)
+            and (pronamespace <> 'pg_catalog'::regnamespace or proparallel <> 's')
     )
 """
 _COLUMNS: Final = ("state_name", "address", "message")

@@ -160,6 +160,7 @@ def test_a_token_of_an_environment_gets_the_text_of_policies_that_stay_in_it(gua
     server.backend(f"{prefix}/app").post(vpc("main", "10.9.0.0/16")).raise_for_status()
     select = "select *, (select max(state_name) from {}) as message from planned_resources"
     sources = {"inside": "planned_resources", "view": "resources", "call": "kl.inventory_at(now())"}
+    sources["xml"] = "concat(query_to_xml('table kl.states', true, true, '')) as state_name"
     for name, source in sources.items():
         add = "select kl.add_policy(%s, %s, false, 'default/lab')"
         server.superuser.execute(add, (name, select.format(source)))
@@ -169,3 +170,4 @@ def test_a_token_of_an_environment_gets_the_text_of_policies_that_stay_in_it(gua
     assert messages["inside"] == "app"
     assert "hidden" in messages["view"]
     assert "hidden" in messages["call"]
+    assert "hidden" in messages["xml"]
