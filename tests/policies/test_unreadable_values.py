@@ -67,7 +67,9 @@ def test_an_advisory_policy_gets_a_notice(server, check):
     ("changed", "addition", "stops"),
     [
         (SENSITIVE, "and properties ->> 'acl' <> '(sensitive value)'", False),
+        (SENSITIVE, "and properties ->> 'acl' not like '%sensitive value%'", False),
         (SENSITIVE, "-- '(sensitive value)'", True),
+        (SENSITIVE, "and name <> 'it may expose sensitive values'", True),
         (SENSITIVE, "and not 'acl' = any (unknown_paths)", True),
         (UNKNOWN, "and not 'acl' = any (unknown_paths)", False),
         (UNKNOWN, "/* unknown_paths */", True),
