@@ -7,7 +7,6 @@ the client's end. Such a server listens on loopback, so that socket is on this m
 import asyncio
 import os
 import socket
-import struct
 import sys
 from contextlib import suppress
 from ipaddress import IPv6Address, ip_address
@@ -22,17 +21,6 @@ from server.auth import is_public
 Endpoint = tuple[str, int]
 
 _ROOT: Final = 0
-
-# The constants and structures of sock_diag(7).
-_NETLINK_SOCK_DIAG: Final = 4
-_SOCK_DIAG_BY_FAMILY: Final = 20
-_IS_REQUEST: Final = 1
-_ANY: Final = 0xFFFFFFFF
-_ESTABLISHED: Final = 1
-_HEADER: Final = struct.Struct("=IHH8x")  # length, type, flags
-_QUERY: Final = struct.Struct("=BB2xI")  # family, protocol, states
-_SOCKET_ID: Final = struct.Struct("!HH16s16s4xII")  # two ports, two addresses, a cookie
-_RESULT: Final = struct.Struct("=xB62xI")  # state, user ID
 
 
 async def refuse_other_users(request: Request) -> None:
@@ -60,34 +48,31 @@ async def refuse_other_users(request: Request) -> None:
 async def _find_owner(client: Endpoint | None, server: Endpoint | None) -> int | None:
     if not client or not server:  # the client has already disconnected
         return None
-    if sys.platform == "linux":
-        return ask_linux(client[:2], server[:2])
-    return await asyncio.to_thread(search_processes, client[:2], server[:2])
+    find = ask_linux if sys.platform == "linux" else search_processes
+    return await asyncio.to_thread(find, client[:2], server[:2])
 
 
 def ask_linux(client: Endpoint, server: Endpoint) -> int | None:
-    """Return the user ID of a client's socket, with one lookup in the kernel that never blocks.
+    """Return the user ID of a client's socket, as the kernel has it.
 
     psutil cannot do this job on Linux. It knows a socket's owner only from the open files of each
     process, so it is slow on a busy machine, and an ordinary user cannot recognize root with it.
     """
-    source, target = ip_address(client[0]), ip_address(server[0])
-    family = socket.AF_INET6 if source.version == 6 else socket.AF_INET
-    query = _QUERY.pack(family, socket.IPPROTO_TCP, _ANY)
-    query += _SOCKET_ID.pack(client[1], server[1], source.packed, target.packed, _ANY, _ANY)
-    header = _HEADER.pack(_HEADER.size + len(query), _SOCK_DIAG_BY_FAMILY, _IS_REQUEST)
-    try:
-        with socket.socket(socket.AF_NETLINK, socket.SOCK_DGRAM, _NETLINK_SOCK_DIAG) as kernel:
-            kernel.send(header + query)
-            response = kernel.recv(4096, socket.MSG_DONTWAIT)
-    except OSError:
-        return None
-    _, kind, _ = _HEADER.unpack_from(response)
-    if kind != _SOCK_DIAG_BY_FAMILY:  # there is no such socket
-        return None
-    state, user_id = _RESULT.unpack_from(response, _HEADER.size)
-    # The kernel reports root as the owner of a socket that the client has closed.
-    return int(user_id) if state == _ESTABLISHED else None
+    from pyroute2.netlink.diag import SS_ESTABLISHED, DiagSocket
+
+    wanted = _normalized(client), _normalized(server)
+    with suppress(OSError), DiagSocket() as kernel:
+        # An IPv6 socket can connect to an IPv4 address too.
+        for family in (socket.AF_INET, socket.AF_INET6):
+            # Only open sockets count: the kernel reports root as the owner of a closed one.
+            for each in kernel.get_sock_stats(
+                family, states=1 << SS_ESTABLISHED, sport=client[1], dport=server[1]
+            ):
+                source = _normalized((each["idiag_src"], each["idiag_sport"]))
+                target = _normalized((each["idiag_dst"], each["idiag_dport"]))
+                if (source, target) == wanted:
+                    return int(each["idiag_uid"])
+    return None
 
 
 def search_processes(client: Endpoint, server: Endpoint) -> int | None:

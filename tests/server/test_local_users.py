@@ -73,6 +73,7 @@ import os
 from server import peers
 
 async def find_owner(*endpoints, real=peers._find_owner):
+    await real(*endpoints)  # imports what it needs
     os.seteuid({GUEST})
     return await real(*endpoints)
 
