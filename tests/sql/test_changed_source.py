@@ -109,6 +109,37 @@ def test_a_write_of_the_block_by_plain_terraform_counts(backend, plan, block):
     assert causes(plan, hashes(), blocks=[block]) == expected
 
 
+def apply_in_the_real_directory(backend, **details):
+    """Change the other key as a run of kl apply that has no temporary slice."""
+    run = begin_apply(backend.slice(""), lane="full-trunk-fallback", who="bob", **details)
+    lock = lock_info("bob") | {"Who": "bob"}
+    backend.lock(lock).raise_for_status()
+    backend.post(document(2, "second"), "bob").raise_for_status()
+    backend.unlock(lock).raise_for_status()
+    assert backend.server.call("apply_has_saved", state=backend.name, apply_id=run)
+
+
+@pytest.mark.parametrize(
+    ("details", "expected"),
+    [({}, [("object", "t.x")]), ({"resources_planned": 0}, [])],
+    ids=["saved by terraform", "empty plan of kl"],
+)
+def test_a_plan_that_terraform_saved_counts_if_kl_applies_it(backend, plan, details, expected):
+    apply_in_the_real_directory(backend, **details)
+    assert causes(plan, hashes()) == expected
+
+
+@pytest.mark.parametrize(("address", "is_stale"), [(OWN, True), ("t.other", False)])
+def test_any_write_of_the_block_counts_if_terraform_applies_a_scoped_plan(
+    backend, address, is_stale
+):
+    plan = backend.slice("plan")
+    call(plan, "create_slice", writes=["t.x", "t.other"], permanent=False)
+    call(plan, "narrow_slice", writes=[address], reads=[])
+    apply_in_the_real_directory(backend, blocks=["t.x"], shared_values=hashes("new"))
+    assert apply_is_stale(plan) == is_stale
+
+
 def test_a_removal_from_the_state_applies_no_source_code(backend, plan):
     lock = lock_info("rm") | {"Operation": "state-rm"}
     backend.lock(lock).raise_for_status()
