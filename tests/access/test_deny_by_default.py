@@ -19,7 +19,7 @@ SECRET, THEIRS = "planted-secret", "theirs"
 # They describe the caller or their own arguments.
 HARMLESS = {
     "address_path", "capabilities", "check_health", "checked_caller", "touch_token",
-    "unqualified_name", "sign_out",
+    "like_patterns", "unqualified_name", "sign_out",
 }  # fmt: skip
 # They read through views, which check the caller only once there is a row.
 FILTERED = {
@@ -45,6 +45,7 @@ SLICE = {
     "overlapping_changes", "plan_conflicts", "same_objects", "secret_outputs",
     "drift_news", "reverted_drift", "record_checkout", "last_runs", "clean_commits",
     "moved_away", "hidden_object_users", "later_runs", "turn_holders", "place_evidence",
+    "differing_inputs", "output_authors", "policy_basis", "record_run_inputs", "unwritten_outputs",
 }  # fmt: skip
 PUBLIC = (
     "/healthz", "/readyz", "/versionz", "/v1/version", "/v1/openapi.json", "/v1/token",
@@ -100,6 +101,8 @@ def walk_functions(guarded, token, slice_name):
             body |= {"objects": [], "others": []}
         if name == "record_apply_result":
             body |= {"result": "stopped", "info": {"invocation": RUN}}
+        if name == "unlock_state":
+            body["lock_id"] = BY_NAME["lock_info"]["ID"]
         if name == "unconfigured_resources":
             body["addresses"] = []
         responses[name] = guarded.request(token, "POST", f"/v1/call/{name}", json=body)

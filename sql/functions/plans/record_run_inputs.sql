@@ -52,12 +52,17 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_state_id constant uuid := (kl_internal.find_state(p_state, 'state:read', p_slice)).id;
+    v_state     kl_internal.states%rowtype := kl_internal.find_state(
+        p_state, 'state:read', p_slice
+    );
+    v_reads_all constant boolean
+        := kl_internal.may('state:read', v_state.environment_id, v_state.name, '');
 begin
     return array(
         select given.key
         from jsonb_each(p_digests) as given
-        left join lateral kl_internal.run_of(v_state_id, p_run_id) as run on true
+        left join lateral kl_internal.run_of(v_state.id, p_run_id) as run
+            on v_reads_all or run.root_slice = p_slice
         where run.inputs -> given.key -> 'digest' is distinct from given.value
         order by given.key
     );
@@ -67,6 +72,7 @@ $$;
 comment on function kl.differing_inputs(text, uuid, jsonb, text) is
 'List the addresses for which a run has recorded another hash than the given one, or none.
 
-p_digests: {address: digest}, as in kl.record_run_inputs.
+p_digests: {address: digest}, as in kl.record_run_inputs. For a token that is limited to a slice,
+the run of another slice has recorded none, so that the token cannot test a guess of a secret.
 Raises: KL001, KL101, KL102, KL201, KL206.
 Tags: private.';

@@ -21,6 +21,8 @@ declare
     v_place    record := kl_internal.find_place(p_state, 'finish', p_slice);
     v_state_id uuid;
     v_slice    kl_internal.slices%rowtype;
+    v_reading  text[];
+    v_own      kl_internal.paths;
 begin
     select state.id into v_state_id
     from kl_internal.states as state
@@ -29,6 +31,15 @@ begin
     select slice.* into v_slice
     from kl_internal.slices as slice
     where slice.state_id = v_state_id and slice.name = p_slice;
+    v_reading := kl_internal.outputs_reading_changes(v_state_id, p_apply_id);
+    if v_reading <> '{}' and v_slice.permanent is not false then
+        v_own := (kl_internal.find_slice(v_state_id, p_slice)).writes;
+        v_reading := array(
+            select output.name
+            from unnest(v_reading) as output (name)
+            where v_own @> kl_internal.address_path('output.' || output.name)
+        );
+    end if;
     return json_build_object(
         'skipped', coalesce(v_slice.skipped, '{}'),
         'superseded', coalesce(v_slice.superseded, '{}'),
@@ -36,7 +47,7 @@ begin
             when v_slice.skipped && v_slice.superseded then kl_internal.changed_seen(v_slice)
             else '{}'
         end,
-        'reading_changes', kl_internal.outputs_reading_changes(v_state_id, p_apply_id),
+        'reading_changes', v_reading,
         'base_no', v_slice.base_no
     );
 end;
@@ -47,7 +58,8 @@ comment on function kl.unwritten_outputs(text, text, uuid) is
 
 skipped, superseded, seen_changed: as in kl.list_slices.
 reading_changes: the outputs that another run wrote last, and that read an attribute which the run
-p_apply_id has changed since. base_no: the version that the plan over a temporary slice has read.
+p_apply_id has changed since. For a permanent slice, only its own outputs are named.
+base_no: the version that the plan over a temporary slice has read.
 Raises: KL001, KL101, KL102, KL206, KL310.
 Tags: private.';
 
