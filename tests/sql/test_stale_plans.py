@@ -124,7 +124,7 @@ def apply_as_colleague(backend, texts=NEW_TEXT):
 
 
 def begin_saved(plan, **details):
-    return begin_apply(plan, **{"block_texts": OLD_TEXT, "is_saved_plan": True} | details)
+    return begin_apply(plan, **{"block_texts": OLD_TEXT} | details)
 
 
 @pytest.mark.parametrize(
@@ -132,7 +132,6 @@ def begin_saved(plan, **details):
     [
         (NEW_TEXT, {}, True),
         (OLD_TEXT, {}, False),
-        (NEW_TEXT, {"is_saved_plan": False}, True),
         (NEW_TEXT, {"block_texts": []}, False),
     ],
 )
