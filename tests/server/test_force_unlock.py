@@ -115,4 +115,6 @@ def test_callers_differ_by_token_and_user_name_unless_they_are_one_person(newest
         assert releases(("ann", team), ("ann", team))
         assert not releases(("bob", team), ("ann", team))
         assert not releases(("ann", team), ("ann", other))
+        assert releases(("kl", team), ("ann", team))
+        assert not releases(("kl", team), ("ann", other))
         assert releases(("kl", monday), ("ann", tuesday))

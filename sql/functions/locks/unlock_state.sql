@@ -114,7 +114,9 @@ begin
     from kl_internal.reservations as held
     where held.state_id = p_state_id and held.slice = p_slice and not held.waits
         and kl_internal.lock_reason(held.info) is null
-        and kl_internal.caller_digest(p_username) = any (held.refused_callers);
+        -- kl gives Terraform the user name "kl" if none is set, so that name tells nobody apart.
+        and held.refused_callers
+            && array[kl_internal.caller_digest(p_username), kl_internal.caller_digest('kl')];
     if found then
         perform kl_internal.release_locks(p_state_id, p_state, p_slice, v_lock_id, 'force_unlock');
         -- The caller's rejected request is still queued, and would block the next run of others.
