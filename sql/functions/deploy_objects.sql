@@ -81,7 +81,8 @@ begin
             errcode = 'dependent_objects_still_exist',
             message = E'this release changes or removes objects that others use. Drop the'
                 ' dependent objects below, run kld migrate, and create them again:\n'
-                || v_dependents;
+                -- Show the name that an object had before set_aside.
+                || regexp_replace(v_dependents, '"(\w+) \(replaced\)"', '\1', 'g');
     end if;
 end;
 $$;

@@ -75,6 +75,7 @@ def test_a_view_on_a_removed_name_stops_the_upgrade(cluster, old_database):
             migrate(old)
         for name in ("on_column", "on_view", "on_function"):
             assert f"view public.{name} depends on" in raised.value.message
+        assert "depends on function kl.list_states(" in raised.value.message
         assert conn.execute(removed).fetchone() == ("drift_findings", "known_path")
         conn.execute("drop view on_column, on_view, on_function")
         migrate(old)
