@@ -18,7 +18,7 @@ SCALARS = {
     "kl diff": "-from -to",
     "kl drift": "-n -reason",
     "kl history": "-n",
-    "kl lock": "-reason",
+    "kl lock": "-lock-timeout -reason",
     "kl login": "-rule",
     "kl migrate": "-endpoint",
     "kl mirror": "-endpoint -webhook",
