@@ -28,9 +28,9 @@ from pyengine._statements.tree import (
     source_name,
 )
 
-_DOCUMENTS: Final = ("attributes", "properties", "previous_attributes")
+DOCUMENTS: Final = ("attributes", "properties", "previous_attributes")
 # The views and functions in which those columns hold the attributes of an object.
-_WITH_DOCUMENTS: Final = (
+WITH_DOCUMENTS: Final = (
     *("inventory", "inventory_at", "inventory_history", "planned_resources", "planned_changes"),
     *("resources", "resources_at", "resource_at", "resource_history"),
 )
@@ -48,13 +48,14 @@ class Scan(Struct):
 
 
 class NamedPath(Struct):
-    """A path, with the scan that it reads. The first five fields are those of `Path`."""
+    """A path, with the scan that it reads. The first six fields are those of `Path`."""
 
     steps: tuple[Step, ...]
     is_lax: bool
     is_compared: bool
     is_optional: bool
     is_null_test: bool
+    is_grouped: bool
     # The column at which the statement starts.
     column: str
     sources: list[str]
@@ -115,7 +116,7 @@ def find_types(nodes: Sequence[Placed]) -> set[str]:
         if _column_name(column) in columns:
             found.update(values or ())
     for scan in scans:  # there, the statement's own columns do not matter
-        if scan.source in _WITH_DOCUMENTS:
+        if scan.source in WITH_DOCUMENTS:
             found.update(scan.types or ())
     return set(filter(_TYPE_NAME.fullmatch, found))
 
@@ -123,11 +124,11 @@ def find_types(nodes: Sequence[Placed]) -> set[str]:
 def find_named_paths(nodes: Sequence[Placed], scans: Sequence[Scan]) -> list[NamedPath]:
     """Return the paths that a statement reads from the documents of objects."""
     defined = _defined_names(nodes)
-    suppliers = [scan for scan in scans if scan.source in _WITH_DOCUMENTS]
+    suppliers = [scan for scan in scans if scan.source in WITH_DOCUMENTS]
     named: list[NamedPath] = []
     for node, parents in nodes:
         name = _column_name(node)
-        if name not in _DOCUMENTS or (item := _find_item(node, parents)) is None:
+        if name not in DOCUMENTS or (item := _find_item(node, parents)) is None:
             continue
         beside = list(_enclosing_conjunctions(parents))
         types, states = item.required("type", beside), item.required("state_name", beside)
@@ -294,7 +295,7 @@ def _find_item(column: Any, parents: tuple[Any, ...]) -> _Item | None:  # noqa: 
             continue
         items = _items_of(query, parents[:depth])
         items = [item for item in items if qualifier in (None, item.alias)]
-        with_documents = [item for item in items if item.source in _WITH_DOCUMENTS]
+        with_documents = [item for item in items if item.source in WITH_DOCUMENTS]
         derived = [item for item in items if item.source is None]
         if with_documents or derived:
             return (with_documents or derived)[0]

@@ -39,6 +39,8 @@ class Path(NamedTuple):
     is_optional: bool = False
     # It tests the value with IS NULL or IS NOT NULL, and does not allow for an empty list.
     is_null_test: bool = False
+    # The result shows the value, but merges the rows in which it is equal.
+    is_grouped: bool = False
 
 
 def find_paths(
@@ -68,6 +70,7 @@ def find_paths(
                 is_compared=is_compared,
                 is_optional=_has_alternative(node, above[-1]),
                 is_null_test=_only_tests_null(above),
+                is_grouped=is_only_shown(node, above) and _merges_rows(above),
             )
         ]
     return [path for path in paths if 0 < len(path.steps) <= _MOST_STEPS]
@@ -138,13 +141,18 @@ def _searched_paths(steps: tuple[Step, ...], value: Any, user: Any) -> Iterator[
         for key in filter(None, keys):
             yield Path((*steps, key), is_compared=False, is_optional=True)
     elif operator == "@>" and isinstance(text, str):
-        try:
-            contained = msgspec.json.decode(text)
-        except (msgspec.DecodeError, RecursionError):
-            return
-        yield from map(Path, _leaves(steps, contained))
+        yield from contained_paths(steps, text)
     elif operator in ("@?", "@@") and isinstance(text, str):
         yield from _json_paths(steps, text)
+
+
+def contained_paths(steps: tuple[Step, ...], text: str) -> list[Path]:
+    """Return the paths that the JSON constant `text` compares, as the right operand of @>."""
+    try:
+        contained = msgspec.json.decode(text)
+    except (msgspec.DecodeError, RecursionError):
+        return []
+    return [Path(leaf) for leaf in _leaves(steps, contained) if 0 < len(leaf) <= _MOST_STEPS]
 
 
 def _leaves(steps: tuple[Step, ...], value: object) -> Iterator[tuple[Step, ...]]:
@@ -197,6 +205,15 @@ def _only_tests_null(parents: list[Any]) -> bool:
     return not any(
         constant_of(node) == "[]" or function_name(node) == "jsonb_array_length"
         for node, _ in beside
+    )
+
+
+def _merges_rows(parents: list[Any]) -> bool:
+    """Return whether an enclosing query has GROUP BY, DISTINCT, or a set operation without ALL."""
+    return any(
+        query.groupClause or query.distinctClause or (query.larg and not query.all)
+        for query in parents
+        if isinstance(query, ast.SelectStmt)
     )
 
 

@@ -22,8 +22,9 @@ from pyengine._statements.names import (
     find_typed_paths,
     find_types,
 )
-from pyengine._statements.paths import is_only_shown
-from pyengine._statements.tree import function_name, own_tables, source_name, walk
+from pyengine._statements.paths import contained_paths, is_only_shown
+from pyengine._statements.searches import searches_documents
+from pyengine._statements.tree import constant_of, function_name, own_tables, source_name, walk
 
 # The columns that hold all attributes of an object.
 _DOCUMENTS: Final = ("attributes", "properties")
@@ -44,7 +45,7 @@ class Reads(Struct):
     # The query may read attributes that it does not name, or even such columns.
     whole_documents: bool = False
     whole_rows: bool = False
-    # It compares a whole document as text, or a column "value", as of an output.
+    # It searches a whole document, or compares a column "value", as of an output.
     compares_text: bool = False
     compares_values: bool = False
     # The objects that it asks about, and the resource types and attribute paths that it names.
@@ -68,6 +69,7 @@ def find_reads(statement: ast.Node) -> Reads:
     )
     rows = {name for node, _ in nodes if (name := _name_of_rows(node))}
     passed_on = [ref for node, _ in nodes for ref in _passed_on(node)]
+    reads.compares_text = searches_documents(nodes, passed_on)
     # Only these can carry a column of a view to a star further out.
     has_passed_on = any(
         not isinstance(node.fields[-1], ast.A_Star) or _selects_views(parents)
@@ -81,6 +83,8 @@ def find_reads(statement: ast.Node) -> Reads:
                 reads.sources.add(source_name(node))
             case ast.FuncCall():
                 reads.sources.add(function_name(node))
+                if function_name(node) == "find_resources":
+                    reads.paths += _filter_paths(node)
             case ast.JoinExpr():
                 joined = {name.sval for name in node.usingClause or ()}
                 reads.columns |= joined
@@ -95,26 +99,24 @@ def find_reads(statement: ast.Node) -> Reads:
                 keys = _keys_taken(node, parents[-1]) if name in _DOCUMENTS else []
                 reads.attributes.update(keys or ())
                 reads.whole_documents |= keys is None
-                reads.compares_text |= name in _DOCUMENTS and _is_compared_as_text(parents)
-                reads.compares_values |= name == "value" and _is_compared(node, parents)
+                reads.compares_values |= name == "value" and not is_only_shown(node, list(parents))
                 reads.whole_rows |= name in rows and not _only_counts(parents[-1])
         reads.whole_rows |= _renames_columns(node, has_passed_on=has_passed_on)
     return reads
 
 
-def _is_compared_as_text(parents: tuple[Any, ...]) -> bool:
-    """Return whether the query searches the text of a value, as in `attributes::text like ...`."""
-    cast, user = parents[-1], parents[-2]
-    return (
-        isinstance(cast, ast.TypeCast)
-        and cast.typeName.names[-1].sval in ("text", "varchar")
-        and not function_name(user).endswith("length")
-        and _is_compared(cast, parents[:-1])
-    )
-
-
-def _is_compared(value: Any, parents: tuple[Any, ...]) -> bool:  # noqa: ANN401
-    return not is_only_shown(value, list(parents))
+def _filter_paths(call: ast.FuncCall) -> list[NamedPath]:
+    """Return the paths that a call of kl.find_resources compares, if its filter is constant."""
+    given = dict(zip(("p_type", "p_filter"), call.args or (), strict=False))
+    given |= {each.name: each.arg for each in call.args or () if isinstance(each, ast.NamedArgExpr)}
+    of_type, text = constant_of(given.get("p_type")), constant_of(given.get("p_filter"))
+    types = [of_type] if isinstance(of_type, str) else None
+    return [
+        NamedPath(
+            *path, "attributes", sources=["resources"], types=types, states=None, is_clear=True
+        )
+        for path in contained_paths((), str(text))
+    ]
 
 
 def _only_counts(user: Any) -> bool:  # noqa: ANN401

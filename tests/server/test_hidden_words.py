@@ -97,6 +97,15 @@ def test_a_diff_says_that_a_hidden_word_has_changed(server):
         ("select from inventory where properties ->> 'script' ~ 'x'", "('acme_agent', 'script')"),
         ("select from resources where attributes #>> '{env,0,SEED}' = 'x'", ", 'env.SEED')"),
         ("select from resources where attributes::text like '%x%'", "(TYPE, ATTRIBUTE)"),
+        ("select distinct properties ->> 'script' from inventory", "'script')"),
+        ("""select from find_resources('acme_agent', '{"script": "x"}')""", "'script')"),
+        (
+            (
+                "with a as (select * from inventory), b as (select * from resources)"
+                " select from a join b on a.properties ->> 'script' = b.address"
+            ),
+            "'script')",
+        ),
         ("select from outputs where value #>> '{}' = 'x'", "('output', NAME)"),
     ],
 )

@@ -164,6 +164,7 @@ def test_a_mistake_in_a_condition_is_named(server, condition, warning):
             "masked in 1 object of corp_vault",
         ),
         ("select count(distinct properties ->> 'ami') from inventory", "ami is masked"),
+        ("select properties ->> 'ami', count(*) from inventory group by 1", "ami is masked"),
         (
             "with i as (select * from inventory) select from i where properties ->> 'ami' = ''",
             "ami is masked",
@@ -200,7 +201,7 @@ def test_other_statements_are_told(server, sql, words):
         SERVERS + "properties ->> 'ami' is not null",
         SERVERS + "properties -> 'security_groups' ? 'web' and properties -> 'tags' ? 'owner'",
         SERVERS + "properties ->> 'ami' = 'ami-1' and state_name = 'old'",
-        "select properties ->> 'ami', count(*) from inventory group by properties ->> 'ami'",
+        "select properties ->> 'ami' from inventory order by properties ->> 'ami'",
         "select from inventory where properties ->> 'publicly_accessible' = 'true'",
         "select properties ->> 'engine' from inventory where type = 'aws_db_instance'",
         "select properties ? 'colour' from inventory where type in ('corp_widget', 'aws_instance')",
