@@ -7,6 +7,7 @@ from tests.support.policies import change, plan
 pytestmark = pytest.mark.slow
 
 ALL = ["policy", "rule.0.action", "token"]
+RULES = "jsonb_array_elements(attributes -> 'rule') as rule"
 
 
 @pytest.mark.parametrize(
@@ -21,6 +22,22 @@ ALL = ["policy", "rule.0.action", "token"]
         ("attributes @? '$.rule.** ? (@ == 1)'", ["rule.0.action"]),
         ("(attributes -> 'rule')::text like '%*%'", ["rule.0.action"]),
         ("attributes @? '$.rule[*].port'", []),
+        ("type = 'bucket' or attributes ->> 'policy' = '*'", ["policy"]),
+        ("not (name = 'a' and type = 'bucket') and attributes ->> 'policy' = '*'", ["policy"]),
+        ("attributes ->> 'policy' = '*' -- for each type in the account\n", ["policy"]),
+        ("attributes ->> 'rule' like '%*%'", ["rule.0.action"]),
+        ("to_jsonb(planned_changes)::text like '%*%'", ALL),
+        ("attributes @? $path$ $.policy ? (@ == 1) $path$", ALL),
+        ("exists (select from jsonb_to_record(attributes) as a (policy text))", ALL),
+        ("exists (select from (select attributes as a) as q where a::text = '*')", ALL),
+        ("exists (select from (select attributes as a) as q where a ->> 'size' = '*')", []),
+        (f"exists (select from {RULES} where rule::text like '%*%')", ["rule.0.action"]),
+        (f"exists (select from {RULES} where rule ->> 'port' = '22')", []),
+        ("attributes ->> 'token' is null or not attributes ? 'token'", []),
+        ("attributes ->> 'token' is null or attributes @? '$.token ? (@ == 1)'", ["token"]),
+        ("attributes ->> 'policy' is null", ["policy"]),
+        ("previous_attributes ->> 'policy' = '*'", []),
+        ("actions = '{update}' and 'token' = any (changed_attributes)", []),
     ],
 )
 def test_a_search_counts_the_values_that_it_may_read(check, condition, paths):
