@@ -33,6 +33,7 @@ RULES = "jsonb_array_elements(attributes -> 'rule') as rule"
         ("exists (select from (select attributes as a) as q where a ->> 'size' = '*')", []),
         (f"exists (select from {RULES} where rule::text like '%*%')", ["rule.0.action"]),
         (f"exists (select from {RULES} where rule ->> 'port' = '22')", []),
+        ("exists (select planned_changes.*) and attributes @? '$.rule[*].port'", []),
         ("attributes ->> 'token' is null or not attributes ? 'token'", []),
         ("attributes ->> 'token' is null or attributes @? '$.token ? (@ == 1)'", ["token"]),
         ("attributes ->> 'policy' is null", ["policy"]),
