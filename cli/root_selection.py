@@ -12,9 +12,9 @@ from typing import Any, Final
 
 import click
 
-from pyengine._workflows.text import shorten
 from pyengine.backend_block import written_backend
 from pyengine.errors import KilolockError
+from pyengine.wording import listed
 
 # In `ctx.meta`, the name of the selected root.
 _NAME_KEY: Final = "kilolock.root"
@@ -49,7 +49,7 @@ def required_name(ctx: click.Context) -> str:
     """Return the name that -root gives. Raises a usage error unless a table has it."""
     name, choices = str(selected_name(ctx)), root_names()
     if name not in choices:
-        known = f"; the names are {shorten(choices, 20)}" if choices else ""
+        known = f"; the names are {listed(choices, 20)}" if choices else ""
         raise click.UsageError(f".kl.toml has no root module {name} in {Path.cwd()}{known}", ctx)
     return name
 

@@ -27,8 +27,8 @@ from cli.root_selection import locate, required_name, root_names, selected_name,
 from cli.state_options import add_root_option
 from pyengine._workflows.roots.running import environment
 from pyengine._workflows.terraform.flags import ADDED
-from pyengine._workflows.text import shorten
 from pyengine.errors import KilolockError
+from pyengine.wording import listed
 
 if TYPE_CHECKING:
     from pyengine._workflows.roots.root import DiscoveredRoot
@@ -155,7 +155,7 @@ def _print_root_names() -> None:
         if choices := root_names():
             print_notice(
                 "no [[root]] of .kl.toml is selected; for -root or kl env, the names are"
-                f" {shorten(choices, 20)}"
+                f" {listed(choices, 20)}"
             )
 
 

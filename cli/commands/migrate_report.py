@@ -21,10 +21,10 @@ from pyengine._workflows.migration.remarks import Topic
 from pyengine._workflows.migration.sources.kinds import GITLAB, TFE, kind_at
 from pyengine._workflows.migration.sources.store import NO_HISTORY, split_name, state_url
 from pyengine._workflows.migration.transfer import TransferResult
-from pyengine._workflows.text import escaped, shorten
+from pyengine._workflows.text import escaped
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.state_url import environment_prefix
-from pyengine.wording import count
+from pyengine.wording import count, listed
 
 _BACKEND_SETTINGS: Final = """
 Backend settings for {name}; for another state, change the name:
@@ -156,7 +156,7 @@ def read_gaps(ctx: click.Context, batch: Batch) -> list[str]:
 def warn_of_pulled_states(results: list[TransferResult]) -> None:
     """Name the imported files whose secrets the server may not recognize."""
     if states := [result.state for result in results if result.may_be_restamped]:
-        print_notice(f"warning: {_RESTAMPED_WARNING} {escaped(shorten(states))}")
+        print_notice(f"warning: {_RESTAMPED_WARNING} {escaped(listed(states))}")
 
 
 def _warn_of_unexplained_locks(results: list[TransferResult]) -> None:
@@ -192,7 +192,7 @@ def _print_reads(reads: list[dict[str, Any]]) -> None:
 def _warn_of_unlinked_readers(results: list[TransferResult], reads: list[dict[str, Any]]) -> None:
     unlinked = {row["state"] for row in reads if row.get("linked", False) is False}
     if exposed := [result.state for result in results if result.state in unlinked]:
-        print_notice(f"warning: {_UNLINKED_WARNING} {shorten(exposed)}")
+        print_notice(f"warning: {_UNLINKED_WARNING} {listed(exposed)}")
 
 
 def _warn_of_workspaces(names: list[str], source: str) -> None:
@@ -205,7 +205,7 @@ def _warn_of_workspaces(names: list[str], source: str) -> None:
     workspaces = [name for name in names if split_name(name)[1]]
     affected = " If you use only the default workspace, this does not affect you."
     if workspaces:
-        affected = f" Workspaces: {escaped(shorten(workspaces))}"
+        affected = f" Workspaces: {escaped(listed(workspaces))}"
     print_notice(f"warning: {_WORKSPACE_WARNING}{affected}")
 
 

@@ -140,7 +140,7 @@ def _variable_totals(report: dict[str, Any]) -> Iterator[str]:
         names = sorted(set().union(*missing.values()))
         yield (
             f"{count(len(missing), 'table lacks', 'tables lack')} a required variable"
-            f" ({listed(names)}): repeat this whole command with -var or -var-file, or set"
+            f" ({listed(names, 3)}): repeat this whole command with -var or -var-file, or set"
             " TF_VAR_NAME"
         )
     if unused := report["unused_variable_files"]:

@@ -17,8 +17,9 @@ from pyengine._workflows.roots.reviewing.report import (
     table_of,
 )
 from pyengine._workflows.roots.reviewing.review_file import Review
-from pyengine._workflows.text import escaped, shorten
+from pyengine._workflows.text import escaped
 from pyengine.state_url import name_with_slice
+from pyengine.wording import listed
 
 
 def print_review(review: Review) -> None:
@@ -55,5 +56,5 @@ def print_roots(rows: Sequence[Mapping[str, Any]]) -> None:
     for row in rows:
         state = name_with_slice(row["state"], row["slice"]) if row["state"] else None
         after = row["after"] if row["order_known"] else [*row["after"], "(unknown)"]
-        table.append((row["name"], state, shorten(after, 4) or None, row["action"], row["reason"]))
+        table.append((row["name"], state, listed(after, 4) or None, row["action"], row["reason"]))
     print_table(("root", "state", "after", "action", "reason"), table, optional=())

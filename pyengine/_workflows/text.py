@@ -22,16 +22,10 @@ TERRAGRUNT_HINT: Final = (
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)")
 # The two groups are the parts before and after any credentials.
 _WEB_URL: Final = re.compile(r"(?i)(https?://)(?:[^/]*@)?([^\s<>]+)")
-_MOST_SHOWN: Final = 10  # in a sentence
 _CONTEXT_CHARACTERS: Final = 30  # on each side of a difference
 
 
 encode_json: Final = msgspec.json.Encoder(decimal_format="number").encode
-
-
-def shorten(names: Sequence[str], most: int = _MOST_SHOWN) -> str:
-    """Join the first `most` names for use in a sentence, and say how many more there are."""
-    return listed(names, most)
 
 
 def around_difference(old: str, new: str, width: int) -> tuple[str, str]:

@@ -129,7 +129,7 @@ async def advise(targets: Sequence[Target]) -> str:
     if not blockers:
         return "Try again, or find these sessions in pg_stat_activity"
     return (
-        f"Blocked by {listed(blockers)}; see pg_stat_activity. Wait, or end a session with"
+        f"Blocked by {listed(blockers, 3)}; see pg_stat_activity. Wait, or end a session with"
         " pg_terminate_backend(PROCESS), and try again"
     )
 

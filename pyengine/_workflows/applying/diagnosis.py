@@ -68,7 +68,7 @@ class Diagnosis:
         """Add the cause to a phrase such as "the plan failed"."""
         if self.is_locked:
             return f"{failure}: the state was locked, or the lock was refused"
-        return f"{failure} at {listed(self.addresses)}" if self.addresses else failure
+        return f"{failure} at {listed(self.addresses, 3)}" if self.addresses else failure
 
 
 def without_keys(text: str) -> str:

@@ -33,10 +33,10 @@ from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.preparing.state_client import bookkeeping
 from pyengine._workflows.terraform import tfplan_pb2
 from pyengine._workflows.terraform.shown_plan import shown_json
-from pyengine._workflows.text import shorten
 from pyengine.errors import KilolockError
 from pyengine.provider.address import parse_config_address
 from pyengine.provider.discovery import SearchPath
+from pyengine.wording import listed
 
 # The address of an object, and its deposed key.
 _Key = tuple[str, str | None]
@@ -113,14 +113,14 @@ def announce(
 def report(root: RootModule, found: Sequence[FoundObject]) -> None:
     """After the apply, name the announced objects that `kl drift` now lists."""
     with bookkeeping(root.reporter, "classify the drift that the apply stored"):
-        listed = _with_open_drift(root, found)
+        still_open = _with_open_drift(root, found)
         # Without a provider's schema, the server takes a computed value for an argument.
-        if changed := [drifted for drifted in listed if not drifted.is_gone]:
+        if changed := [drifted for drifted in still_open if not drifted.is_gone]:
             with bookkeeping(root.reporter, "tell computed values from drift"):
                 _cache_schemas(root, changed)
-            listed = _with_open_drift(root, found)
-        if listed:
-            names = shorten([drifted.address for drifted in listed])
+            still_open = _with_open_drift(root, found)
+        if still_open:
+            names = listed([drifted.address for drifted in still_open])
             root.reporter.notice(
                 f"the apply stored changes made outside Terraform to {names};"
                 f" to see them, run: {root.command('drift')}"
@@ -229,12 +229,12 @@ def _with_open_drift(root: RootModule, found: Sequence[FoundObject]) -> list[Fou
         return []
     rows = root.state.call("open_drift", slice=root.state.slice_name)
     # The drift of an object that is gone stays at its stored address.
-    listed = {(row["address"], row["deposed"]) for row in rows if row["kind"] != "tolerated"}
+    open_objects = {(row["address"], row["deposed"]) for row in rows if row["kind"] != "tolerated"}
     return [
         drifted
         for drifted in found
-        if (drifted.address, drifted.deposed) in listed
-        or (drifted.moved_from, drifted.deposed) in listed
+        if (drifted.address, drifted.deposed) in open_objects
+        or (drifted.moved_from, drifted.deposed) in open_objects
     ]
 
 

@@ -20,8 +20,8 @@ from pyengine._workflows.planning.rounds.one_round import PlanFailedError, plan_
 from pyengine._workflows.terraform.plan import Plan, PlannedChange
 from pyengine._workflows.terraform.plan_file import read_plan
 from pyengine._workflows.terraform.state_changes import changes_more_than_values, find_state_changes
-from pyengine._workflows.text import shorten
 from pyengine.errors import KilolockError
+from pyengine.wording import listed
 
 
 def is_state_current(root: RootModule, plan_file: Path, flags: Sequence[str]) -> bool:
@@ -45,7 +45,7 @@ def is_state_current(root: RootModule, plan_file: Path, flags: Sequence[str]) ->
         if not refreshed.has_instance(change.address) or refreshed.drifted(change.node):
             return False
     root.reporter.notice(
-        f"after the apply, {shorten(addresses)} had the stored values instead of the planned ones;"
+        f"after the apply, {listed(addresses)} had the stored values instead of the planned ones;"
         " the next plan may show the same change"
     )
     return True

@@ -11,7 +11,7 @@ from enum import Enum
 from typing import Final
 
 from pyengine._workflows.notices import as_warning
-from pyengine._workflows.text import shorten
+from pyengine.wording import listed
 
 OVERRIDE: Final = "-ignore-other-states"
 _MOST_WARNINGS: Final = 20
@@ -90,7 +90,7 @@ def _name_objects(links: Iterable[Link]) -> str:
         elif link.other_address not in ("", link.address):
             name += f" (as {link.other_address})"
         names.setdefault((link.address, link.other_address), name)
-    return shorten(sorted(names.values()))
+    return listed(sorted(names.values()))
 
 
 def find_refusal(links: Iterable[Link], roots: Mapping[str, str] | None = None) -> str | None:

@@ -17,8 +17,8 @@ from msgspec import Raw
 from pyengine._workflows.client import ServerClient, decode
 from pyengine._workflows.editing import json_text
 from pyengine._workflows.reporter import Reporter
-from pyengine._workflows.text import shorten
 from pyengine.errors import KilolockError
+from pyengine.wording import listed
 
 # How long the instance stays reserved if kl is killed. A longer run would renew its lease.
 _LEASE_SECONDS: Final = 120
@@ -44,7 +44,7 @@ async def read(client: ServerClient, state: str, address: str) -> Reading:
     scope = await _post(client, "scope/expand", state=state, selectors=[selector])
     contract = scope["scope_contract"]
     if address not in (selected := contract["write_addresses"]):
-        advice = f"; name one of {shorten(selected)}" if selected else ""
+        advice = f"; name one of {listed(selected)}" if selected else ""
         raise KilolockError("address_not_found", f"{state} has no instance {address}{advice}")
 
     # An edit computes nothing from dependencies. A client that plans must also fetch and reserve

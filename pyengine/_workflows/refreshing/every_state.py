@@ -12,13 +12,13 @@ from pyengine._workflows.migration.source_check import check_source
 from pyengine._workflows.refreshing.coverage import LastRefresh
 from pyengine._workflows.refreshing.summary import RefreshOutcome, RefreshTarget, Use, summarize
 from pyengine._workflows.reporter import Reporter
-from pyengine._workflows.text import shorten
 from pyengine.errors import KilolockError
 from pyengine.provider.discovery import SearchPath
 from pyengine.refresh._accounts import has_wrong_account
 from pyengine.refresh.providers import Session
 from pyengine.refresh.result import Options, Result
 from pyengine.refresh.run import refresh
+from pyengine.wording import listed
 
 
 class _Stale(Struct):
@@ -62,7 +62,7 @@ def refresh_every_state(
     failed = [outcome.summary.state for outcome in outcomes if outcome.summary.error]
     if failed := [state for state in failed if state not in in_other_accounts]:
         reporter.notice(
-            f"could not refresh {shorten(failed)}; if a state is no longer in use, remove it with:"
+            f"could not refresh {listed(failed)}; if a state is no longer in use, remove it with:"
             " kl delete STATE"
         )
     return outcomes
@@ -84,11 +84,11 @@ async def _check_patterns(reporter: Reporter, client: ServerClient, only: Sequen
     for pattern in only:
         if not any(_matches(name, [pattern]) for name in names):
             closest = sorted(names, key=lambda name: pattern not in name)
-            known = f"the names are {shorten(closest, 5)}" if names else "there are none"
+            known = f"the names are {listed(closest, 5)}" if names else "there are none"
             raise KilolockError("invalid_request", f"-only {pattern} matches no state; {known}")
     encrypted = [state.name for state in states if state.encrypted and _matches(state.name, only)]
     if encrypted:
-        reporter.notice(f"not covered (encrypted by the client): {shorten(encrypted)}")
+        reporter.notice(f"not covered (encrypted by the client): {listed(encrypted)}")
 
 
 async def _refresh(

@@ -29,8 +29,8 @@ from pyengine._workflows.reporter import Reporter
 from pyengine._workflows.roots.discovering.mirrored import doubtful_variables
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.prior_state import PriorState
-from pyengine._workflows.text import shorten
 from pyengine.refresh.result import Result
+from pyengine.wording import listed
 
 
 class _ToPlan(Struct):
@@ -120,7 +120,7 @@ class _Sorting:
         second = self._send(sorted(left))
 
         for message, addresses in self._unplanned.items():
-            self._reporter.notice(f"cannot plan the drift of {shorten(addresses)}: {message}")
+            self._reporter.notice(f"cannot plan the drift of {listed(addresses)}: {message}")
         return {row.address: row.kind for row in (*first, *second)}
 
     def _choose(self, rows: Sequence[_ToPlan]) -> list[_ToPlan]:

@@ -17,9 +17,9 @@ from pyengine._workflows.configuration.evaluation import UNKNOWN
 from pyengine._workflows.configuration.remote_state_urls import StateRead, find_reads
 from pyengine._workflows.terraform.backend import ADDRESSES
 from pyengine._workflows.terraform.backend_sources import show_beside
-from pyengine._workflows.text import shorten
 from pyengine.backend_block import initialized_backend
 from pyengine.state_url import StateUrl
+from pyengine.wording import listed
 
 # Yields each read of a root with each root that writes that state.
 Sources = Callable[["DiscoveredRoot"], Iterable[tuple[StateRead, "DiscoveredRoot"]]]
@@ -164,4 +164,4 @@ class DiscoveredRoot:
 
 def name_roots(roots: Iterable[DiscoveredRoot]) -> str:
     """Return the first names in alphabetical order, for a sentence, or "" for no roots."""
-    return shorten(sorted({root.name for root in roots}))
+    return listed(sorted({root.name for root in roots}))

@@ -12,12 +12,12 @@ from pathlib import Path
 from typing import NamedTuple
 
 from pyengine._workflows.terraform.backend import ADDRESSES, RECORD
-from pyengine._workflows.text import shorten
 from pyengine.backend_block import initialized_backend, read_backend
 from pyengine.errors import KilolockError
 from pyengine.module_directory import configuration_files, data_directory, uses_tofu
 from pyengine.settings.project_file import DeclaredRoot, find_project_file
 from pyengine.state_url import StateUrl, names_state
+from pyengine.wording import listed
 
 
 class Advice(NamedTuple):
@@ -64,7 +64,7 @@ def declared_states(directory: Path) -> set[StateUrl]:
 def advise_root_option(directory: Path) -> str | None:
     """Return the advice to add -root, if a directory's tables have addresses."""
     names = [table.name or "." for table in _readable_tables(directory) if table.address]
-    return f"add -root NAME; .kl.toml has {shorten(names, 20)}" if names else None
+    return f"add -root NAME; .kl.toml has {listed(names, 20)}" if names else None
 
 
 def uses_address_variable(directory: Path) -> bool:

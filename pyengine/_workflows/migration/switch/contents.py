@@ -54,7 +54,7 @@ def require_one_configuration(root: OldRoot) -> None:
     misfits = [state for state, share in shares.items() if share <= 1 / 2]
     if 0 < len(misfits) < len(shares):
         raise CannotSwitchError(
-            f"it declares at most half of the resources of {listed(misfits)}; list its"
+            f"it declares at most half of the resources of {listed(misfits, 3)}; list its"
             " environments, as in {env:dev|prod}",
             Cause.FOREIGN_STATE,
         )
@@ -82,7 +82,7 @@ def require_no_similar_import(
                 continue
         similar.append(f"{imports.states_by_origin[origin][0]} (from {origin})")
     if similar:
-        reason = f"no root module matches {listed(similar)}, which may be another of its states"
+        reason = f"no root module matches {listed(similar, 3)}, which may be another of its states"
         raise CannotSwitchError(reason, Cause.SIMILAR_IMPORT)
 
 

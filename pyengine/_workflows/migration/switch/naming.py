@@ -80,7 +80,9 @@ def _ambiguous_names_error(
     if backend.omitted_bucket_arguments and argument in backend.block_arguments:
         argument = backend.omitted_bucket_arguments[0]
 
-    states = listed([backend.imports.state_at(candidate.match.origin) for candidate in candidates])
+    states = listed(
+        [backend.imports.state_at(candidate.match.origin) for candidate in candidates], 3
+    )
     reason = f"its backend matches {states}, and kl finds no environment's name for each"
     reason += f"; pass a pattern, as in '{argument}=acme-{{env}}'"
     return CannotSwitchError(reason, Cause.AMBIGUOUS)

@@ -27,7 +27,7 @@ from pyengine._workflows.planning.request import ALLOW_REVERTS, Request
 from pyengine._workflows.planning.reverts.search import find_missing_runs
 from pyengine._workflows.planning.rounds.one_round import Round
 from pyengine._workflows.planning.scoping.orphans import Orphans
-from pyengine._workflows.text import shorten
+from pyengine.wording import listed
 
 # With these reasons, a plan has found the block unchanged with the same inputs.
 _UNEDITED: Final = (Reason.STATE, Reason.READS, Reason.UNREAD, Reason.SETTINGS, Reason.DATA)
@@ -181,7 +181,7 @@ def name_overtaken(root: RootModule, outline: Outline, flags: Sequence[str]) -> 
         digests = hash_digests(root, map(node_of, run["blocks"]), flags)
         if edited := root.state.call("differing_inputs", run_id=run["run_id"], digests=digests):
             return (
-                f"{run['actor']} is still applying an earlier version of {shorten(edited)}, so"
+                f"{run['actor']} is still applying an earlier version of {listed(edited)}, so"
                 " this plan may lack your edit; apply again when that run has ended, or stop it"
                 f" first: {root.command('abort', run['run_id'])}"
             )

@@ -22,8 +22,8 @@ from pyengine._workflows.planning.rounds.one_round import Round
 from pyengine._workflows.planning.scoping.hints import names
 from pyengine._workflows.planning.scoping.verification import compare, report_differences
 from pyengine._workflows.terraform.releases import has_known_plan_file
-from pyengine._workflows.text import shorten
 from pyengine.errors import KilolockError
+from pyengine.wording import listed
 
 
 class ChangedResult(Protocol):
@@ -80,7 +80,7 @@ def notices(changed: ChangedResult, last: Round, request: Request) -> Iterator[s
     if not changed.refreshes and (gone := changed.scope.outline.deleted):
         accept = root.command("refresh", "-accept-deletions")
         yield (
-            f"a refresh did not find {shorten(gone)}, but could not confirm the deletion; this plan"
+            f"a refresh did not find {listed(gone)}, but could not confirm the deletion; this plan"
             f" assumes that they exist. If they are gone, run: {accept}"
         )
 

@@ -17,7 +17,7 @@ from pyengine._workflows.configuration.units import unit_of
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.request import ALLOW_REVERTS, Request
 from pyengine._workflows.terraform.plan import Plan, PlannedChange
-from pyengine._workflows.text import shorten
+from pyengine.wording import listed
 
 
 class Bystanders:
@@ -66,7 +66,7 @@ class Bystanders:
     def notices(self) -> list[str]:
         """Name the bystanders."""
         spared = sorted(self._hidden | self._excluded)
-        return [f"left alone, although a change is pending: {shorten(spared)}"] if spared else []
+        return [f"left alone, although a change is pending: {listed(spared)}"] if spared else []
 
     def _can_exclude(self, plan: Plan, node: Node) -> bool:
         """Return whether Terraform would refuse a use of the missing key, instead of guessing."""

@@ -31,8 +31,7 @@ from pyengine._workflows.planning.scoping.hints import as_targets, names
 from pyengine._workflows.planning.scoping.orphans import Orphans
 from pyengine._workflows.planning.scoping.verification import compare, report_differences
 from pyengine._workflows.terraform.plan import PlannedChange
-from pyengine._workflows.text import shorten
-from pyengine.wording import count
+from pyengine.wording import count, listed
 
 _MOST_GROUPS: Final = 40
 
@@ -67,7 +66,7 @@ def notices(named: NamedResult, last: Round, *, of_files: bool) -> Iterator[str]
     if last.cut and (pinned := named.pinned & last.cut.keep):
         summary += f"; not changed, although a change is pending: {names(pinned)}"
     if last.cut and last.cut.skipped_outputs:
-        summary += f"; computed after the apply: output {shorten(last.cut.skipped_outputs)}"
+        summary += f"; computed after the apply: output {listed(last.cut.skipped_outputs)}"
     yield summary
     # A partial scope names single instances, so it needs -target even with a cut.
     if not last.cut or scope.partial:
@@ -162,7 +161,7 @@ def _list_dependents(named: NamedResult, last: Round) -> Iterator[str]:
     """Yield the unplanned dependents by file and reason. Those that may break come first."""
     configuration = named.root.configuration
     if configuration.unreadable:
-        yield f"dependents are unknown: cannot read {shorten(configuration.unreadable)}"
+        yield f"dependents are unknown: cannot read {listed(configuration.unreadable)}"
     later = set(map(Node.root_output, last.cut.skipped_outputs if last.cut else ()))
     groups: dict[tuple[bool, str, str], list[Node]] = {}
     for node, impact in named.dependents.items():
@@ -180,7 +179,7 @@ def _list_dependents(named: NamedResult, last: Round) -> Iterator[str]:
     for (_, file, reason), nodes in ordered[:_MOST_GROUPS]:
         yield f"  {file}: {names(nodes)} ({reason})"
     if rest := sorted({file for (_, file, _), _ in ordered[_MOST_GROUPS:]}):
-        yield f"  and more in {shorten(rest)}"
+        yield f"  and more in {listed(rest)}"
 
 
 def _file_of(configuration: Configuration, node: Node) -> str:

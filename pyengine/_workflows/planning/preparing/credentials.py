@@ -28,12 +28,12 @@ from pyengine._workflows.invocation import Invocation
 from pyengine._workflows.planning.preparing.state_client import StateClient
 from pyengine._workflows.terraform import flags
 from pyengine._workflows.terraform.binary import TerraformBinary
-from pyengine._workflows.text import shorten
 from pyengine.backend_block import backend_settings, initialized_backend
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings
 from pyengine.settings.trust import is_vouched_for, same_server
 from pyengine.state_url import names_state
+from pyengine.wording import listed
 
 _ARGUMENTS: Final = ("backend", "config")
 _MAY_READ: Final = re.compile(rb"terraform_remote_state|\bmodule\b(?!\.)")
@@ -116,7 +116,7 @@ def _check_remote_states(root: CheckedRoot, args: Sequence[str]) -> None:
         raise KilolockError(
             "forbidden",
             f"cannot tell whether {root.binary.name} would send your token to another server in"
-            f" {shorten(sorted(set(unknown)))}; build the address from literals, variables and"
+            f" {listed(sorted(set(unknown)))}; build the address from literals, variables and"
             " local values, or set a password in that config. Write a computed password as"
             " coalesce(VALUE), so that it cannot be empty. If you trust every server that this"
             " configuration reads, export your token as TF_HTTP_PASSWORD, with TF_HTTP_USERNAME=kl",

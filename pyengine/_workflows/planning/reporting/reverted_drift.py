@@ -24,8 +24,8 @@ from pyengine._workflows.notices import REVERTS_DRIFT, as_warning
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.terraform.plan import Json, Plan, PlannedChange
 from pyengine._workflows.terraform.state_changes import as_plain_json, differs, planned_values
-from pyengine._workflows.text import shorten
 from pyengine.errors import KilolockError
+from pyengine.wording import listed
 
 # These objects expire, or follow their source files, without anyone changing them.
 _SELF_CHANGING: Final = ("time_", "tls_", "archive_file")
@@ -61,7 +61,7 @@ def warn_of_reverted_drift(
         address = (masked_addresses or {}).get(change.address, change.address)
         groups[change.node, effect].append(address)
     for (_, effect), addresses in sorted(groups.items()):
-        warnings.append(as_warning(f"{REVERTS_DRIFT}{shorten(sorted(addresses))} ({effect})"))
+        warnings.append(as_warning(f"{REVERTS_DRIFT}{listed(sorted(addresses))} ({effect})"))
     return warnings
 
 
@@ -142,7 +142,7 @@ def _find_reverts(
             if is_lost and (effect := _describe_loss(root, change, is_just_lost=is_just_lost)):
                 yield change, effect
         elif names := overwritten.get(change.address):
-            yield change, f"{shorten(sorted(names))} changed outside Terraform"
+            yield change, f"{listed(sorted(names))} changed outside Terraform"
 
 
 def _describe_loss(root: RootModule, change: PlannedChange, *, is_just_lost: bool) -> str | None:

@@ -23,8 +23,8 @@ from pyengine._workflows.notices import FREE_INPUTS, REVERTS_DRIFT, WARNING, Cal
 from pyengine._workflows.planning.values.diff import ChangeValues, diff_lines
 from pyengine._workflows.planning.values.fold import ObjectDiff, fold_all
 from pyengine._workflows.terraform.plan import Plan, PlannedChange, name_action
-from pyengine._workflows.text import escaped, shorten
-from pyengine.wording import count
+from pyengine._workflows.text import escaped
+from pyengine.wording import count, listed
 
 _MOST_BYTES: Final = 31_500  # a comment on Bitbucket takes 32,000 characters
 _NOTICES_BYTES: Final = 4000  # for the notices that belong to no root module
@@ -88,7 +88,7 @@ class ChangeRecord(Struct, frozen=True, omit_defaults=True):
         """Return the attributes, or why the object is replaced."""
 
         def names(attributes: Iterable[str]) -> str:
-            return shorten([quote(name) for name in attributes if name != ALL])
+            return listed([quote(name) for name in attributes if name != ALL])
 
         parts = [names(self.attributes)]
         if forcing := names(self.forced_by):

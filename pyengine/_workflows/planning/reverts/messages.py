@@ -20,8 +20,8 @@ from pyengine._workflows.planning.reverts.ways_out import (
     repeat_variables,
 )
 from pyengine._workflows.terraform.plan import Plan, PlannedChange
-from pyengine._workflows.text import cell, shorten
-from pyengine.wording import count
+from pyengine._workflows.text import cell
+from pyengine.wording import count, listed
 
 _MOST_RUNS: Final = 10
 
@@ -87,7 +87,7 @@ def name_remedy(root: RootModule, reverts: Sequence[Revert]) -> str:
 def _name_repair(tree: WorkTree, reverts: Sequence[Revert]) -> str | None:
     """Name a defect of the clone, which a pull does not repair."""
     if any(revert.has_stale_submodule for revert in reverts):
-        stale = shorten([str(path.relative_to(tree.top)) for path in tree.stale_submodules])
+        stale = listed([str(path.relative_to(tree.top)) for path in tree.stale_submodules])
         return (
             f"the submodule {stale} is behind the commit that HEAD records, so run git submodule"
             " update --recursive"
@@ -129,7 +129,7 @@ def advise_against(
         return None
     runs = [_describe(revert, revert.run.addresses) for revert in reverts]
     way_out = name_ways_out(root, repeat_variables(root, flags), reverts, changes, only_first=True)
-    return "; ".join([shorten(runs, 3), name_remedy(root, reverts), *way_out])
+    return "; ".join([listed(runs, 3), name_remedy(root, reverts), *way_out])
 
 
 def _describe(revert: Revert, addresses: Sequence[str]) -> str:
@@ -149,11 +149,11 @@ def _describe(revert: Revert, addresses: Sequence[str]) -> str:
     else:
         lack = "whose edits this checkout may lack"
     return (
-        f"{run.actor} {verb} {shorten(addresses)} at {cell(run.applied_at)}{place} from {source},"
+        f"{run.actor} {verb} {listed(addresses)} at {cell(run.applied_at)}{place} from {source},"
         f" {lack}"
     )
 
 
 def name_actors(reverts: Iterable[Revert]) -> str:
     """Return the actors of some runs, for a sentence."""
-    return shorten(sorted({revert.run.actor for revert in reverts}))
+    return listed(sorted({revert.run.actor for revert in reverts}))

@@ -20,7 +20,7 @@ from pyengine._workflows.planning.reverts.search import Revert
 from pyengine._workflows.planning.scoping.dependents import find_broken, find_triggered_by_creation
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.plan import PlannedChange
-from pyengine._workflows.text import shorten
+from pyengine.wording import listed
 
 _MAX_COMMANDS: Final = 10
 
@@ -71,7 +71,7 @@ def name_destructions(
         objects = {change.address for change in group}
         command = _command(root, variable_flags, group, objects)
         notices += _warn_of_destruction(root, objects, group)
-        notices.append(f"only if you mean to destroy {shorten(sorted(objects))}, run: {command}")
+        notices.append(f"only if you mean to destroy {listed(sorted(objects))}, run: {command}")
     return notices
 
 

@@ -4,7 +4,7 @@ import shlex
 from collections.abc import Iterable
 
 from pyengine._workflows.configuration.addresses import Node, show
-from pyengine._workflows.text import shorten
+from pyengine.wording import listed
 
 
 def as_targets(nodes: Iterable[Node]) -> str:
@@ -14,4 +14,4 @@ def as_targets(nodes: Iterable[Node]) -> str:
 
 def names(nodes: Iterable[Node]) -> str:
     """Return the first addresses of the nodes, for a sentence."""
-    return shorten(sorted(map(show, nodes)))
+    return listed(sorted(map(show, nodes)))

@@ -33,10 +33,10 @@ from pyengine._workflows.roots.discovering.servers import (
 )
 from pyengine._workflows.roots.root import DiscoveredRoot
 from pyengine._workflows.terraform import flags as terraform_flags
-from pyengine._workflows.text import shorten
 from pyengine.errors import KilolockError
 from pyengine.settings.trust import same_server
 from pyengine.state_url import StateUrl
+from pyengine.wording import listed
 
 # The heads of the states that roots read. A head is None if kl cannot read that state.
 Upstream = Mapping[StateUrl, StateHead | None]
@@ -299,7 +299,7 @@ class Repository:
                         others.append(other.name)
                 if others:
                     self._errors[root] = (
-                        f"it shares the state {own.state} with {shorten(others)}; give each root"
+                        f"it shares the state {own.state} with {listed(others)}; give each root"
                         " module its own state or slice"
                     )
 
@@ -313,7 +313,7 @@ class Repository:
         warnings = [*describe_uncovered(selected), *self._warn_of_lost_states(recorded)]
         if self.is_destroy and uncovered:
             warnings.append(
-                f"kl has not checked whether {shorten(sorted(uncovered))}, which -recursive"
+                f"kl has not checked whether {listed(sorted(uncovered))}, which -recursive"
                 " does not cover, reads a destroyed root"
             )
         return tuple(warnings)
@@ -389,7 +389,7 @@ def _require_matches(flag: str, patterns: Sequence[str], names: Sequence[str]) -
             closest = sorted(names, key=lambda name: pattern not in name)
             raise KilolockError(
                 "invalid_request",
-                f"{flag} {pattern} matches no root module; the names are {shorten(closest, 5)}",
+                f"{flag} {pattern} matches no root module; the names are {listed(closest, 5)}",
             )
 
 
@@ -399,6 +399,6 @@ def describe_uncovered(found: dict[str, str], most: int = 0) -> list[str]:
     for name, reason in found.items():
         by_reason[reason].append(name)
     return [
-        f"not covered ({reason}): {shorten(names, most or len(names))}"
+        f"not covered ({reason}): {listed(names, most or len(names))}"
         for reason, names in by_reason.items()
     ]

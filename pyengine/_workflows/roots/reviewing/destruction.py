@@ -20,7 +20,7 @@ from pyengine._workflows.roots.discovering.repository import Repository
 from pyengine._workflows.roots.outcome import Outcomes, RootOutcome, Status
 from pyengine._workflows.roots.reviewing.lookups import find_affected
 from pyengine._workflows.roots.root import DiscoveredRoot, name_roots
-from pyengine._workflows.text import shorten
+from pyengine.wording import listed
 
 
 def skip_if_empty(root: DiscoveredRoot, repository: Repository) -> RootOutcome | None:
@@ -52,7 +52,7 @@ def name_remaining_readers(
     if names := name_roots(_unselected_followers(root, repository) - remaining):
         reasons.append(f'it is in the "after" of {names}, which this run does not select')
     if states:
-        reasons.append(f"it is read by the state {shorten(states)}, which has no root module here")
+        reasons.append(f"it is read by the state {listed(states)}, which has no root module here")
     if readers.has_hidden:
         reason = "it is read by a state that this token may not view"
         # Each root may have its own token, so the hidden reader can be a root of this run.
@@ -77,7 +77,7 @@ def name_lookups(links: Iterable[Link], repository: Repository) -> str | None:
     if not states:
         return None
     return (
-        f"its objects are looked up by the state {shorten(sorted(states))}, which this run does not"
+        f"its objects are looked up by the state {listed(sorted(states))}, which this run does not"
         f" select. To destroy it anyway, apply with {OVERRIDE}"
     )
 

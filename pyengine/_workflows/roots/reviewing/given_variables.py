@@ -15,7 +15,7 @@ from pyengine._workflows.configuration.checkout import Checkout
 from pyengine._workflows.configuration.evaluation import UNKNOWN, Value, Values, arguments
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.roots.root import DiscoveredRoot
-from pyengine._workflows.text import shorten
+from pyengine.wording import listed
 
 
 def find_given(root: DiscoveredRoot) -> list[str]:
@@ -49,7 +49,7 @@ def name_forgotten(root: DiscoveredRoot, given: Iterable[str]) -> str | None:
     if not forgotten:
         return None
     return (
-        f"the review got {shorten(forgotten)} from -var or -var-file, but this apply does not;"
+        f"the review got {listed(forgotten)} from -var or -var-file, but this apply does not;"
         " repeat those flags"
     )
 

@@ -17,7 +17,7 @@ from pyengine._workflows.roots.discovering.order import Order
 from pyengine._workflows.roots.outcome import Outcomes, RootOutcome
 from pyengine._workflows.roots.reviewing.lookup_matching import finds_type
 from pyengine._workflows.roots.root import DiscoveredRoot, name_roots
-from pyengine._workflows.text import shorten
+from pyengine.wording import listed
 
 
 def mark_lookups(
@@ -35,7 +35,7 @@ def mark_lookups(
         outcome.certain_outputs = set()
         return
 
-    blocks = shorten(sorted(map(show, affected)), 3)
+    blocks = listed(sorted(map(show, affected)), 3)
     changing = name_roots(root for root in upstream if by_root[root])
     outcome.mark_incomplete(f"{blocks} may see the changes of {changing}")
     # The root's readers can still rely on the outputs that depend on none of these data sources.

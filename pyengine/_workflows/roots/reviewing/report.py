@@ -23,9 +23,8 @@ from pyengine._workflows.roots.discovering.repository import Repository
 from pyengine._workflows.roots.outcome import Outcomes, RootOutcome, Status
 from pyengine._workflows.roots.root import DiscoveredRoot
 from pyengine._workflows.roots.skipping.survey import ReceiptComparison
-from pyengine._workflows.text import shorten
 from pyengine.errors import EXIT_FAILED
-from pyengine.wording import count
+from pyengine.wording import count, listed
 
 NamedOutcomes = Mapping[str, RootOutcome]  # in order
 
@@ -39,13 +38,13 @@ _UNCHANGED: Final = (Status.UNCHANGED, Status.SKIPPED)
 
 def table_of(command: str, outcomes: NamedOutcomes, *, explain: bool) -> RootTable:
     """Return the totals and the table. It only counts the unchanged roots, unless `explain`."""
-    listed = listed_roots(outcomes)
-    headline = _headline(command, outcomes) if listed else None
+    shown = listed_roots(outcomes)
+    headline = _headline(command, outcomes) if shown else None
     if explain:
-        listed += [
+        shown += [
             (name, outcome) for name, outcome in outcomes.items() if outcome.status in _UNCHANGED
         ]
-    rows = [(name, outcome.status.value, outcome.detail or None) for name, outcome in listed]
+    rows = [(name, outcome.status.value, outcome.detail or None) for name, outcome in shown]
     return RootTable(headline, rows, count_roots(outcomes))
 
 
@@ -92,9 +91,7 @@ def notes(
 
     incomplete = [root.name for root in outcomes if outcomes[root].status is Status.INCOMPLETE]
     if incomplete:
-        hints.append(
-            f"not fully reviewed: {shorten(incomplete)} may change in more ways than shown"
-        )
+        hints.append(f"not fully reviewed: {listed(incomplete)} may change in more ways than shown")
 
     if not repository.is_destroy:
         for root, readers in _blocked_readers(order, outcomes):
@@ -102,7 +99,7 @@ def notes(
             for name in readers:
                 selection += ["-only", name]
             hints.append(
-                f"if {shorten(readers)} must first stop using what {root.name} destroys, run:"
+                f"if {listed(readers)} must first stop using what {root.name} destroys, run:"
                 f" {command(selection)}; then apply again"
             )
     return [*hints, *repository.warnings, *map(RoutineNotice, _advice(order, comparison, outcomes))]
@@ -115,7 +112,7 @@ def _notices_of_unchanged(order: Order, outcomes: Outcomes) -> list[str]:
         if not outcomes[root].changes:
             for notice in filterfalse(is_warning, outcomes[root].notices):
                 roots_by_notice[notice].append(root.name)
-    return [f"{shorten(names)}: {notice}" for notice, names in roots_by_notice.items()]
+    return [f"{listed(names)}: {notice}" for notice, names in roots_by_notice.items()]
 
 
 def _advice(order: Order, comparison: ReceiptComparison, outcomes: Outcomes) -> list[str]:
@@ -128,7 +125,7 @@ def _advice(order: Order, comparison: ReceiptComparison, outcomes: Outcomes) -> 
     ]
     if unknown:
         advice.append(
-            f"the order is unknown for {shorten(unknown)}: kl cannot determine which states their"
+            f"the order is unknown for {listed(unknown)}: kl cannot determine which states their"
             " terraform_remote_state blocks read"
         )
 
@@ -170,20 +167,20 @@ def as_markdown(
     marked = {name for name, outcome in outcomes.items() if outcome.warnings}
     for callout in callouts:
         marked.update(name for name, _ in callout.entries)
-    listed = listed_roots(outcomes)
+    shown = listed_roots(outcomes)
     for name, outcome in outcomes.items():
         if name in marked and outcome.status in _UNCHANGED:
-            listed.append((name, outcome))
+            shown.append((name, outcome))
 
     def is_urgent(name: str, outcome: RootOutcome) -> bool:
         return name in marked or _destroys(outcome) or outcome.status.is_failure
 
-    listed.sort(key=lambda pair: not is_urgent(*pair))  # a truncated table keeps these
+    shown.sort(key=lambda pair: not is_urgent(*pair))  # a truncated table keeps these
     return summary.as_markdown(
         "; ".join(filter(None, (_headline(command, outcomes), unchecked_total))),
         count_roots(outcomes),
-        [_section(name, outcome) for name, outcome in listed],
-        [(name, outcome.status.value, outcome.detail) for name, outcome in listed],
+        [_section(name, outcome) for name, outcome in shown],
+        [(name, outcome.status.value, outcome.detail) for name, outcome in shown],
         [notice for notice in notices if not isinstance(notice, RoutineNotice)],
         callouts,
     )
@@ -244,7 +241,7 @@ def _predict(
     if reason:
         return "plan", reason
     if may_change:
-        return "maybe", f"it depends on {shorten(may_change)}, which may change"
+        return "maybe", f"it depends on {listed(may_change)}, which may change"
     return "skip", unchanged
 
 

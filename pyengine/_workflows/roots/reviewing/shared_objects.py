@@ -25,8 +25,8 @@ from pyengine._workflows.roots.outcome import Outcomes, RootOutcome, Status
 from pyengine._workflows.roots.reviewing.effects import Effects
 from pyengine._workflows.roots.reviewing.imports import ImportSearch
 from pyengine._workflows.roots.root import DiscoveredRoot
-from pyengine._workflows.text import shorten
 from pyengine.errors import KilolockError
+from pyengine.wording import listed
 
 
 def with_imports(
@@ -167,7 +167,7 @@ def _suggest_moves(outcomes: Outcomes) -> Iterator[tuple[DiscoveredRoot, str]]:
         for block in sorted(_blocks_with("delete", outcome)):
             pairs += [f"{block} in {other.name}" for other in creators[block] if other is not root]
         if pairs:
-            found = f"the plan destroys what another root module creates: {shorten(pairs)}"
+            found = f"the plan destroys what another root module creates: {listed(pairs)}"
             yield root, f"{found}; to move an object, use a removed block and an import block"
 
 

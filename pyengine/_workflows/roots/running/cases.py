@@ -30,7 +30,7 @@ from pyengine._workflows.roots.reviewing.policies import pending_removals
 from pyengine._workflows.roots.reviewing.shared_objects import root_names, with_imports
 from pyengine._workflows.roots.root import DiscoveredRoot
 from pyengine._workflows.roots.running.work import RootTask, RunOptions
-from pyengine._workflows.text import shorten
+from pyengine.wording import listed
 
 
 class RootAtTurn(Case):
@@ -108,7 +108,7 @@ class RootToApply(PlannedRoot):
         _ = self.links  # that search fills `awaits`
         if not self.awaits:
             return None
-        return f"{shorten(self.awaits)} may import what this plan destroys; kl previews that first"
+        return f"{listed(self.awaits)} may import what this plan destroys; kl previews that first"
 
     @cached_property
     def links(self) -> Sequence[Link]:

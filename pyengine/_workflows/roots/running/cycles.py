@@ -28,7 +28,7 @@ from pyengine._workflows.roots.reviewing.lookups import find_affected
 from pyengine._workflows.roots.root import DiscoveredRoot, name_roots
 from pyengine._workflows.roots.running.planned_outputs import changes_read
 from pyengine._workflows.roots.running.progress import Progress, Stage
-from pyengine._workflows.text import shorten
+from pyengine.wording import listed
 
 # For each root of a cycle, the roots whose changes it may read, but has not seen.
 _Unseen = dict[DiscoveredRoot, list[DiscoveredRoot]]
@@ -105,7 +105,7 @@ class Cycles:
             outcome = outcomes[root]
             planned = [writer for writer in writers if outcomes[writer].plan]
             pending = PendingUpstream(
-                shorten([writer.name for writer in planned]),
+                listed([writer.name for writer in planned]),
                 outputs={name for writer in planned for name in outcomes[writer].outputs},
                 lacks_state=any(not self.repository.heads[writer].version_no for writer in planned),
             )
@@ -127,7 +127,7 @@ class Cycles:
             outcome = outcomes[root]
             if outcome.changes:
                 outcome.mark_incomplete(
-                    f"{shorten(applied)} changed later in its cycle; apply again"
+                    f"{listed(applied)} changed later in its cycle; apply again"
                 )
             elif outcome.errors or not outcome.status.is_unfinished:
                 # It had nothing to do, or its plan failed, perhaps for lack of that change.

@@ -43,9 +43,9 @@ from pyengine._workflows.roots.skipping.files import files_digest
 from pyengine._workflows.terraform import flags
 from pyengine._workflows.terraform.binary import TerraformBinary
 from pyengine._workflows.terraform.plan import Plan
-from pyengine._workflows.text import shorten
 from pyengine.provider.lockfile import LOCK_FILE, read_lock_file
 from pyengine.settings import Settings
+from pyengine.wording import listed
 
 # Data source types that read local files, run programs, or read the state of another backend.
 # They forbid any skip, even if `assume_unchanged` in .kl.toml lists them.
@@ -224,7 +224,7 @@ def _find_unproven_reason(
 
     types = sorted({node.type for node in lookups})
     if unassumed := [name for name in types if not _is_listed(name, settings.assume_unchanged)]:
-        return f"it has data sources that are not in assume_unchanged: {shorten(unassumed)}"
+        return f"it has data sources that are not in assume_unchanged: {listed(unassumed)}"
     return None
 
 
