@@ -132,7 +132,7 @@ def _find_aliases(value: Any, parents: tuple[Any, ...]) -> list[str]:  # noqa: A
     user = parents[-1]
     if isinstance(user, ast.RangeFunction) and user.alias:
         columns = user.alias.colnames
-        return [columns[0].sval] if columns else [user.alias.aliasname, "value"]
+        return [columns[0].sval] if columns else [str(user.alias.aliasname), "value"]
     if not isinstance(user, ast.ResTarget):
         return []
     query, owner = parents[-2], parents[-3]
@@ -145,7 +145,7 @@ def _find_aliases(value: Any, parents: tuple[Any, ...]) -> list[str]:  # noqa: A
     if columns and any(_is_star(target.val) for target in query.targetList):
         return []
     position = next(no for no, target in enumerate(query.targetList) if target is user)
-    name = columns[position].sval if position < len(columns or ()) else user.name
+    name = columns[position].sval if columns and position < len(columns) else user.name
     return list(filter(None, [name or _column_name(value)]))
 
 
@@ -155,7 +155,9 @@ def _keys_taken(value: Any, user: Any) -> _Keys | None:  # noqa: ANN401
     match user:
         case ast.CoalesceExpr() | ast.A_Expr(kind=A_Expr_Kind.AEXPR_NULLIF):
             return ()
-        case ast.TypeCast() if user.typeName.names[-1].sval in ("json", "jsonb"):
+        case ast.TypeCast(
+            typeName=ast.TypeName(names=[*_, ast.String(sval="json" | "jsonb")]),
+        ):
             return ()
         case ast.A_Expr() if user.lexpr is value and operator_of(user) in ("->", "->>"):
             return _without_indexes([constant_of(user.rexpr)])

@@ -108,7 +108,9 @@ def find_reads(statement: ast.Node) -> Reads:
 def _filter_paths(call: ast.FuncCall) -> list[NamedPath]:
     """Return the paths that a call of kl.find_resources compares, if its filter is constant."""
     given = dict(zip(("p_type", "p_filter"), call.args or (), strict=False))
-    given |= {each.name: each.arg for each in call.args or () if isinstance(each, ast.NamedArgExpr)}
+    for each in call.args or ():
+        if isinstance(each, ast.NamedArgExpr) and each.name:
+            given[each.name] = each.arg
     of_type, text = constant_of(given.get("p_type")), constant_of(given.get("p_filter"))
     types = [of_type] if isinstance(of_type, str) else None
     return [
