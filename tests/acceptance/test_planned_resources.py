@@ -47,12 +47,16 @@ removed {
   lifecycle { destroy = false }
 }
 """
+# A policy's message is masked, so each character of the row travels as its number.
 ROWS = """
-    select state_name, address, row(
-        state_id, module, mode, type, name, index_key, deposed_key, provider, config_address,
-        coalesce(attributes #> '{input,value}', attributes -> 'input'),
-        attributes -> 'triggers_replace'
-    )::text as message
+    select state_name, address, array_to_string(array(
+        select ascii(letter)
+        from string_to_table(row(
+            state_id, module, mode, type, name, index_key, deposed_key, provider, config_address,
+            coalesce(attributes #> '{input,value}', attributes -> 'input'),
+            attributes -> 'triggers_replace'
+        )::text, null) as letter
+    ), ' ') as message
 """
 
 
@@ -67,7 +71,8 @@ def test_the_view_equals_the_state_after_the_apply(invocation, terraform, backen
     plan = read_plan(terraform("show", "-json", "tfplan").encode(), backend.name)
     # The first run has no changes, so it subtracts nothing.
     is_planned = "state_name in (select state_name from planned_changes)"
-    query = f"{ROWS} from planned_resources where {is_planned}"
+    handles_masks = "name <> '(sensitive value)'"
+    query = f"{ROWS} from planned_resources where {is_planned} and {handles_masks}"
     settings = load({"state_url": backend.address})
     (result,) = run_check(invocation, settings, "", [plan], [Policy("all", query)]).policies
     terraform("apply", "tfplan")
