@@ -22,9 +22,12 @@ from pyengine._workflows.terraform.state_changes import (
     planned_values,
     without_type,
 )
+from pyengine._workflows.text import encode_json
 
 # After this many runs in a row, a change counts as an edit of both sides.
 _MOST_RUNS: Final = 50
+# For kl.mere_reverts, this equals every stored value.
+_ANY_VALUE: Final = {"(unknown)": True}
 
 
 def find_mere_reverts(
@@ -73,8 +76,28 @@ def _set_values(change: PlannedChange) -> Json:
     if change.actions == ("delete",):
         return None
     planned = planned_values(change)
-    names = change.updated & planned.keys() if change.actions == ("update",) else planned
-    return {name: as_plain_json(planned[name]) for name in names}
+    if change.actions != ("update",):
+        return {name: as_plain_json(value) for name, value in planned.items()}
+    return {
+        name: _mask_kept_parts(as_plain_json(planned[name]), as_plain_json(change.before.get(name)))
+        for name in change.updated & planned.keys()
+    }
+
+
+def _mask_kept_parts(planned: Json, present: Json) -> Json:
+    """Let the members that an update keeps match anything. Leaving it out cannot lose them.
+
+    They may have drifted since the earlier version, like the labels of a Kubernetes manifest.
+    """
+    if not (isinstance(planned, dict) and isinstance(present, dict)):
+        return planned
+    masked = dict(planned)
+    for key in planned.keys() & present.keys():
+        if encode_json(planned[key]) == encode_json(present[key]):
+            masked[key] = _ANY_VALUE
+        else:
+            masked[key] = _mask_kept_parts(planned[key], present[key])
+    return masked
 
 
 def find_unknown_arguments(root: RootModule, change: PlannedChange) -> dict[str, bool]:
