@@ -18,6 +18,10 @@ from pyengine._workflows.git.command import failure, output, paths, words
 # These flags make `git diff` and `git log` print two fields for each edited file. The first starts
 # with a colon, and ends with the ID of the new blob and a status. The second is the path.
 RAW: Final = ("--raw", "-z", "--no-abbrev", "--no-renames", "--no-relative")
+_LINE_DIFF: Final = (
+    *("--literal-pathspecs", "diff", "--unified=0", "--text"),
+    *("--no-color", "--no-ext-diff", "--no-textconv"),
+)
 _STATUS: Final = (
     *("--no-optional-locks", "status", "--porcelain", "-z", "--no-renames"),
     *("--untracked-files=all", "--", ":(exclude,glob)**/.terraform/**"),
@@ -80,6 +84,21 @@ class WorkTree:
         """Return the files that any commit since an earlier one has edited."""
         log = ("log", "--format=", "--no-show-signature", "--name-only", "-z", "--no-renames")
         return set(paths(self.top, *log, f"{base}..{self.commit}", "--"))
+
+    def takes_back_lines(self, path: Path, start: str, end: str) -> bool:
+        """Return whether the checkout undoes any line of a file's edits between two commits."""
+        added, removed = self._edited_lines(path, start, end)
+        added_since, removed_since = self._edited_lines(path, end)
+        return bool(added & removed_since or removed & added_since)
+
+    def _edited_lines(self, path: Path, *commits: str) -> tuple[set[bytes], set[bytes]]:
+        """Return the added and the removed lines of a file."""
+        name = os.fspath(path.relative_to(self.top))
+        printed = output(self.top, *_LINE_DIFF, *commits, "--", name) or b""
+        lines = printed.partition(b"\n@@")[2].split(b"\n")
+        added = {line[1:] for line in lines if line.startswith(b"+")}
+        removed = {line[1:] for line in lines if line.startswith(b"-")}
+        return added, removed
 
     def untracked_files(self, *, ignored: bool) -> list[Path]:
         """Return the ignored files and directories, or else the other untracked files."""

@@ -122,10 +122,15 @@ def describe_source(
         repository=name_repository(tree),
         ancestors=_find_ancestors(root, tree),
         restored=_find_restored(root, variables, tree, committed, nodes),
-        files=sorted(hash_edit(b"", os.fsencode(path.relative_to(tree.top))) for path in files),
+        files=sorted(hash_name(tree, path) for path in files),
         is_complete=coverage.is_complete and not coverage.omitted,
         work=describe_work(root),
     )
+
+
+def hash_name(tree: WorkTree, path: Path) -> str:
+    """Return what stands for a file in `Source.files`."""
+    return hash_edit(b"", os.fsencode(path.relative_to(tree.top)))
 
 
 def name_repository(tree: WorkTree) -> str | None:

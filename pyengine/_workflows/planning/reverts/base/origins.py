@@ -6,6 +6,8 @@
 | The same change   | INHERITED | -skip-reverts leaves it out, if the history agrees.    |
 | Another change    | MIXED     | It cannot be left out.                                 |
 | Cannot be planned | UNKNOWN   | The history alone decides, and a notice says so.       |
+
+A change is MIXED instead of UNKNOWN if it may roll back a run that was amended and then merged.
 """
 
 from collections import defaultdict
@@ -17,6 +19,8 @@ from functools import cache, cached_property, partial
 from pyengine._workflows.configuration.addresses import Node, node_of
 from pyengine._workflows.configuration.block_arguments import configured_arguments
 from pyengine._workflows.configuration.variables import Variables
+from pyengine._workflows.git import history
+from pyengine._workflows.git.work_tree import WorkTree
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.reverts.base import choice
 from pyengine._workflows.planning.reverts.base.comparison import (
@@ -26,7 +30,9 @@ from pyengine._workflows.planning.reverts.base.comparison import (
 from pyengine._workflows.planning.reverts.base.copy import COPY_PREFIX
 from pyengine._workflows.planning.reverts.base.edits import read_edits
 from pyengine._workflows.planning.reverts.base.plan import BaseBlock, plan_base
+from pyengine._workflows.planning.reverts.last_runs import LastRun
 from pyengine._workflows.planning.reverts.search import Revert, objects_of, only_for
+from pyengine._workflows.planning.reverts.source import hash_name
 from pyengine._workflows.planning.reverts.values import find_unknown_arguments
 from pyengine._workflows.terraform.plan import PlannedChange
 
@@ -117,6 +123,11 @@ class Origins:
         suspect_changes = [change for change in changes if change.address in suspects]
         bases = choice.choose_bases(self._root, tree, start, runs, suspect_changes)
         self._judge_all(changes, bases | dict.fromkeys(others, choice.Base(start)))
+        for run in runs:
+            unknown = [each for each in run.addresses if self.of(each).origin is Origin.UNKNOWN]
+            if unknown and _may_roll_back(tree, run, start):
+                for address in unknown:
+                    self._judgements[address] = replace(self.of(address), origin=Origin.MIXED)
 
     def _judge_all(self, changes: Sequence[PlannedChange], bases: dict[str, choice.Base]) -> None:
         by_commit = defaultdict(list)
@@ -166,6 +177,17 @@ class Origins:
             block = blocks.get(node_of(change.stored_address))
             judgement = _compare(change, block) if block else Judgement(Origin.INHERITED)
             self._judgements[change.address] = judgement
+
+
+def _may_roll_back(tree: WorkTree, run: LastRun, start: str) -> bool:
+    """Return whether the branch undoes a line that one of the run's files has got from a merge."""
+    if not (run.source and run.base and history.find_contained(tree, [run.base])):
+        return False
+    return any(
+        tree.takes_back_lines(path, run.base, start)
+        for path in tree.committed_edits(run.base, start) or ()
+        if hash_name(tree, path) in run.source.files
+    )
 
 
 def _compare(own: PlannedChange, block: BaseBlock) -> Judgement:
