@@ -1,8 +1,11 @@
 """A rollback, or another edit that has a cached result, is applied, or its command fails."""
 
+import json
+
 import pytest
 
 from tests.support.branches import APPLY, PAUSE, SKIP, Team
+from tests.support.disk import SharedDisk
 
 pytestmark = pytest.mark.slow
 
@@ -17,6 +20,7 @@ R "banner" {{ input = "old-banner" }}
 docs: docs-1
 shop: shop-1
 """
+BUILD = 'variable "build" { default = "1" }'
 LOCKED = "Error acquiring the state lock"
 
 
@@ -81,6 +85,117 @@ def test_a_rollback_of_the_running_apply_stops(folder, backend):
     assert "pipeline is still applying an earlier version of terraform_data.release" in printed
     bob.kl(APPLY)
     assert team.has("shop-1")
+
+
+def generate_variables(job):
+    job.terraform.variables["CI"] = "true"
+    job.edit("job.auto.tfvars", "", 'build = "2"')
+
+
+def test_a_generated_file_of_a_job_hides_no_rollback(folder, backend):
+    team = Team(folder, backend, BUILD + RELEASES)
+    team.main.commit("releases.yml", "shop-1", "shop-2")
+    generate_variables(team.main)
+    bob = team.clone("bob")
+    bob.edit("main.tf", "old-banner", "new-banner")
+    bob.commit("releases.yml", "shop-2", "shop-1")
+    with team.main.applying():
+        printed = bob.kl(APPLY, 1)
+    assert "pipeline is still applying an earlier version of terraform_data.release" in printed
+
+
+@pytest.mark.costly
+def test_a_generated_file_of_a_job_stops_no_other_edit(folder, backend):
+    team = Team(folder, backend, BUILD + RELEASES.replace("each.value", "[each.value, var.build]"))
+    generate_variables(team.main)
+    bob = team.clone("bob")
+    bob.commit("other.tf", "", 'R "other" { input = "new-block" }')
+    with team.main.applying():
+        bob.kl(APPLY)
+    assert team.has("new-block")
+
+
+@pytest.mark.costly
+def test_an_edit_that_only_a_refresh_shows_is_not_left_out(folder, backend, tmp_path):
+    ignoring = "lifecycle { ignore_changes = [size] }"
+    text = f"""
+resource "disk_item" "all" {{
+  for_each = toset(yamldecode(file("names.yml")))
+  name     = each.key
+  size     = 5
+  {ignoring}
+  {PAUSE}
+}}
+R "footer" {{ input = "old-footer" }}
+-- names.yml --
+[web, api]
+"""
+    team = Team(folder, backend, text, services=[SharedDisk(tmp_path)])
+    bob = team.clone("bob")
+    web = tmp_path / "web.json"
+    web.write_text(json.dumps(json.loads(web.read_text()) | {"size": 9}))
+    team.main.commit("names.yml", "api", "api, docs")
+    with team.main.applying():
+        bob.edit("names.yml", "", "# An edit of the data file alone does not wait.")
+        bob.commit("main.tf", "old-footer", "new-footer")
+        bob.kl(APPLY)
+        bob.edit("main.tf", "new-footer", "newer-footer")
+        bob.commit("main.tf", ignoring, "")
+        assert LOCKED in bob.kl(APPLY, 1)
+
+
+@pytest.mark.costly
+def test_skip_reverts_stops_at_a_rollback_that_the_base_cannot_judge(folder, backend):
+    text = """
+data "external" "code" { program = ["echo", "{}"] }
+R "release" {
+  for_each = yamldecode(file("releases.yml"))
+  input    = [each.value, data.external.code.result]
+}
+-- releases.yml --
+shop: shop-1
+docs: docs-1
+"""
+    team = Team(folder, backend, text, providers=["external"])
+    ann = team.clone("ann")
+    ann.commit("releases.yml", "shop-1", "shop-2")
+    ann.kl(APPLY)
+    team.merge_amended(ann, "releases.yml")
+    bob = team.clone("bob")
+    bob.edit("releases.yml", "docs-1", "docs-2")
+    bob.commit("releases.yml", "shop-2", "shop-1")
+    printed = bob.kl(SKIP, 1)
+    assert 'cannot leave out the changes to terraform_data.release["shop"]' in printed
+    bob.follow(printed, "ann")
+    assert team.has("shop-1")
+
+
+@pytest.mark.costly
+def test_skip_reverts_leaves_out_a_manifest_with_labels_from_outside(folder, backend, kubernetes):
+    text = """
+resource "kubernetes_manifest" "web" {
+  manifest = {
+    apiVersion = "v1"
+    kind       = "ConfigMap"
+    metadata   = { name = "labelled", namespace = "default" }
+    data       = { colour = "colour-1" }
+  }
+}
+R "banner" { input = "old-banner" }
+"""
+    team = Team(folder, backend, text, services=[kubernetes])
+    ann, bob = team.clone("ann"), team.clone("bob")
+    kubernetes.api.patch(
+        "/api/v1/namespaces/default/configmaps/labelled",
+        json={"metadata": {"labels": {"team": "shop"}}},
+        headers={"Content-Type": "application/merge-patch+json"},
+    ).raise_for_status()
+    ann.commit("main.tf", "colour-1", "colour-2")
+    ann.kl(APPLY)
+    bob.commit("main.tf", "old-banner", "new-banner")
+    bob.kl(SKIP)
+    assert team.has("new-banner")
+    assert not team.has("colour-1")
 
 
 @pytest.mark.costly

@@ -32,6 +32,19 @@ def item(name: str, more: str = "") -> str:
     return f'resource "disk_item" "{name}" {{\nname = "{name}"\nsize = 1\n{more}\n}}\n'
 
 
+class SharedDisk:
+    """One account for all the clones of a `Team`, which takes it as a service."""
+
+    def __init__(self, directory: Path):
+        self.directory = directory
+
+    def configure(self, terraform: Terraform, *, with_blocks: bool = True) -> None:
+        install_disk(terraform)
+        terraform.variables["DISK"] = str(self.directory)
+        if with_blocks:
+            terraform.write(REQUIRED, "versions.tf")
+
+
 class App:
     """The root module `app`, whose objects a test can change by hand."""
 

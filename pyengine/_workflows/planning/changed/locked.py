@@ -9,21 +9,27 @@ unless a probe (instances.py) shows that it does not change. A rollback is an ed
 its inputs have a receipt. sql/functions/plans/running_applies.sql explains how kl recognizes one.
 """
 
+import os
 from collections.abc import Container, Iterable, Mapping, Sequence
 from functools import partial
+from pathlib import Path
 from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of
 from pyengine._workflows.configuration.units import unit_of
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.git import history
+from pyengine._workflows.git.work_tree import WorkTree
+from pyengine._workflows.invocation import is_ci_job
 from pyengine._workflows.planning.caching.reasons import PlanCause, Reason
 from pyengine._workflows.planning.caching.receipts import Receipts
 from pyengine._workflows.planning.changed.causes import Causes
 from pyengine._workflows.planning.changed.outline import Outline
+from pyengine._workflows.planning.changed.readings import Readings
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.records.run_inputs import hash_digests
 from pyengine._workflows.planning.request import ALLOW_REVERTS, Request
+from pyengine._workflows.planning.reverts.base.edits import Edits
 from pyengine._workflows.planning.reverts.search import find_missing_runs
 from pyengine._workflows.planning.rounds.one_round import Round
 from pyengine._workflows.planning.scoping.orphans import Orphans
@@ -89,13 +95,19 @@ class LockedBlocks:
                 self.left_out[node] = cause
         return {node: cause for node, cause in causes.items() if node not in self.left_out}
 
-    def remove_unchanged(self, causes: Causes, changing: Iterable[Node]) -> None:
+    def remove_unchanged(
+        self, causes: Causes, changing: Iterable[Node], readings: Readings
+    ) -> None:
         """Leave out the waiting blocks in whose unit a probe has found no change, even if edited.
 
         One data file often feeds both the colleague's block and the one that this plan changes.
+        But an edit of a block's own text may be meant to undo drift, which a probe cannot see.
         """
         unit = partial(unit_of, self._root.configuration)
-        units = set(map(unit, changing))
+        rewritten = readings.with_new_text(
+            filter(self._would_wait, causes.with_reason(Reason.INPUT))
+        )
+        units = set(map(unit, rewritten.union(changing)))
         for node, cause in causes.items():
             if unit(node) not in units and self._would_wait(node):
                 self._unchanged.add(node)
@@ -178,7 +190,12 @@ def name_overtaken(root: RootModule, outline: Outline, flags: Sequence[str]) -> 
     for run in runs:
         if run["git_commit"] not in contained:
             continue
-        digests = hash_digests(root, map(node_of, run["blocks"]), flags)
+        blocks = list(map(node_of, run["blocks"]))
+        if not run["is_clean"]:  # its generated files alone can make the digests differ
+            files = _find_edited_files(root, root.work_tree, run["git_commit"])
+            edits = Edits(root, Variables(root.directory, flags), files)
+            blocks = list(filter(edits.may_affect, blocks))
+        digests = hash_digests(root, blocks, flags)
         if edited := root.state.call("differing_inputs", run_id=run["run_id"], digests=digests):
             return (
                 f"{run['actor']} is still applying an earlier version of {listed(edited)}, so"
@@ -186,6 +203,14 @@ def name_overtaken(root: RootModule, outline: Outline, flags: Sequence[str]) -> 
                 f" first: {root.command('abort', run['run_id'])}"
             )
     return None
+
+
+def _find_edited_files(root: RootModule, tree: WorkTree, commit: str) -> set[Path]:
+    """Return the files that were edited since a commit, without those that this job generates."""
+    files = set(tree.committed_edits(commit) or ())
+    if not (root.pull_request or is_ci_job(os.environ)):
+        files.update(tree.uncommitted)
+    return files
 
 
 def _find_unexplained(

@@ -13,6 +13,7 @@ from pyengine._workflows.planning.changed.causes import PRECAUTION, Causes
 from pyengine._workflows.planning.changed.current_scope import CurrentScope
 from pyengine._workflows.planning.changed.instances import InstanceChoice, needs_large_block
 from pyengine._workflows.planning.changed.probing import Phase
+from pyengine._workflows.planning.changed.readings import Readings
 from pyengine._workflows.planning.changed.surprises import find_surprise
 from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.rounds.one_round import Round
@@ -139,7 +140,8 @@ class Selection:
         scope.causes.remove_precautions()
         changing = {change.node for change in probe.plan.changes}
         self._add(changing, PlanCause(Reason.NEEDED))
-        scope.locked.remove_unchanged(scope.causes, changing)
+        readings = Readings(self.root, self._receipts, probe.plan.state)
+        scope.locked.remove_unchanged(scope.causes, changing, readings)
         choice = InstanceChoice(
             self.root,
             self._receipts,
