@@ -59,7 +59,7 @@ variable "word" {}
 resource "terraform_data" "parent" { input = var.word }
 resource "terraform_data" "child" {
   for_each = toset(["1", "01"])
-  input    = "${terraform_data.parent.id}/${each.key}"
+  input    = "${length(terraform_data.parent.id)}/${each.key}"
 }
 """
 MASK = "(sensitive value)"

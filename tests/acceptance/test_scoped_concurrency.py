@@ -88,9 +88,9 @@ output "both" { value = [terraform_data.a.output, terraform_data.seen.output] }
     other = folder(backend)
     other("destroy", "-auto-approve", "-target=terraform_data.seen")
     done = kl(terraform).attempt("apply", "kl.plan")
-    assert done.exit_code == 0, done
     assert inputs(backend) == {"a": 2}  # what was destroyed does not come back
-    assert "both" in done.err  # Terraform shows a value that was not written
+    assert "the resources were applied, but kl could not write output.both" in done.err
+    assert done.exit_code == 1
 
 
 def test_a_conflict_names_who_has_the_lock(terraform: Terraform, backend: Backend) -> None:
