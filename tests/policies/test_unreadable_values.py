@@ -190,6 +190,15 @@ def test_a_policy_sees_through_guesses_and_its_text_does_not(check, secret, mess
     assert secret.lower() not in (str(done.lines) + Path("check.md").read_text()).lower()
 
 
+def test_a_message_does_not_show_the_password_of_an_option(found):
+    policy = """
+        select state_name, address, split_part(attributes ->> 'script', ' ', 3) as message
+        from planned_changes
+    """
+    new = change("host.a", "create", None, {"script": "run --password treetop"})
+    assert found(policy, app=plan(new)) == [("app", "host.a", "(sensitive value)")]
+
+
 def test_no_column_shows_a_guessed_secret(found):
     policy = """
         select secret as state_name, secret as address, secret as message

@@ -7,6 +7,7 @@
 --     {"kind": "Secret", "data": {"a": "x"}}      each value of data and stringData
 --     any of these in a JSON-encoded string       that value, in a string that is still JSON
 --     DB_PASS=x, db_pass: x, pg://app:x@db        the whole string
+--     --password x, PASSWORD 'x', -u app:x        the whole string (password_syntax.sql)
 --     Bearer x, under any name                    the whole string (announced_secrets.sql)
 --
 -- These values are masked even if the provider's schema does not call them sensitive, because no
@@ -63,6 +64,7 @@ as $$
         || '(?: [^a-z_"] | "[^:] | ":[^\ ] | ":\ (?: [^"[nft] | "[^"] | \[[^]] ) )'
         || '| :\\*/\\*/ [^/:\s"]* : [^@\s"]+ @'
         || '| bearer[\ \\%+] | private\ key'
+        || '|' || kl_internal.password_syntax_hint()
     );
 $$;
 
@@ -73,8 +75,10 @@ create or replace function kl_internal.has_stem(p_text text)
 returns boolean
 language sql immutable parallel safe
 as $$
-    select lower(p_text collate "C")
-        ~ 'pass|pw|secret|token|key|string|sig|dsn|hook|credential|@|bearer';
+    select lower(p_text collate "C") ~ (
+        'pass|pw|secret|token|key|string|sig|dsn|hook|credential|@|bearer|psk|basic|'
+        || kl_internal.password_syntax_hint()
+    );
 $$;
 
 -- A regular expression, in expanded syntax, for the name endings that may indicate a secret.
@@ -151,7 +155,9 @@ begin
     elsif v_kind = 'array' then
         for v_no in 0 .. jsonb_array_length(p_value) - 1 loop
             v_element := p_value -> v_no;
-            if kl_internal.has_stem(p_name || v_element::text) then
+            if kl_internal.is_secret_argument(p_value, v_no) then
+                v_element := '"(sensitive value)"';
+            elsif kl_internal.has_stem(p_name || v_element::text) then
                 -- Classify a string by the name of its list. An object is a nested block, so only
                 -- the names of its own fields count.
                 v_part := kl_internal.mask_named_part(
@@ -246,6 +252,8 @@ as $$
                 p_object ->> 'name', p_object ->> 'Name', p_object ->> 'key', p_object ->> 'Key',
                 p_object ->> 'variable_name', p_name
             )
+            when kl_internal.paired_name(p_object, field.key) is not null
+                then kl_internal.paired_name(p_object, field.key)
             -- In a map of secrets, use the map's name for a key that suggests no secret itself.
             when p_is_map and jsonb_typeof(field.value) <> 'object'
                 and kl_internal.secrecy(field.key, null) < kl_internal.level('probable') then p_name
@@ -253,10 +261,30 @@ as $$
         end,
         field.value
     from jsonb_each(p_object) as field
-    where p_is_map or field.key in ('value', 'Value') or (
+    where p_is_map or right(field.key, 5) in ('value', 'Value') or (
         kl_internal.has_stem(field.key || field.value::text)
         and kl_internal.may_name_secret(field.key || ' ' || field.value::text)
     );
+$$;
+
+-- The name that a JSON object gives its field p_key, if that is one half of a pair such as
+-- header_name and header_value, and if the name suggests a secret. Otherwise null.
+create or replace function kl_internal.paired_name(p_object jsonb, p_key text)
+returns text
+language plpgsql immutable parallel safe
+as $$
+declare
+    v_stem constant text := left(p_key, -5);
+    v_name constant text := case right(p_key, 5)
+        when 'value' then coalesce(p_object ->> (v_stem || 'name'), p_object ->> (v_stem || 'key'))
+        when 'Value' then coalesce(p_object ->> (v_stem || 'Name'), p_object ->> (v_stem || 'Key'))
+    end;
+begin
+    if v_name is not null and kl_internal.secrecy(v_name, null) >= kl_internal.level('secret') then
+        return v_name;
+    end if;
+    return null;
+end;
 $$;
 
 -- The step of a JSON object's field "path" that makes its field "value" a secret, or null. For a
@@ -373,5 +401,7 @@ as $$
             )
         $pattern$,
         'g'
-    ) as assignment (match);
+    ) as assignment (match)
+    union all
+    select named.name, named.value from kl_internal.values_named_by_syntax(p_text) as named;
 $$;

@@ -97,14 +97,14 @@ as $$
             | (?:authorization|bgp_auth|shared|storage(?:_account)?_access) _key
             | (?:access|api|auth|authorization|hec|refresh|session) [_-]?token'
         when 'password' then '
-            passwords? | passwd | passphrase | pass | pwd | [_.-]pw'
+            passwords? | passwd | passphrase | passcode | pass | pwd | (?:[_.-]|db) pw'
         when 'secret' then '
             secrets? | token | (?:access|api|auth) [_-]?tokens | (?:^|[.])tokens
-            | api[_.-]?keys | secret_key_base
+            | api[_.-]?keys | secret_key_base | psk
             | (?:account|api|app|auth|encryption|license|master|private|secret|signing) [_.-]?key
             | shared[_-]?access[_-]?(?:key|signature) | sig'
         when 'address' then '
-            webhook (?:[_-]?ur[il])? | dsn | credentials?'
+            webhook (?:[_-]?ur[il])? | dsn | credentials? | basic_?auth'
         when 'doubtful' then '
             (?:creation|idempotency|client_?request|continuation|next_?page) [_-]?token
             | (?:domain_verification|validation|^lock|^next|^page|^sync|^update|^version) [_-]?token
@@ -129,9 +129,9 @@ as $$
         -- suffix such as _2 or _PROD. The first prefilter, kl_internal.has_stem, must also match
         -- each ending.
         when 'hint' then '
-            pass (?:words?|wd|phrase)? | pwd? | secrets? | tokens? | string | binary | credentials?
+            pass (?:words?|wd|phrase|code)? | pwd? | secrets? | tokens? | string | binary
             | key (?:s|_base|_pem|_openssh|_pem_pkcs8)? | sig (?:nature)? | hook (?:.?ur[il])?
-            | dsn'
+            | credentials? | dsn | psk | basic_?auth'
         -- Attributes that say where an object is, and are seldom derived from a secret argument.
         -- URLs and digests are not listed, because they can contain or reveal a secret.
         when 'locator' then '
@@ -145,7 +145,7 @@ as $$
             passwords | secrets | tokens | keys'
         when 'variant' then '
             [_.-]? (?:v?\d+|prod|production|live|stage|staging|qa|uat|dev|test|old|new
-            | ro|rw|readonly|admin|value|b64|base64)'
+            | ro|rw|readonly|admin|root|main|replica|value|b64|base64)'
     end;
 $$;
 
