@@ -105,13 +105,9 @@ def test_unknown_tags_are_not_missing_tags(found):
     assert results == {address: case[2] for address, case in cases.items()}
 
 
-@pytest.mark.parametrize(
-    ("condition", "column"),
-    [("account <> '1'", "account"), ("region <> 'account'", "region")],
-)
-def test_a_column_without_a_value_is_named(check, condition, column):
+@pytest.mark.parametrize("condition", ["account <> '1'", "region <> 'account'"])
+def test_a_column_that_the_configuration_does_not_set_gets_no_notice(check, condition):
     policy = f"select state_name, address, '' as message from planned_resources where {condition}"
     new = change("aws_vpc.new", "create", None, {}, after_unknown={"tags": True})
     done = check({"app": plan(new, change("queue.new", "create", None, "a"))}, policy=policy)
-    (notice,) = [line for line in done.lines if "could not check" in line]
-    assert notice.endswith(f"could not check {column} of aws_vpc.new in app (unknown)")
+    assert done.lines == ["app is checked as a new state", "1 policy, 0 new violations."]
