@@ -11,6 +11,7 @@ state uses or manages an object that the plan destroys.
 import os
 import sys
 from collections.abc import Sequence
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import BinaryIO, Final
@@ -23,7 +24,12 @@ from cli.output import print_json
 from cli.state_options import has_state_option, refuse_root, slice_of, state_option
 from pyengine import textfile
 from pyengine._policies.messages import Policy
-from pyengine._workflows.checking.given_plans import GivenPlan, compare_with_state, find_state
+from pyengine._workflows.checking.given_plans import (
+    GivenPlan,
+    compare_with_state,
+    find_state,
+    read_configuration,
+)
 from pyengine._workflows.checking.run import Checked, Users, check_states
 from pyengine._workflows.conflicts import links
 from pyengine._workflows.planning.reporting.summary import as_markdown
@@ -160,7 +166,8 @@ def _read_given_plan(ctx: click.Context, name: str, file: str) -> GivenPlan:
     if "state" in ctx.ensure_object(dict):
         refuse_root(ctx)
     state, slice_name = find_state(partial(call, ctx), name, plan) if name else slice_of(ctx)
-    return compare_with_state(partial(call, ctx), plan, file, state, slice_name)
+    given = compare_with_state(partial(call, ctx), plan, file, state, slice_name)
+    return given if name else replace(given, configuration=read_configuration(Path.cwd()))
 
 
 def _split_argument(argument: str) -> tuple[str, str]:

@@ -117,6 +117,20 @@ resource "aws_instance" "a" {
   }
 }
 """
+REQUEST = """
+R "later" {}
+resource "tls_cert_request" "a" {
+  private_key_pem = T.later.id
+  dynamic "subject" {
+    for_each = NAMES
+    content { common_name = "*" }
+  }
+}
+"""
+COMMON_NAMES = """
+    select state_name, address, 'wildcard' as message from planned_changes
+    where attributes #>> '{subject,0,common_name}' = '*'
+"""
 PRIVATE = """
     select state_name, address, 'public' as message from planned_changes
     where attributes #>> '{input,value}' = 'public'
@@ -193,3 +207,16 @@ def test_a_preview_is_not_stopped_for_what_its_apply_will_know(repository, servi
         assert f"{repository.prefix}/c: cannot read input" in printed
         results = repository.apply(code=1).results
     assert results == {"a": "applied", "b": "applied", "c": "stopped"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("names", "code"), [('split(",", T.later.id)', 3), ("[]", 0)])
+def test_a_check_in_the_root_module_sees_a_dynamic_block(repository, service, names, code):
+    install_providers(repository.terraform, "tls")
+    repository.root("a", REQUEST.replace("NAMES", names))
+    repository.plain("a", "init")
+    repository.plain("a", "plan", "-out=tfplan")
+    repository.write("a/plan.json", repository.plain("a", "show", "-json", "tfplan"))
+    with stored(service, "names", COMMON_NAMES):
+        printed = repository.kl(f"-chdir={repository.top}/a check plan.json", code=code).out
+    assert ("cannot read subject" in printed) == bool(code)

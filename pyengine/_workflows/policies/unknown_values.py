@@ -4,7 +4,7 @@ A plan has one marker for two things: an expression whose value is unknown, and 
 the provider will choose. Only the first stops a mandatory policy. When in doubt, a value is set.
 
 A plan's JSON has the references of each expression, but lacks local values and `dynamic` blocks.
-So a run in a root module also reads the files, and `kl check` can only use the JSON.
+So a run in a root module also reads the files. Elsewhere, `kl check` can only use the JSON.
 """
 
 from collections import defaultdict
