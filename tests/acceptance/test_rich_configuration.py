@@ -32,7 +32,7 @@ resource "terraform_data" "numbers" {
 }
 resource "terraform_data" "secret" {
   input            = var.secret
-  triggers_replace = [terraform_data.numbers[1].id]
+  triggers_replace = [length(terraform_data.numbers[1].id)]
 }
 module "level" {
   source     = "./level"

@@ -33,9 +33,9 @@ def test_the_difference_keeps_its_context(backend):
         (START, f"{START}sudo"),
         (END, f"sudo{END}"),
         (f"{START}read{END}one", f"{START}sudo{END}two"),
-        ("a" * 200, "a" * 100 + "sudo" + "a" * 100),
+        ("a " * 100, "a " * 50 + "sudo " + "a " * 50),
         ("read", "sudo" + END),
-        ("x" * 74 + "read", "x" * 74 + "sudo"),
+        ("x " * 37 + "read", "x " * 37 + "sudo"),
     ],
     ids=["appended", "prepended", "twice", "repetitive", "one is short", "both fit"],
 )
