@@ -17,6 +17,7 @@ from tests.support import emulators
 from tests.support.daemons import free_ports, require
 from tests.support.documents import encoded, instance, output, resource, state
 from tests.support.mirroring import Mirror
+from tests.support.named_secrets import unique_plain_secret
 from tests.support.switching import block, having_read, read, tables, write
 from tests.support.terraform import environment
 
@@ -132,7 +133,11 @@ def test_a_reader_is_linked_and_masked(mirror, bucket):
     ],
 )
 def test_every_copy_that_matches_is_masked(mirror, backend, config, path):
-    secrets = {"one/": f"first-{uuid4()}", "two/": f"second-{uuid4()}", "not-": "another-bucket"}
+    secrets = {
+        "one/": unique_plain_secret(),
+        "two/": unique_plain_secret(),
+        "not-": "another-bucket",
+    }
     for start, secret in secrets.items():
         mirror.save(start + path, with_secret(secret))
     mirror.save("app.tfstate", reader_of(backend, config, *secrets.values()))

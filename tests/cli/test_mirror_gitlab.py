@@ -7,6 +7,7 @@ import pytest
 
 from tests.support.documents import instance, output, resource, state
 from tests.support.mirroring import Mirror
+from tests.support.named_secrets import unique_plain_secret
 from tests.support.services import TOKEN, GitLabState, apply_in
 from tests.support.switching import block, having_read, write
 
@@ -53,7 +54,7 @@ def test_what_terraform_wrote_is_mirrored_with_its_date(mirror, gitlab):
 
 @pytest.mark.parametrize("project", ["7", "acme%2Finfra", "Acme%2finfra"])
 def test_a_reader_of_either_address_is_linked(mirror, gitlab, project):
-    secret = uuid4().hex
+    secret = unique_plain_secret()
     address = gitlab.address("net%2Eprod", project).replace("//", "//ann:hunter2@")
     reader = having_read({"address": address}, backend="http")
     reader["resources"].append(resource("copy", instance({"input": secret})))

@@ -13,6 +13,7 @@ from pyengine import install
 from pyengine.provider._credentials import find_token
 from tests.support.documents import instance, output, resource, state
 from tests.support.mirroring import Mirror
+from tests.support.named_secrets import unique_plain_secret
 from tests.support.service import running_server
 from tests.support.services import TOKEN, apply_in, terraform_in
 from tests.support.switching import having_read, write
@@ -239,7 +240,7 @@ def test_the_lock_of_a_local_apply_is_recognized(mirror, hcp, binary):
     [({"name": "Net-Prod"}, None), ({"prefix": "net-"}, "prod"), ({"prefix": "net-"}, "net-prod")],
 )
 def test_a_reader_is_linked_in_any_order(mirror, hcp, selection, workspace):
-    secret = uuid4().hex
+    secret = unique_plain_secret()
     reader = having_read(hcp.reader_config(**selection), backend="remote", workspace=workspace)
     reader["resources"].append(resource("copy", instance({"input": secret})))
     hcp.add("app", reader)

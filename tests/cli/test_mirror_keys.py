@@ -6,13 +6,14 @@ import pytest
 
 from tests.support.documents import instance, output, resource, state
 from tests.support.mirroring import Mirror
+from tests.support.named_secrets import unique_plain_secret
 
 pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize("key", ["prod//db.tfstate", "prod/./db.tfstate", "./prod/db.tfstate"])
 def test_a_reader_of_an_unclean_key_is_masked(kl, service, key):
-    mirror, password = Mirror(kl, service, uuid4().hex), uuid4().hex
+    mirror, password = Mirror(kl, service, uuid4().hex), unique_plain_secret()
     config = {"bucket": mirror.prefix, "key": key}
     values = instance({"backend": "s3", "config": {"value": config}})
     reader = resource("db", values, mode="data", type="terraform_remote_state")

@@ -119,7 +119,7 @@ def test_a_limited_token_caches_schemas_for_its_state_only(
         for name in ("team-a", "other"):
             put(database, name, state(1, unmarked, terraform_version="1.5.7"))
         [(token,)] = server.rows(
-            "select token from kl.create_token('ci', '{state:read,state:write}', null, 'team-')"
+            "select token from kl.create_token('ci', '{state:read,state:write}', null, 'team-a')"
         )
         monkeypatch.setenv("KL_TOKEN", token)
         monkeypatch.setenv("KL_STATE_URL", f"{server.url}/v1/states/team-a")

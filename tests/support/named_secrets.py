@@ -1,6 +1,7 @@
 """Secrets that only their name or form gives away, and their harmless neighbours."""
 
 import json
+from uuid import uuid4
 
 from tests.support.documents import instance, resource, state
 
@@ -143,3 +144,8 @@ def document(serial):
         "db_password_arn": {"value": ARN, "type": "string"},
     }
     return state(serial, resource("a", instance(values), type="acme_app"), outputs=outputs)
+
+
+def unique_plain_secret():
+    """Return a new secret of words and numbers, which the last step of masking does not hide."""
+    return "-".join(["treetop", *(str(byte) for byte in uuid4().bytes[:6])])
