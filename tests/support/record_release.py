@@ -179,7 +179,7 @@ def _fill(server, run):
     server.rows("select kl.limit_analyst('kl_secrets', array[%(name)s])", name=environment)
     create = "kld token create --permission state:read"
     token = run(f"{create} reader --environment {environment}").strip()
-    run(f"{create} revoked --state-prefix case- --expires '90 days'")
+    run(f"{create} revoked --state-prefix case/ --expires '90 days'")
     run("kld token revoke revoked")
     push("locked", _prod(1))
     for name in ("locked", "unwritten"):
