@@ -29,7 +29,9 @@ def document(serial, version="1"):
         aws("helm_release.a", marks=["set"], set=[{"value": "first"}], metadata=metadata),
         aws("kubernetes_manifest.a", manifest=body, object=body),
         aws("consul_keys.a", key=[{"path": "db/password", "value": secret}]),
-        aws("acme_alert.a", url="https://hooks.slack" + f".com/services/T0/B0/{secret}"),
+        aws(
+            "acme_alert.a", url="https://hooks.slack" + f".com/services/T0/B0/{PLANTED}x7Gq2Lm9Zk4T"
+        ),
         aws("vault_kv_secret_v2.a", metadata={"version": version}),
     )
 
