@@ -153,8 +153,16 @@ LATE_COPY = 'R "copy" { input = timestamp() == "" ? "" : "orders" }'
 ADDED = "the apply has added a violation of policy unique: terraform_data.copy"
 
 
+@pytest.fixture
+def unique_once_known(repository, service):
+    """Store a policy that skips unknown names, so that it lets the apply of LATE_COPY start."""
+    policy = UNIQUE.replace("'PREFIX/')", "'PREFIX/') and not 'input' = any (unknown_paths)")
+    with stored(service, "unique", policy.replace("PREFIX", repository.prefix)):
+        yield
+
+
 @pytest.mark.slow
-@pytest.mark.usefixtures("unique")
+@pytest.mark.usefixtures("unique_once_known")
 def test_the_summary_of_an_apply_names_the_violations_that_it_added(repository, tmp_path):
     repository.root("a", f"{ORDERS}\n{LATE_COPY}")
     done = repository.apply(f"-summary={tmp_path}/apply.md")
@@ -163,7 +171,7 @@ def test_the_summary_of_an_apply_names_the_violations_that_it_added(repository, 
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("unique")
+@pytest.mark.usefixtures("unique_once_known")
 @pytest.mark.parametrize("line", ["apply saved", "apply -f copy.tf -auto-approve"])
 def test_a_failed_apply_names_the_violations_that_it_added(repository, line):
     repository.root("a", ORDERS)
