@@ -131,7 +131,9 @@ def test_an_import_without_types_must_be_repeated(database):
     blocks = {"acme_box": attributes(size="number"), "aws_vpc": attributes(novel="bool")}
     import_schemas(database, blocks, with_types=False)
     assert "kl provider import -" in renew(database)
-    assert "no column for novel, because an older kl" in renew(database, "aws_vpc")
+    assert "no column for novel, because the stored schema has no types" in renew(
+        database, "aws_vpc"
+    )
     import_schemas(database, blocks)
     assert renew(database).startswith("Views in schema types: 1 created, 1 extended")
 
@@ -144,7 +146,7 @@ def test_a_pattern_covers_unused_types(database):
 
 def test_hostile_and_long_names(database):
     hostile = ['a"; drop table x; --', "it's", "%I", "", "é" * 40, "_type", "x\x1b[2J"]
-    long = ["a" * 40 + middle + "z" * 40 for middle in "12"]
+    long = ["head_" * 8 + middle + "_tail" * 8 for middle in "12"]
     usable = ["select", "Upper-case", "xmin", "tags", "tags_", "null", *long]
     types = dict.fromkeys(hostile + usable, "string")
     odd = attributes(**types, a__b="bool", a=["object", {"b": "number"}])

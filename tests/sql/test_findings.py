@@ -188,7 +188,7 @@ def test_a_plan_adopts_a_policy_in_another_order(team):
 def test_a_document_in_which_only_a_secret_differs(team):
     team.apply(thing(note='{"password": "first"}'), thing(B))
     team.refresh(thing(note='{"password": "second"}'))
-    assert team.findings() == ["note (sensitive value) -> (sensitive value)"]
+    assert team.findings() == ["note.password (sensitive value) -> (new sensitive value)"]
 
 
 @pytest.mark.variant
