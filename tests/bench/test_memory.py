@@ -15,6 +15,7 @@ pytestmark = pytest.mark.bench
 
 def test_memory_of_the_server(server, results):
     body = large_body(10_000)
+    server.call("list_states")  # the first connection imports the library that finds its owner
     with memory_rise(server) as rise:
         request(server, "POST", "large", body)
         request(server, "GET", "large")
