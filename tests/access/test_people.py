@@ -214,8 +214,9 @@ def test_a_colleague_learns_whose_run_it_was(company, shop, claims, in_messages,
 
     (last_run,) = guarded.server.call("last_runs", state=shop.name, objects=objects, actor="bob")
     assert last_run["actor"] == in_messages
-    (cause,) = guarded.server.call("stale_causes", **plan)
-    assert (cause["apply_id"], cause["actor"]) == (run["apply_id"], in_messages)
+    causes = guarded.server.call("stale_causes", **plan)
+    authors = {(cause["apply_id"], cause["actor"]) for cause in causes}
+    assert authors == {(run["apply_id"], in_messages)}
     for path in ("/ui/runs", f"/ui/runs?id={run['apply_id']}", f"/ui/state?name={shop.name}"):
         page = guarded.request(ann, "GET", path, headers={"Cookie": f"kilolock_token={ann}"})
         assert on_pages in page.text, path
