@@ -48,7 +48,7 @@ def test_a_view_on_any_function_or_view_survives(cluster, old_database, commit):
             conn.execute(statement)
         conn.execute("""
             create view states as select state_name, serial from kl.states order by 1, 2;
-            create view tokens as select * from kl.list_tokens();
+            create view tokens as select * from kl.list_tokens() where revoked_at is null;
             create materialized view history as select * from kl.state_history('prod');
             grant select on states, tokens to kl_analyst;
         """)
