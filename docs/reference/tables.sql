@@ -34,7 +34,7 @@ create table kl_internal.apply_runs (
     -- A scoped kl apply is an apply run whose locks and writes are Terraform's own. lane: null for
     -- a client of the protocol. slice, who: how Terraform's lock will look; who is null if it takes
     -- none. lock_id: that lock. blocks: the configuration addresses that the plan changes. slice is
-    -- '' for the whole state, and null if the run ended before release 0.15.
+    -- '' for the whole state, and null if the run did not record it.
     lane               text,
     slice              text,
     who                text,
