@@ -73,7 +73,7 @@ create table kl_internal.apply_runs (
     -- protocol.
     awaits_finish      boolean not null default false,
     -- The permanent slice in the address of the client's root module. It is '' if kl apply has run
-    -- on the whole state. Null: the client has not said, or the run ended before release 0.15.
+    -- on the whole state. Null: the run did not record it.
     root_slice         text,
     -- What a run of kl apply was computed from: {ADDRESS: {"digest", "reads"}}. See
     -- functions/plans/record_run_inputs.sql. No view shows it: a short secret could be guessed from
@@ -574,7 +574,7 @@ create table kl_internal.moves (
     other_state   text,
     -- The object came from the other state.
     has_arrived   boolean not null default false,
-    -- A release before 0.13 made the move, so it stops no apply.
+    -- An upgrade derived the move from the history, so it stops no apply.
     is_inherited  boolean not null default false,
     constraint moves_pkey primary key (state_id, version_no, id),
     constraint moves_state_id_fkey foreign key (state_id) references kl_internal.states(id) on
@@ -621,9 +621,8 @@ create table kl_internal.objects (
     abbreviated   jsonb,
     -- Only Terraform before 0.15 has saved the object. See functions/masking/untraced_secrets.sql.
     untraced      boolean not null default false,
-    -- former_slice: the permanent slice that had the object when it was closed. Null: it is open,
-    -- the state had no slices, or a release before 0.14 closed it. See
-    -- functions/slices/membership.sql.
+    -- The permanent slice that had the object when it was closed. Null: it is open, the state had
+    -- no slices, or the slice was not recorded. See functions/slices/membership.sql.
     former_slice  text,
     constraint objects_pkey primary key (state_id, id)
 );
