@@ -255,9 +255,10 @@ def test_a_reader_is_linked_in_any_order(mirror, hcp, selection, workspace):
 
 @pytest.mark.costly
 def test_an_upgrade_links_the_stored_readers(kl, newest_cluster, hcp):
+    secret = unique_plain_secret()
     reader = having_read(hcp.reader_config(name="net"), backend="remote")
-    reader["resources"].append(resource("copy", instance({"input": SECRET})))
-    hcp.add("net", state(outputs={"key": output(SECRET, sensitive=True)}))
+    reader["resources"].append(resource("copy", instance({"input": secret})))
+    hcp.add("net", state(outputs={"key": output(secret, sensitive=True)}))
     with newest_cluster.clone() as database, running_server(database) as server:
         mirror = Mirror(kl, server, "old")
         mirror.backend("app").post(reader).raise_for_status()
@@ -266,9 +267,9 @@ def test_an_upgrade_links_the_stored_readers(kl, newest_cluster, hcp):
             " delete from kl_internal.migrations where name like '%_service_readers'"
         )
         mirror.run(hcp.location)
-        assert SECRET in attributes(mirror, "app")
+        assert secret in attributes(mirror, "app")
         asyncio.run(install.migrate(database.conninfo("postgres")))
-        assert SECRET not in attributes(mirror, "app")
+        assert secret not in attributes(mirror, "app")
 
 
 def test_an_export_has_the_usual_file_name(mirror, hcp):
