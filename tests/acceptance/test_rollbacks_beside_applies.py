@@ -87,6 +87,36 @@ def test_a_rollback_of_the_running_apply_stops(folder, backend):
     assert team.has("shop-1")
 
 
+@pytest.mark.parametrize("is_committed", [True, False])
+def test_a_rollback_of_a_running_apply_that_was_squashed_stops(folder, backend, is_committed):
+    team = Team(folder, backend, RELEASES)
+    ann = team.clone("ann")
+    (ann.commit if is_committed else ann.edit)("releases.yml", "shop-1", "shop-2")
+    with ann.applying():
+        ann.commit("README.md", "", "Release the shop.")
+        team.merge(ann, squash=True)
+        bob = team.clone("bob")
+        bob.edit("main.tf", "old-banner", "new-banner")
+        bob.commit("releases.yml", "shop-2", "shop-1")
+        printed = bob.kl(APPLY, 1)
+    assert "ann is still applying an earlier version of terraform_data.release" in printed
+    bob.kl(APPLY)
+    assert team.has("shop-1")
+
+
+def test_uncommitted_edits_of_a_running_apply_stop_only_their_own_rollback(folder, backend):
+    team = Team(folder, backend, RELEASES)
+    ann, bob = team.clone("ann"), team.clone("bob")
+    ann.edit("releases.yml", "shop-1", "shop-2")
+    with ann.applying():
+        ann.edit("releases.yml", "shop-2", "shop-1")
+        ann.edit("other.tf", "", 'R "other" { input = "new-block" }')
+        printed = ann.kl(APPLY, 1)
+        bob.commit("main.tf", "old-banner", "new-banner")
+        bob.kl(APPLY)
+    assert "ann is still applying an earlier version of terraform_data.release" in printed
+
+
 def generate_variables(job):
     job.terraform.variables["CI"] = "true"
     job.edit("job.auto.tfvars", "", 'build = "2"')

@@ -6,13 +6,11 @@
 --   hold even without the running one (kl.receipts_before_applies). That is also true of Carol, who
 --   has merely not pulled the apply that has ended. So the runs that a checkout lacks are taken
 --   away, too. Her receipt then holds, and his does not.
--- - Bob rolls back the running apply itself. His checkout has its commit, but other inputs for a
---   block that it changes (kl.running_applies and kl.differing_inputs). An engineer's run with
---   uncommitted edits does not count, since every other checkout lacks those. A job's does, because
---   its uncommitted files are generated.
+-- - Bob rolls back the running apply itself. His checkout has had its edits, but has other inputs
+--   for a block that it changes (kl.running_applies and kl.differing_inputs).
 
 create or replace function kl.running_applies(p_state text)
-returns table (run_id uuid, actor text, git_commit text, is_clean boolean, blocks text[])
+returns table (run_id uuid, actor text, git_commit text, source json, blocks text[])
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
@@ -20,16 +18,10 @@ declare
     v_state_id constant uuid := (kl_internal.find_state(p_state, 'state:read')).id;
 begin
     return query
-    select run.id, kl_internal.author_of_run(run), run.git_commit, origin.is_clean, run.blocks
+    select run.id, kl_internal.author_of_run(run), run.git_commit, run.source::json, run.blocks
     from kl_internal.apply_runs as run
-    cross join lateral (
-        select
-            coalesce(run.source -> 'uncommitted' = '[]', false) as is_clean,
-            coalesce(run.source #>> '{work,job}', run.source #>> '{work,pull_request}') is not null
-                as is_job
-    ) as origin
     where run.state_id = v_state_id and run.awaits_finish and run.status = 'running'
-        and (origin.is_clean or origin.is_job) and run.inputs is not null
+        and run.git_commit is not null and run.source is not null and run.inputs is not null
         and exists (
             select
             from kl_internal.reservations as held
@@ -40,11 +32,9 @@ end;
 $$;
 
 comment on function kl.running_applies(text) is
-'List the runs of kl apply that hold or await their lock, except those with an engineer''s
-uncommitted edits.
+'List the runs of kl apply that hold or await their lock, and have recorded their source.
 
-is_clean: the run has read no uncommitted file. blocks: the blocks and outputs that its plan
-changes.
+source: as in kl.last_runs. blocks: the blocks and outputs that the run''s plan changes.
 Raises: KL001, KL101, KL102, KL201, KL206.
 Tags: private.';
 

@@ -9,31 +9,23 @@ unless a probe (instances.py) shows that it does not change. A rollback is an ed
 its inputs have a receipt. sql/functions/plans/running_applies.sql explains how kl recognizes one.
 """
 
-import os
 from collections.abc import Container, Iterable, Mapping, Sequence
 from functools import partial
-from pathlib import Path
 from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of
 from pyengine._workflows.configuration.units import unit_of
 from pyengine._workflows.configuration.variables import Variables
-from pyengine._workflows.git import history
-from pyengine._workflows.git.work_tree import WorkTree
-from pyengine._workflows.invocation import is_ci_job
 from pyengine._workflows.planning.caching.reasons import PlanCause, Reason
 from pyengine._workflows.planning.caching.receipts import Receipts
 from pyengine._workflows.planning.changed.causes import Causes
 from pyengine._workflows.planning.changed.outline import Outline
 from pyengine._workflows.planning.changed.readings import Readings
 from pyengine._workflows.planning.preparing.root_module import RootModule
-from pyengine._workflows.planning.records.run_inputs import hash_digests
 from pyengine._workflows.planning.request import ALLOW_REVERTS, Request
-from pyengine._workflows.planning.reverts.base.edits import Edits
 from pyengine._workflows.planning.reverts.search import find_missing_runs
 from pyengine._workflows.planning.rounds.one_round import Round
 from pyengine._workflows.planning.scoping.orphans import Orphans
-from pyengine.wording import listed
 
 # With these reasons, a plan has found the block unchanged with the same inputs.
 _UNEDITED: Final = (Reason.STATE, Reason.READS, Reason.UNREAD, Reason.SETTINGS, Reason.DATA)
@@ -176,41 +168,6 @@ class LockedBlocks:
         if not self._blocks:
             return False
         return not self._blocks.isdisjoint(self._root.configuration.closure([node], order=True))
-
-
-def name_overtaken(root: RootModule, outline: Outline, flags: Sequence[str]) -> str | None:
-    """Object if this checkout has edited a block again, which a running apply is still changing.
-
-    If that edit is a rollback, the plan has no change for it until the other run has saved.
-    """
-    if not outline.applying or root.work_tree is None:
-        return None
-    runs = root.state.call("running_applies")
-    contained = history.find_contained(root.work_tree, {run["git_commit"] for run in runs})
-    for run in runs:
-        if run["git_commit"] not in contained:
-            continue
-        blocks = list(map(node_of, run["blocks"]))
-        if not run["is_clean"]:  # its generated files alone can make the digests differ
-            files = _find_edited_files(root, root.work_tree, run["git_commit"])
-            edits = Edits(root, Variables(root.directory, flags), files)
-            blocks = list(filter(edits.may_affect, blocks))
-        digests = hash_digests(root, blocks, flags)
-        if edited := root.state.call("differing_inputs", run_id=run["run_id"], digests=digests):
-            return (
-                f"{run['actor']} is still applying an earlier version of {listed(edited)}, so"
-                " this plan may lack your edit; apply again when that run has ended, or stop it"
-                f" first: {root.command('abort', run['run_id'])}"
-            )
-    return None
-
-
-def _find_edited_files(root: RootModule, tree: WorkTree, commit: str) -> set[Path]:
-    """Return the files that were edited since a commit, without those that this job generates."""
-    files = set(tree.committed_edits(commit) or ())
-    if not (root.pull_request or is_ci_job(os.environ)):
-        files.update(tree.uncommitted)
-    return files
 
 
 def _find_unexplained(

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from pyengine._workflows.configuration.addresses import Node, addresses
-from pyengine._workflows.planning.changed.locked import name_overtaken
+from pyengine._workflows.planning.changed.overtaken import name_overtaken
 from pyengine._workflows.planning.changed.report import ChangedResult, name_left_out
 from pyengine._workflows.planning.guards.accounts import find_wrong_account
 from pyengine._workflows.planning.guards.verdict import Guard, Objection

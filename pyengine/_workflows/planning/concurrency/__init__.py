@@ -37,7 +37,8 @@ Their Python, and their files below sql/functions:
 3. the packages reverts and skip_reverts; plans/last_runs.sql
 4. `locking`; slices/slice_head.sql and plans/stale_causes.sql
 5. applying/staleness.py; plans/new_dependents.sql
-6. `locking` and changed/locked.py; plans/is_locked.sql and plans/running_applies.sql
+6. `locking`, changed/locked.py and changed/overtaken.py; plans/is_locked.sql and
+   plans/running_applies.sql
 7. applying/outputs; slices/withhold_outputs.sql and plans/unwritten_outputs.sql
 8. reverts/values.py; plans/mere_reverts.sql
 9. changed/report.py; slices/unconfigured_resources.sql

@@ -5,6 +5,7 @@ saved plan may run in another checkout.
 """
 
 import os
+import socket
 from collections.abc import Container
 from pathlib import Path
 from typing import Final
@@ -69,6 +70,8 @@ class Source(Struct, frozen=True):
     is_complete: bool = False
     # None for a stored run that has recorded only its actor.
     work: Work | None = None
+    # The result of `name_checkout`.
+    checkout: str | None = None
 
 
 def describe_work(root: RootModule) -> Work:
@@ -125,7 +128,15 @@ def describe_source(
         files=sorted(hash_name(tree, path) for path in files),
         is_complete=coverage.is_complete and not coverage.omitted,
         work=describe_work(root),
+        checkout=name_checkout(root, tree),
     )
+
+
+def name_checkout(root: RootModule, tree: WorkTree) -> str | None:
+    """Return what stands for an engineer's checkout. Jobs have none: runners share such names."""
+    if root.pull_request or is_ci_job(os.environ):
+        return None
+    return hash_edit(socket.gethostname().encode(), os.fsencode(tree.top))
 
 
 def hash_name(tree: WorkTree, path: Path) -> str:
