@@ -199,6 +199,8 @@ jobs:
     runs-on: ubuntu-24.04
     env:
       RULE: ${{ github.event_name == 'push' && 'github-apply' || 'github-manual-apply' }}
+    outputs:
+      waiting: ${{ steps.waiting.outputs.any }}
     steps:
       - *checkout
       - *terraform
@@ -228,6 +230,11 @@ jobs:
           for name in "${policies[@]}"; do overrides+=("-ignore-policy=$name"); done
           exec kl apply -recursive -lock-timeout=10m "${overrides[@]}" "$RUNNER_TEMP/review.json"
 
+      - name: Find the root modules that need another review
+        id: waiting
+        if: failure()
+        run: echo "any=$(jq 'any(.roots[]; .waiting)' "$RUNNER_TEMP/review.json")" >>"$GITHUB_OUTPUT"
+
       # A state that Terraform could not save would be deleted with the runner.
       - name: Recover
         if: failure() || cancelled()
@@ -250,3 +257,20 @@ jobs:
             echo "::error::The recovery failed. Before the next apply, release the locks, and import the created objects that the state lacks."
             exit 1
           fi
+
+  # A root module that was waiting for an upstream one can be planned now. This starts its review,
+  # whose apply needs another approval. Start any further stage by hand.
+  second-review:
+    needs: apply
+    if: failure() && github.event_name == 'push' && needs.apply.outputs.waiting == 'true'
+    runs-on: ubuntu-24.04
+    permissions:
+      actions: write
+    steps:
+      - name: Start the second review
+        env:
+          TOKEN: ${{ github.token }}
+        run: |
+          workflow=$(basename "${GITHUB_WORKFLOW_REF%@*}")
+          curl --fail --silent --show-error --max-time 60 --header "Authorization: Bearer $TOKEN" --json '{"ref": "main"}' \
+            "$GITHUB_API_URL/repos/$GITHUB_REPOSITORY/actions/workflows/$workflow/dispatches"

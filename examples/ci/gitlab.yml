@@ -228,6 +228,10 @@ terraform-deploy:
     - *home
     - *uv
     - |
+      if [ "$CI_JOB_STATUS" = failed ] && jq --exit-status 'any(.roots[]; .waiting)' review.json >/dev/null; then
+        echo "Some root modules were waiting for this apply. Start their second review: $CI_PROJECT_URL/-/pipelines/new?ref=main"
+      fi
+    - |
       unfinished() { test -n "$(find "$1" -name errored.tfstate -o -path '*/kl/run-*/apply_id')"; }
       for pause in 0 30 60 120; do
         unfinished . || break

@@ -124,6 +124,71 @@ def test_workflow(server, repository, state):
     assert "| failed" in repository.api.comments[0]["body"]
 
 
+DEFINITION = """
+resource "kubernetes_manifest" "widgets" {
+  manifest = {
+    apiVersion = "apiextensions.k8s.io/v1"
+    kind       = "CustomResourceDefinition"
+    metadata   = { name = "widgets.GROUP" }
+    spec = {
+      group = "GROUP"
+      scope = "Cluster"
+      names = { plural = "widgets", singular = "widget", kind = "Widget" }
+      versions = [{
+        name    = "v1"
+        served  = true
+        storage = true
+        schema  = { openAPIV3Schema = { type = "object" } }
+      }]
+    }
+  }
+  wait {
+    condition {
+      type   = "Established"
+      status = "True"
+    }
+  }
+}
+"""
+WIDGET = """
+resource "kubernetes_manifest" "widget" {
+  manifest = { apiVersion = "GROUP/v1", kind = "Widget", metadata = { name = "first" } }
+}
+"""
+
+
+@pytest.mark.costly
+def test_a_custom_resource_gets_a_second_review(repository, state, kubernetes, tmp_path):
+    tools = Terraform(tmp_path / "tools", programs()["terraform"])
+    kubernetes.configure(tools, with_blocks=False)
+    repository.variables = tools.variables | {"TF_CLI_CONFIG_FILE": str(tools.folder / "cli.tfrc")}
+    group = f"{uuid4().hex}.example.com"
+    backend = (repository.origin / "backend.tf").read_text().replace(state, f"{state}/app")
+    repository.commit(backend + WIDGET.replace("GROUP", group), "app/main.tf")
+    repository.commit('[[root]]\ndirectory = "app"\nafter = ["."]\n', ".kl.toml")
+    commit = repository.commit(DEFINITION.replace("GROUP", group))
+
+    proposal = repository.run("pull_request", commit, "refs/heads/topic")
+    assert proposal.exit_code == 0, proposal.log
+    assert "waiting" in proposal.summary
+    assert "CRD may not be installed" in proposal.summary
+
+    first = repository.run("push", commit).approve()
+    assert first.exit_code == 1, first.log
+    assert "needs another review" in first.log
+    assert kubernetes.api.get(f"/apis/{group}/v1/widgets").json()["items"] == []
+    if isinstance(repository, GitHub):
+        assert repository.api.started_runs == ["main"]
+    else:
+        assert "Start their second review" in first.log
+
+    review = repository.run("workflow_dispatch", commit)
+    assert "kubernetes_manifest.widget" in review.summary, review.log
+    second = review.approve()
+    assert second.exit_code == 0, second.log
+    kubernetes.api.get(f"/apis/{group}/v1/widgets/first").raise_for_status()
+
+
 @pytest.mark.slow
 def test_a_workflow_applies_only_what_was_reviewed(server, repository, state):
     run, backend = repository.run, server.backend(state)

@@ -64,6 +64,7 @@ class _Pipeline:
             return repository.run_script("/bin/sh", "\n".join(lines), directory, variables)
 
         done = run(job.get("before_script", []) + job["script"])
+        variables["CI_JOB_STATUS"] = "failed" if done.returncode else "success"
         log = done.stdout + run(job.get("after_script", [])).stdout
         summary = directory / "plan.md"
         return Job(done.returncode, log, summary.read_text() if summary.exists() else "")

@@ -28,6 +28,7 @@ class Repository:
     def __init__(self, parent, server_url, issuer, state, api):
         self._parent, self._url, self._runs = parent, server_url, count(1)
         self.issuer, self.api = issuer, api
+        self.variables = {}  # of every job
         self.origin = parent / "origin"
         self.origin.mkdir(parents=True)
         # Programs in this directory replace the real ones in every job.
@@ -70,7 +71,7 @@ class Repository:
         return subprocess.run(
             [shell, "-ec", script],
             cwd=directory,
-            env={"PATH": path, "CHECKPOINT_DISABLE": "1"} | variables,
+            env={"PATH": path, "CHECKPOINT_DISABLE": "1"} | self.variables | variables,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,

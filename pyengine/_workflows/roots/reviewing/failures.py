@@ -3,7 +3,8 @@
 A reader, a root that reads another root's outputs, is planned before that upstream root is applied.
 Its plan may fail only because an output, a state or an object does not exist yet.
 `PendingUpstream.explain` recognizes that, so that the reader counts as incomplete instead of
-failed.
+failed. While an upstream root changes objects, that may be the cause of any error, except those
+that `is_incurable` recognizes.
 
 The reasons are kl's own sentences, because a provider's error may quote a secret.
 """
@@ -29,6 +30,25 @@ _OF_DATA_SOURCE: Final = re.compile(
 )
 # OpenTofu adds this to the error of each failed read.
 _REPEATED: Final = re.compile(r"\S+: Unable to read remote state")
+_NEEDS_OTHER_STEP: Final = re.compile(
+    r"Error acquiring the state lock|No value for required variable"
+    r"|(?:Resource i|I)nstance cannot be destroyed"
+)
+# An expression that fails on an output shows the output's value.
+_ON_OUTPUT: Final = re.compile(r"├─+ .*\bdata\.terraform_remote_state\.")
+# The summaries of errors that are known to quote no value.
+_HARMLESS_SUMMARIES: Final = (
+    "API did not recognize GroupVersionKind from manifest (CRD may not be installed)",
+    "Failed to construct REST client",
+    "Invalid count argument",
+    "Invalid for_each argument",
+    "Invalid function argument",
+    "Invalid index",
+    "Resource postcondition failed",
+    "Resource precondition failed",
+    "Unable to find remote state",
+    "Unsupported attribute",
+)
 
 
 @dataclass(frozen=True)
@@ -76,6 +96,20 @@ class PendingUpstream:
         return bool(
             self.in_provider or _UNKNOWN_VALUE.search(error) or _IN_REMOTE_STATE.search(error)
         )
+
+
+def is_incurable(output: bytes) -> bool:
+    """Return whether a plan has failed in a way that no new object of another root can end."""
+    errors = _errors(output)
+    return not errors or any(
+        _NEEDS_OTHER_STEP.match(error) or _ON_OUTPUT.search(error) for error in errors
+    )
+
+
+def quote_error(output: bytes) -> str:
+    """Return the summary of a plan's first error if it is safe to post, or else where it is."""
+    summary = next((error.summary for error in read_errors(output)), "")
+    return summary if summary in _HARMLESS_SUMMARIES else "the log has the error"
 
 
 def find_cause(output: bytes, state: StateClient, flags: Sequence[str]) -> str | None:

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import chain, filterfalse
 from typing import Any, Final
 
-from pyengine._workflows.notices import Callout, RoutineNotice, is_warning
+from pyengine._workflows.notices import Callout, RoutineNotice, as_warning, is_warning
 from pyengine._workflows.planning.reporting import summary
 from pyengine._workflows.planning.rounds.one_round import CHANGES
 from pyengine._workflows.reporter import RootTable
@@ -89,7 +89,15 @@ def notes(
     """
     hints = _notices_of_unchanged(order, outcomes)
 
-    incomplete = [root.name for root in outcomes if outcomes[root].status is Status.INCOMPLETE]
+    waiting = [root.name for root in outcomes if outcomes[root].is_waiting]
+    if waiting:
+        advice = "apply the upstream changes, and then review again"
+        hints.append(as_warning(f"not reviewed: {listed(waiting)}; {advice}"))
+    incomplete = [
+        root.name
+        for root, outcome in outcomes.items()
+        if outcome.status is Status.INCOMPLETE and not outcome.is_waiting
+    ]
     if incomplete:
         hints.append(f"not fully reviewed: {listed(incomplete)} may change in more ways than shown")
 

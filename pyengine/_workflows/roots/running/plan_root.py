@@ -5,14 +5,15 @@ a writer may have planned new values for those outputs. The root then gets a pre
 copy that reads the *planned* outputs (reviewing/preview.py).
 
 If a preview is impossible, for example because `count` needs a value that is still unknown, the
-root is planned on the stored outputs after all. It is then incomplete. A plan that fails only
-because a writer is not applied yet is incomplete, too.
+root is planned on the stored outputs after all. It is then incomplete. So is a root whose plan
+fails while an upstream root has changes. It *waits*, and no apply of this review changes it.
 """
 
 from dataclasses import replace
 
 from msgspec import UNSET
 
+from pyengine._workflows.applying.diagnosis import Diagnosis
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.configuration.remote_states import unaffected_outputs
 from pyengine._workflows.planning.entry import plan_request
@@ -25,7 +26,7 @@ from pyengine._workflows.planning.values.exposure import Previewed
 from pyengine._workflows.policies.checking import stored_policies
 from pyengine._workflows.roots.outcome import RootOutcome, Status
 from pyengine._workflows.roots.reviewing.digests import module_digests
-from pyengine._workflows.roots.reviewing.failures import find_failed_lookups
+from pyengine._workflows.roots.reviewing.failures import find_failed_lookups, quote_error
 from pyengine._workflows.roots.reviewing.later_changes import read_version_id
 from pyengine._workflows.roots.reviewing.preview import PlannedState, preview
 from pyengine._workflows.roots.reviewing.releases import release_digests
@@ -97,13 +98,8 @@ class RootPlan:
             # The planner has reported its own errors, but not those of the second plan of -verify.
             self.task.reporter.output(exc.output if planned else b"")
             if reason := self.upstream.explain_failure(exc.output, None):
-                self.task.reporter.notice(f"{reason}, so none of its changes can be reviewed yet")
-                return RootOutcome(
-                    Status.INCOMPLETE,
-                    f"it cannot be planned yet: {reason}",
-                    failed_lookups=find_failed_lookups(exc.output),
-                )
-            return conclude_failure(task, module, "the plan failed")
+                return self._wait(reason, exc.output)
+            return self._wait_or_fail(exc.output, "the plan failed")
 
         outcome = conclude_plan(task, module, planned)
         if preview_error and outcome.status is not Status.STOPPED:
@@ -174,6 +170,22 @@ class RootPlan:
         if reason:
             raise _NoPreviewError(reason)
         names = name_roots(self.task.writers)
-        return conclude_failure(
-            self.task, self.module, f"the plan failed on the planned outputs of {names}"
+        return self._wait_or_fail(output, f"the plan failed on the planned outputs of {names}")
+
+    def _wait_or_fail(self, output: bytes, failure: str) -> RootOutcome:
+        """Return the outcome of a plan whose errors do not point to an upstream root."""
+        if names := self.upstream.name_awaited(output):
+            return self._wait(f"it may need the changes of {names}", output)
+        return conclude_failure(self.task, self.module, failure)
+
+    def _wait(self, reason: str, output: bytes) -> RootOutcome:
+        """Return the outcome of a root that cannot be planned until an upstream root is applied."""
+        self.task.reporter.notice(f"{reason}, so none of its changes can be reviewed yet")
+        failure = Diagnosis.read(output, self.module.configuration).explain("the plan failed")
+        return RootOutcome(
+            Status.INCOMPLETE,
+            f"waiting: {reason}; {failure}: {quote_error(output)}",
+            incomplete_reason=f"it cannot be planned yet: {reason}",
+            is_waiting=True,
+            failed_lookups=find_failed_lookups(output),
         )

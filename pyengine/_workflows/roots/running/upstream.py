@@ -4,13 +4,14 @@ They provide the planned outputs for its preview, and may explain why its plan h
 """
 
 from dataclasses import dataclass
+from subprocess import DEVNULL
 
 from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.configuration.evaluation import UNKNOWN
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.configuration.remote_state_urls import reading_blocks
 from pyengine._workflows.planning.preparing.root_module import RootModule
-from pyengine._workflows.roots.reviewing.failures import PendingUpstream
+from pyengine._workflows.roots.reviewing.failures import PendingUpstream, is_incurable
 from pyengine._workflows.roots.reviewing.lookups import find_changing
 from pyengine._workflows.roots.reviewing.preview import PlannedState
 from pyengine._workflows.roots.root import DiscoveredRoot, name_roots
@@ -94,3 +95,16 @@ class Upstream:
             outputs=None if unplanned else self.changed_outputs(unseen),
             lacks_state=any(not heads[writer].version_no for writer in unseen if writer in heads),
         ).explain(output)
+
+    def name_awaited(self, output: bytes) -> str:
+        """Name the upstream roots whose new objects a failed plan may need, or return "".
+
+        Only a provider knows what it needs, such as the definition of a custom resource. So any
+        error counts, if the configuration is valid in itself.
+        """
+        task, binary = self.task, self.module.binary
+        names = name_roots(find_changing(task.root, task.order, task.outcomes))
+        if not names or binary.interrupts or task.request.is_destroy or is_incurable(output):
+            return ""
+        is_invalid = binary.run(["validate"], stdin=DEVNULL, stdout=DEVNULL, stderr=DEVNULL)
+        return "" if is_invalid else names
