@@ -5,8 +5,9 @@ and passes each state name and address through `literal`.
 """
 
 import html
+import json
 import re
-from typing import Final
+from typing import Any, Final
 
 import httpx
 
@@ -15,11 +16,18 @@ from pyengine._variables import trimmed
 from pyengine._workflows.text import escaped
 from pyengine.errors import KilolockError
 from pyengine.retrying import pausing, retry
+from pyengine.wording import count
 
 PAUSES: Final = (0.1, 1, 10, 60)  # seconds between the attempts to reach the webhook
 _NAME_CHARACTERS: Final = 200
 # Chat services read these as mentions, emphasis, code, emoji or links, except inside backticks.
 _MARKUP: Final = re.compile(r"[@*~`:]|\]\(")
+# Microsoft Teams accepts a message in any format, and then drops it unless it is a card.
+_TEAMS_DOMAINS: Final = (
+    *(".logic.azure.com", ".logic.azure.us", ".logic.azure.cn", ".webhook.office.com"),
+    *(".api.powerplatform.com", ".powerplatform.microsoft.us", ".api.appsplatform.us"),
+)
+_CARD_BYTES: Final = 24_000  # Teams also drops a message of more than about 28 kB
 
 
 def literal(name: str) -> str:
@@ -32,7 +40,7 @@ def literal(name: str) -> str:
 
 
 def post(webhook: str, text: str, advice: str) -> None:
-    """Post a message in the format of Slack, Mattermost and Google Chat. The URL is a secret.
+    """Post a message to Slack, Mattermost, Google Chat or Microsoft Teams. The URL is a secret.
 
     No later run repeats the message, so failures are retried for about a minute. After that, this
     raises `webhook_failed`, whose message ends with `advice`.
@@ -48,7 +56,33 @@ def post(webhook: str, text: str, advice: str) -> None:
 
 
 def _send(url: httpx.URL, text: str) -> None:
-    httpx.post(url, json={"text": text}, timeout=10, **client_options(url)).raise_for_status()
+    body = compose_body(url, text)
+    httpx.post(url, json=body, timeout=10, **client_options(url)).raise_for_status()
+
+
+def compose_body(url: httpx.URL, text: str) -> dict[str, Any]:
+    """Return a message in the format of the webhook's service."""
+    if not url.host.endswith(_TEAMS_DOMAINS):
+        return {"text": text}
+    lines = [line for line in html.unescape(text).splitlines() if line]
+    blocks = []
+    size = 0
+    for number, line in enumerate(lines):
+        block = _paragraph(line)
+        size += len(json.dumps(block))
+        if size > _CARD_BYTES:
+            blocks.append(_paragraph(f"... and {count(len(lines) - number, 'more line')}"))
+            break
+        blocks.append(block)
+    card = {"type": "AdaptiveCard", "version": "1.2", "body": blocks}
+    attachment = {"contentType": "application/vnd.microsoft.card.adaptive", "content": card}
+    return {"type": "message", "attachments": [attachment]}
+
+
+def _paragraph(line: str) -> dict[str, Any]:
+    """Return a line of a card. Unlike a TextBlock, a TextRun reads no markup."""
+    run = {"type": "TextRun", "text": line}
+    return {"type": "RichTextBlock", "spacing": "None", "inlines": [run]}
 
 
 def _is_temporary(error: BaseException) -> bool:
