@@ -29,14 +29,32 @@ def test_a_correct_policy_gets_none(check):
     assert b"warning" not in check({}, policy=TYPO.replace("accesible", "accessible")).out
 
 
+@pytest.mark.parametrize(
+    ("condition", "meant"),
+    [
+        ("properties ->> 'publicly_accesible' = 'true'", "publicly_accessible"),
+        ("properties ->> 'PubliclyAccessible' = 'true'", "publicly_accessible"),
+        ("type = 'aws_db_instnace'", "aws_db_instance"),
+    ],
+)
+def test_a_near_miss_is_not_stored(kld, condition, meant):
+    refusal = kld("policy", "add", "private", "-", sql=POLICY.format(condition))
+    assert "the policy was not stored" in refusal
+    assert f"the nearest name is {meant}" in refusal
+    assert "private" not in kld("policy", "list")
+
+
 @pytest.mark.variant
-def test_a_stored_policy_gets_it_when_added_and_in_an_audit(kld, check):
-    assert WARNING in kld("policy", "add", "private", "-", sql=TYPO)
-    assert f"warning: policy private: {WARNING}" in check({}).out.decode()
+def test_a_new_name_gets_a_warning_when_added_and_in_an_audit(kld, check):
+    warning = "no object and no known schema has the type corp_widget_rule"
+    added = kld("policy", "add", "rules", "-", sql=POLICY.format("type = 'corp_widget_rule'"))
+    assert added.startswith("Added")
+    assert warning in added
+    assert f"warning: policy rules: {warning}" in check({}).out.decode()
 
 
 def test_a_token_learns_no_name_from_other_states(kld, check, sign_in):
-    typos = POLICY.format("properties ? 'codenam' or type = 'corp_widge'")
+    typos = POLICY.format("properties ? 'codenam_two' or type = 'corp_widge_two'")
     kld("policy", "add", "typos", "-", sql=typos)
     assert b"codename" in check({}).out
     assert b"corp_widget" in check({}).out
