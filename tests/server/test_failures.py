@@ -101,7 +101,7 @@ def test_checks_are_those_of_the_current_version(backend):
     for serial in (1, 2):  # the second version refers to the results of the first
         backend.post(state(serial, resource(f"r{serial}"), check_results=CHECKS)).raise_for_status()
     assert checks(backend) == [
-        ("check", "check.idle", "unknown", False),
+        ("check", "check.idle", "unknown", None),
         ("resource", "terraform_data.a[0]", "pass", False),
         ("resource", "terraform_data.a[1]", "fail", True),
     ]

@@ -3,7 +3,7 @@ with (security_barrier)
 as
 select
     s.id as state_id, s.name as state_name, c.kind, c.address, c.config_address, c.status,
-    c.status in ('fail', 'error') as failing
+    nullif(c.status, 'unknown') in ('fail', 'error') as failing
 from kl_internal.visible_states as s
 join kl_internal.state_versions as v on v.state_id = s.id and v.version_no = s.version_no
 cross join lateral (
@@ -20,8 +20,9 @@ comment on view kl.check_results is
 Terraform last stored it.
 
 kind: check, resource, output_value or var. status: pass, fail, error or unknown. failing: the
-status is fail or error. Failure messages are left out, because they can contain secrets. A scoped
-apply evaluates only the check blocks in its scope, so other results can be outdated.';
+status is fail or error; null if it is unknown. Failure messages are left out, because they can
+contain secrets. A check block that has passed becomes unknown if a scoped apply changes the state
+without evaluating it. A failure stays until the block is evaluated again.';
 
 -- List the check results in a version's top-level fields (p_rest): one row for each instance of a
 -- checked block, or one for the block if it has no instances.
@@ -119,5 +120,52 @@ begin
 exception
     when untranslatable_character or invalid_text_representation then
         return p_rest;  -- PostgreSQL cannot parse JSON that contains a NUL, so keep the old results
+end;
+$$;
+
+-- Return p_rest after a write through the temporary slice of a scoped apply, which has evaluated
+-- only the check blocks at p_evaluated. Any other block of its root module may fail by now, so a
+-- result "pass" becomes "unknown", in the form that Terraform writes after an apply with -target.
+-- The next unscoped apply then finds another result, and so saves it even if its plan is empty.
+create or replace function kl_internal.expire_check_results(
+    p_rest      json,
+    p_state_id  uuid,
+    p_run_id    text,
+    p_evaluated kl_internal.paths
+)
+returns json
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_passed constant text[] := array(
+        select result.config_address
+        from kl_internal.list_check_results(p_rest) as result
+        where result.kind = 'check'
+            and not p_evaluated @> kl_internal.config_path(result.config_address)
+        group by result.config_address
+        having every(result.status = 'pass')
+    );
+    v_root   kl_internal.paths;
+begin
+    if v_passed = '{}' then
+        return p_rest;
+    end if;
+    -- The checks of another permanent slice belong to another configuration.
+    v_root := (kl_internal.find_slice(p_state_id, coalesce((
+        select slice.name
+        from kl_internal.apply_runs as run
+        join kl_internal.slices as slice
+            on slice.state_id = run.state_id and slice.name = run.root_slice
+        where run.state_id = p_state_id and run.id::text = p_run_id
+    ), ''))).writes;
+    return kl_internal.merge_check_results(p_rest, (
+        select '{"check_results":[' || coalesce(string_agg(format(
+            '{"object_kind":"check","config_addr":%s,"status":"unknown","objects":null}',
+            to_json(passed.address)
+        ), ','), '') || ']}'
+        from unnest(v_passed) as passed (address)
+        where v_root @> kl_internal.config_path(passed.address)
+    )::json);
 end;
 $$;
