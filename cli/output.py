@@ -7,6 +7,7 @@ terminal, and `print_csv` keeps a spreadsheet from running them as formulas.
 
 import sys
 from collections.abc import Callable, Iterable, Sequence
+from itertools import chain
 from pathlib import Path
 from typing import Any, Final
 
@@ -81,8 +82,14 @@ def print_csv(
             text = _csv.without_formula(text)
         return _csv.quoted(escaped(text) if on_terminal and not exact else text)
 
-    # As bytes: click removes color codes from strings that do not go to a terminal.
-    click.echo("\n".join(",".join(map(field, row)) for row in (headings, *rows)).encode())
+    print_lines(",".join(map(field, row)).encode() for row in chain([headings], rows))
+
+
+def print_lines(lines: Iterable[bytes]) -> None:
+    """Print any number of lines, unchanged and in constant memory."""
+    sys.stdout.flush()
+    sys.stdout.buffer.writelines(line + b"\n" for line in lines)
+    sys.stdout.buffer.flush()
 
 
 def kl_command(*args: str) -> str:

@@ -2,12 +2,14 @@
 
 The role protects the database: it is a member of kl_analyst only, in a read-only transaction. So
 Python does not need to decide what a statement may do. Each query runs in a new session. It is a
-subquery of a statement that turns its rows into JSON and counts their bytes.
+subquery of a statement that turns its rows into JSON.
+
+`ask` returns a preview for a person, which ends at a limit. `export` returns every row, or fails.
 """
 
 import asyncio
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from contextlib import ExitStack, aclosing, asynccontextmanager
 from typing import Final
 
 import msgspec
@@ -15,6 +17,7 @@ import psycopg
 from msgspec import Struct
 
 from pyengine import _statements, db
+from pyengine._query_file import Answer, Column, QueryFile
 from pyengine.db import session
 from pyengine.errors import KilolockError
 from pyengine.settings import DEFAULT_QUERY_SECONDS
@@ -41,50 +44,40 @@ _TYPES: Final = """
     select pg_catalog.array_agg(pg_catalog.format_type(t.code::pg_catalog.oid, null) order by t.no)
     from pg_catalog.unnest(%s::pg_catalog.int8[]) with ordinality as t (code, no)
 """
-# line is null for the rows that exceed the limit of bytes. The condition runs before the first row:
-# the functions that a query calls need nested loops, even if it was planned without them.
-_ROWS: Final = """
-    select case
-        when sum(octet_length(r.line)) over (rows unbounded preceding) <= {bytes} then r.line
-    end
+# Each row becomes one line of JSON, and is sent in pieces. Pieces are fetched in batches for speed,
+# and a batch of whole rows could have any size. The columns get names of our own, because the
+# query's names may repeat, or hide an alias. The condition runs before the first row: the functions
+# that a query calls need nested loops, even if it was planned without them.
+_ROWS: Final = r"""
+    select substr(piece.line, piece.start, {piece_bytes})
     from (
-        select (
-            select coalesce(json_agg(c.value), '[]') from json_each(row_to_json(q)) as c
-        )::text as line
-        from ({query}
-        ) as q
-        limit {rows}
-    ) as r
-    where (select pg_catalog.set_config('enable_nestloop', 'on', true)) is not null
+        select r.line, generate_series(1, octet_length(r.line), {piece_bytes}) as start
+        from (
+            select convert_to('[' || replace(
+                array_to_string(array[{values}]::text[], ', ', 'null'), chr(10), ' '
+            ) || ']' || chr(10), 'UTF8') as line
+            from ({query}
+            ) as q {names}
+            limit {rows}
+        ) as r
+        where (select pg_catalog.set_config('enable_nestloop', 'on', true)) is not null
+    ) as piece
 """
+_PIECE_BYTES: Final = 16 << 10
+_BATCH_PIECES: Final = 500
 
 
 class Limits(Struct, frozen=True):
     """The limits of one query. `sessions` run at once; others wait for `patience` seconds."""
 
+    # Of a preview. The bytes also limit a single row of an export.
     rows: int = 10_000
     bytes: int = 16 << 20
+    exported_rows: int = 1_000_000
+    exported_bytes: int = 2 << 30
     seconds: int = DEFAULT_QUERY_SECONDS
     sessions: int = 4
     patience: int = 10
-
-
-class Column(Struct, frozen=True):
-    """A column of a result, with the name of its type in PostgreSQL."""
-
-    name: str
-    type: str
-
-
-class Answer(Struct, frozen=True, omit_defaults=True):
-    """The result of a query. Each row is a JSON array, in which numbers keep every digit."""
-
-    columns: list[Column]
-    rows: list[msgspec.Raw]
-    row_count: int
-    truncated: bool
-    # Why the result may be partial: hidden states, and what functions of schema kl have left out.
-    warnings: list[str] = []
 
 
 class QueryDoor:
@@ -96,20 +89,53 @@ class QueryDoor:
         self._slots = asyncio.Semaphore(self.limits.sessions)
 
     async def ask(self, text: str) -> Answer:
-        """Run one statement that reads.
+        """Run one statement that reads, and return its first rows.
 
         Raises `query_refused`, `query_failed`, `query_busy`, `query_door_closed`.
         """
-        _statements.require_storable(text)
-        async with self.session() as conn:
+        rows: list[msgspec.Raw] = []
+        size = 0
+
+        def keep(row: bytes) -> None:
+            nonlocal size
+            size += len(row)
+            if len(rows) < self.limits.rows and size <= self.limits.bytes:
+                rows.append(msgspec.Raw(row))
+
+        answer = await self._run(text, self.limits.rows + 1, lambda _columns: None, keep)
+        return msgspec.structs.replace(
+            answer, rows=rows, row_count=len(rows), truncated=len(rows) < answer.row_count
+        )
+
+    async def export(self, text: str) -> QueryFile:
+        """Run one statement that reads, and return all its rows. The caller closes the file.
+
+        Raises what `ask` raises, and `disk_full`.
+        """
+        result = QueryFile()
+        rows = size = 0
+
+        def write(row: bytes) -> None:
+            nonlocal rows, size
+            rows += 1
+            size += len(row)
+            if rows > self.limits.exported_rows:
+                raise _too_large(f"{self.limits.exported_rows:,} rows")
+            if size > self.limits.exported_bytes:
+                raise _too_large(f"{self.limits.exported_bytes >> 20:,} MiB")
+            result.write_row(row)
+
+        with ExitStack() as on_failure:
+            on_failure.callback(result.close)
             try:
-                with _statements.collecting_warnings(conn) as warnings:
-                    answer = await self._run(conn, text)
-            except psycopg.Error as exc:
-                raise _statements.describe_error(exc, text) from exc
-            if not _statements.EXPLAIN.match(text):
-                warnings += await _statements.find_gaps(conn, text)
-        return msgspec.structs.replace(answer, warnings=warnings)
+                most = self.limits.exported_rows + 1
+                result.write_end(await self._run(text, most, result.write_start, write))
+                result.file.flush()
+            except OSError as exc:
+                message = f"cannot write the result to a temporary file: {exc.strerror}; set TMPDIR"
+                raise KilolockError("disk_full", message) from exc
+            on_failure.pop_all()
+        return result
 
     @asynccontextmanager
     async def session(self) -> AsyncIterator[db.Connection]:
@@ -156,25 +182,91 @@ class QueryDoor:
                 )
         return conn
 
-    async def _run(self, conn: db.Connection, text: str) -> Answer:
-        # prepare: only the protocol of prepared statements refuses a second statement.
-        if _statements.EXPLAIN.match(text):
-            cursor = await conn.execute(text.encode(), prepare=True)
-            rows = [msgspec.Raw(msgspec.json.encode(row)) for row in await cursor.fetchall()]
-            return Answer([Column("QUERY PLAN", "text")], rows, len(rows), truncated=False)
-        described = await _statements.describe(conn, text)
-        types = await db.fetch_value(conn, _TYPES, ([column.type_code for column in described],))
-        most = self.limits.rows
+    async def _run(
+        self,
+        text: str,
+        most_rows: int,
+        on_columns: Callable[[list[Column]], None],
+        on_row: Callable[[bytes], None],
+    ) -> Answer:
+        """Hand the columns and then each row to the callbacks. Return the rest of the result."""
+        _statements.require_storable(text)
+        is_explain = bool(_statements.EXPLAIN.match(text))
+        row_count = 0
+        async with self.session() as conn:
+            try:
+                with _statements.collecting_warnings(conn) as omissions:
+                    if is_explain:
+                        columns = [Column("QUERY PLAN", "text")]
+                        rows = _explain(conn, text)
+                    else:
+                        columns = await _describe(conn, text)
+                        rows = self._read_rows(conn, text, len(columns), most_rows)
+                    on_columns(columns)
+                    async with aclosing(rows):
+                        async for row in rows:
+                            self._require_small(row)
+                            row_count += 1
+                            on_row(row)
+            except psycopg.Error as exc:
+                raise _statements.describe_error(exc, text) from exc
+            gaps, has_wrong_rows = ([], False)
+            if not is_explain:
+                gaps, has_wrong_rows = await _statements.judge_result(conn, text)
+        return Answer(
+            columns,
+            [],
+            row_count,
+            truncated=False,
+            warnings=omissions + gaps,
+            incomplete=bool(omissions) or has_wrong_rows,
+        )
+
+    async def _read_rows(
+        self, conn: db.Connection, text: str, width: int, most_rows: int
+    ) -> AsyncGenerator[bytes, None]:
+        names = [f"c{number}" for number in range(width)]
         query = _ROWS.format(
-            query=_statements.cut_end(text), rows=most + 1, bytes=self.limits.bytes
+            query=_statements.cut_end(text),
+            names=f"({', '.join(names)})" if names else "",
+            values=", ".join(f"to_json(q.{name})::text" for name in names),
+            rows=most_rows,
+            piece_bytes=_PIECE_BYTES,
         )
         await _statements.avoid_rescans(conn, query)
-        cursor = await conn.execute(query.encode(), prepare=True)
-        lines = [line for (line,) in await cursor.fetchall()]
-        rows = [msgspec.Raw(line.encode()) for line in lines[:most] if line is not None]
-        if lines and not rows:
+        row = bytearray()
+        pieces = conn.cursor(binary=True).stream(query.encode(), size=_BATCH_PIECES)
+        async with aclosing(pieces):  # type: ignore[type-var]  # it is a generator
+            async for (piece,) in pieces:
+                row += piece
+                if row.endswith(b"\n"):
+                    yield bytes(row[:-1])
+                    row.clear()
+                else:
+                    self._require_small(row)
+
+    def _require_small(self, row: bytes | bytearray) -> None:
+        if len(row) > self.limits.bytes:
             raise KilolockError(
                 "query_failed", "one row is too large for a result; select fewer or smaller columns"
             )
-        columns = [Column(c.name, kind) for c, kind in zip(described, types or (), strict=True)]
-        return Answer(columns, rows, len(rows), truncated=len(rows) < len(lines))
+
+
+async def _describe(conn: db.Connection, text: str) -> list[Column]:
+    described = await _statements.describe(conn, text)
+    types = await db.fetch_value(conn, _TYPES, ([column.type_code for column in described],))
+    return [Column(column.name, kind) for column, kind in zip(described, types or (), strict=True)]
+
+
+async def _explain(conn: db.Connection, text: str) -> AsyncGenerator[bytes, None]:
+    """Yield the lines of a plan, one at a time. A stream refuses a second statement."""
+    lines = conn.cursor().stream(text.encode())
+    async with aclosing(lines):  # type: ignore[type-var]  # it is a generator
+        async for line in lines:
+            yield msgspec.json.encode(line)
+
+
+def _too_large(limit: str) -> KilolockError:
+    return KilolockError(
+        "query_failed", f"the result has more than {limit}; split the query, such as by state_name"
+    )

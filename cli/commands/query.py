@@ -5,25 +5,34 @@ return the same JSON. Its values stay undecoded (`msgspec.Raw`), so that numbers
 """
 
 import re
-from contextlib import AsyncExitStack
-from typing import BinaryIO, Final
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import AsyncExitStack, closing
+from typing import TYPE_CHECKING, BinaryIO, Final, TypeVar
 
 import click
 import msgspec
 
 from cli.calls import invocation_of
 from cli.options import TEXT, Command, exact_option, format_of, settings_of, with_formats
-from cli.output import print_csv, print_json, print_notice, print_table
+from cli.output import print_csv, print_lines, print_notice, print_table
 from pyengine import textfile
+from pyengine._query_file import Answer, QueryFile
 from pyengine._workflows.client.connections import run
 from pyengine._workflows.client.sql_client import embedded_conninfo
-from pyengine._workflows.reporter import Reporter
-from pyengine._workflows.text import escaped
+from pyengine._workflows.invocation import Invocation
+from pyengine._workflows.text import encode_json, escaped
+from pyengine.errors import KilolockError
 from pyengine.settings import Settings
 from pyengine.wording import count
 
+if TYPE_CHECKING:
+    from pyengine.query import QueryDoor
+
+T = TypeVar("T")
+
 # A statement needs a line break after a leading comment. Options have none.
 _COMMENTED: Final = re.compile(r"--.*[\r\n]\s*\S")
+_ROW: Final = msgspec.json.Decoder(list[msgspec.Raw])
 
 
 class _QueryCommand(Command):
@@ -45,6 +54,9 @@ class _QueryCommand(Command):
     metavar="URL",
     help="Connect directly to this PostgreSQL database, with a read-only role [KL_QUERY_URL].",
 )
+@click.option(
+    "-allow-incomplete", is_flag=True, help="Exit with status 0 even if the result may be wrong."
+)
 @exact_option
 @with_formats("table", "json", "csv")
 @click.pass_context
@@ -54,13 +66,17 @@ def query(
     file: BinaryIO | None,
     query_url: str | None,
     *,
+    allow_incomplete: bool,
     exact: bool,
 ) -> None:
     """Run a read-only SQL query over the views of all states.
 
     SQL is one SELECT, VALUES, TABLE, WITH or EXPLAIN statement. Through a server, a query requires
-    the state:view permission for the whole installation. A warning says if the result may be
-    incomplete.
+    the state:view permission for the whole installation. CSV and JSON have every row, and a table
+    has at most 10,000.
+
+    The exit status is 1 if the result may be wrong: the query names a mistyped attribute, compares
+    a masked value, or misses states or rows. The rows and a warning are still printed.
 
     Examples:
       kl query 'select type, count(*) from inventory group by type'
@@ -75,45 +91,100 @@ def query(
     settings = settings_of(ctx)
     text = textfile.read_stream(file, code="query_refused") if file else sql or ""
     invocation = invocation_of(ctx)
-    if settings.query_transport == "http":
-        encoded = invocation.connections.use_server(settings, lambda server: server.query(text))
+    if format_of(ctx) in ("csv", "json"):
+        with closing(_export(invocation, settings, text)) as result:
+            answer = result.read_summary()
+            _print_warnings(answer)
+            if format_of(ctx) == "json":
+                print_lines(_json_lines(answer, result.read_rows()))
+            else:
+                print_csv(_headings(answer), map(_cells, result.read_rows()), exact=exact)
     else:
-        encoded = run(lambda: _execute(invocation.reporter, settings, text))
-    _print_result(ctx, encoded, exact=exact)
+        answer = _preview(invocation, settings, text)
+        _print_warnings(answer)
+        _print_preview(answer)
+
+    if (answer.incomplete or answer.truncated) and not allow_incomplete:
+        raise KilolockError(
+            "incomplete_result", "the result may be wrong; to accept it, add -allow-incomplete"
+        )
 
 
-def _print_result(ctx: click.Context, encoded: bytes, *, exact: bool) -> None:
-    """Print the warnings and the rows of a query's JSON result, in the format of -format."""
-    result = msgspec.json.decode(encoded, type=dict[str, msgspec.Raw])
-    for warning in msgspec.json.decode(result.get("warnings", b"[]"), type=list[str]):
-        print_notice(f"warning: {escaped(warning)}")
-    if format_of(ctx) == "json":
-        print_json(result)
-        return
-
-    columns = [column["name"] for column in msgspec.json.decode(result["columns"])]
-    rows = [
-        [_plain(value) for value in row]
-        for row in msgspec.json.decode(result["rows"], type=list[list[msgspec.Raw]])
-    ]
-    if format_of(ctx) == "csv":
-        print_csv(columns, rows, exact=exact)
-    else:
-        print_table(columns, rows, lambda value: "NULL" if value is None else escaped(value))
-    if bytes(result["truncated"]) == b"true":
-        print_notice(f"showing only the first {count(len(rows), 'row')}; narrow the query")
+def _export(invocation: Invocation, settings: Settings, sql: str) -> QueryFile:
+    """Return the complete result."""
+    if settings.query_transport != "http":
+        return _run_directly(invocation, settings, lambda door: door.export(sql))
+    result = QueryFile()
+    try:
+        invocation.connections.use_server(
+            settings, lambda server: server.export_query(sql, result.file)
+        )
+    except BaseException:
+        result.close()
+        raise
+    return result
 
 
-async def _execute(reporter: Reporter, settings: Settings, sql: str) -> bytes:
-    """Return the result as JSON. A direct connection uses a read-only role."""
+def _preview(invocation: Invocation, settings: Settings, sql: str) -> Answer:
+    """Return the rows that a table can have."""
+    if settings.query_transport != "http":
+        return _run_directly(invocation, settings, lambda door: door.ask(sql))
+    encoded = invocation.connections.use_server(settings, lambda server: server.preview_query(sql))
+    return msgspec.json.decode(encoded, type=Answer)
+
+
+def _run_directly(
+    invocation: Invocation, settings: Settings, work: Callable[["QueryDoor"], Awaitable[T]]
+) -> T:
+    """Run a query without a server, as a read-only role."""
     from pyengine.query import Limits, QueryDoor
 
-    async with AsyncExitStack() as stack:
-        url = settings.query_conninfo
-        if url is None and settings.embedded:
-            url = await embedded_conninfo(reporter, settings, stack, "kl_query")
-        runner = QueryDoor(url, Limits(seconds=settings.query_seconds))
-        return msgspec.json.encode(await runner.ask(sql))
+    async def connected() -> T:
+        async with AsyncExitStack() as stack:
+            url = settings.query_conninfo
+            if url is None and settings.embedded:
+                url = await embedded_conninfo(invocation.reporter, settings, stack, "kl_query")
+            return await work(QueryDoor(url, Limits(seconds=settings.query_seconds)))
+
+    return run(connected)
+
+
+def _print_warnings(answer: Answer) -> None:
+    for warning in answer.warnings:
+        print_notice(f"warning: {escaped(warning)}")
+
+
+def _print_preview(answer: Answer) -> None:
+    rows = map(_cells, answer.rows)
+    print_table(_headings(answer), rows, lambda value: "NULL" if value is None else escaped(value))
+    if answer.truncated:
+        print_notice(
+            f"showing only the first {count(answer.row_count, 'row')}; for all, add -format csv"
+            " or -json"
+        )
+
+
+def _json_lines(answer: Answer, rows: Iterator[bytes]) -> Iterator[bytes]:
+    """Yield the lines of a JSON result: one for each field, and one for each row."""
+    fields = msgspec.to_builtins(answer)
+    del fields["rows"]
+    yield b"{"
+    for name, value in fields.items():
+        yield b"  %s: %s," % (encode_json(name), encode_json(value))
+    yield b'  "rows": ['
+    for number, row in enumerate(rows, 1):
+        comma = b"," if number < answer.row_count else b""
+        yield b"    " + row + comma
+    yield b"  ]"
+    yield b"}"
+
+
+def _headings(answer: Answer) -> list[str]:
+    return [column.name for column in answer.columns]
+
+
+def _cells(row: bytes | msgspec.Raw) -> list[str | None]:
+    return [_plain(value) for value in _ROW.decode(row)]
 
 
 def _plain(value: msgspec.Raw) -> str | None:

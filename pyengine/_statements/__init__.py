@@ -2,12 +2,12 @@
 
 To warn of gaps, `reads` finds the columns and attributes that a query reads, and `names` the
 types, states and attributes that it names. Both use `paths` for JSON operators, and `tree` to walk
-a parse tree.
+a parse tree. `deciding` finds the reads whose gaps make the result wrong.
 """
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any, Final
 
@@ -17,6 +17,7 @@ import psycopg
 from pglast import ast
 
 from pyengine import db
+from pyengine._statements.deciding import find_deciding_reads
 from pyengine._statements.reads import Reads, find_reads
 from pyengine._statements.tree import TYPED_PREFIX
 from pyengine.errors import BY_SQLSTATE, KilolockError
@@ -26,6 +27,7 @@ EXPLAIN: Final = re.compile(r"(\s|--[^\n]*\n|/\*.*?\*/)*explain\b", re.IGNORECAS
 _LONGEST_PARSED: Final = 10_000  # characters; the parser could run out of stack on longer input
 _START: Final = "select * from ("
 _INCOMPLETE: Final = "01KL1"  # the SQLSTATE of a warning that a result leaves something out
+_MAX_MESSAGE: Final = 2000  # characters; PostgreSQL's message can quote a value of any size
 _MOST_WARNINGS: Final = 10
 _MOST_STATES: Final = 10
 _MAY_HAVE_NAMES: Final = re.compile(r"properties|attributes|\btypes?\b", re.IGNORECASE)
@@ -65,7 +67,7 @@ async def describe(conn: db.Connection, text: str, view: str = "inventory") -> l
 
 async def _advise_view(conn: db.Connection, exc: psycopg.Error, view: str) -> str | None:
     """Return how to query the resource type that a missing relation is, or resembles."""
-    name = re.search(r'(types\.)?(\w+)"', exc.diag.message_primary or "")
+    name = re.search(r'(types\.)?(\w+)"', _shortened(exc.diag.message_primary))
     if name is None:
         return None
     try:
@@ -144,7 +146,7 @@ def collecting_warnings(conn: db.Connection) -> Iterator[list[str]]:
         if omission := _read_omission(notice):
             omitted[omission.cause].add(omission.state)
             return
-        message = notice.message_primary or ""
+        message = _shortened(notice.message_primary)
         if len(warnings) >= _MOST_WARNINGS and message not in warnings:
             message = "further warnings are not shown"
         if message not in warnings:
@@ -170,9 +172,23 @@ def _read_omission(notice: psycopg.errors.Diagnostic) -> _Omission | None:
 async def find_gaps(conn: db.Connection, text: str, environment: str | None = None) -> list[str]:
     """Return the reasons why the result of the statement `text` may be incomplete.
 
-    This must end its transaction. A failure is a warning, too, because the result is still good.
+    A failure is a warning, too, because the rows are still worth printing.
     """
-    reads = _read_statement(text)
+    return await _find_notices(conn, text, _read_statement(text), environment)
+
+
+async def judge_result(conn: db.Connection, text: str) -> tuple[list[str], bool]:
+    """Return the warnings of `find_gaps`, and whether one of them makes the result incomplete."""
+    warnings = await find_gaps(conn, text)
+    if not warnings:
+        return [], False
+    deciding = _read_statement(text, find_deciding_reads)
+    return warnings, bool(await _find_notices(conn, text, deciding, None))
+
+
+async def _find_notices(
+    conn: db.Connection, text: str, reads: Reads | None, environment: str | None
+) -> list[str]:
     query = "select kl.query_notices(%s, %s)"
     return _unread(text, reads) + await _fetch_notices(conn, query, (environment, _encode(reads)))
 
@@ -195,15 +211,14 @@ async def find_unknown_names(
     reads.only_planned_wrappers = only_planned_wrappers
     for path in reads.paths:
         path.reports_masks = False
-    async with conn.transaction(force_rollback=True):
-        query = "select kl.name_notices(%s, %s, %s)"
-        return await _fetch_notices(conn, query, (_encode(reads), environment, visible))
+    query = "select kl.name_notices(%s, %s, %s)"
+    return await _fetch_notices(conn, query, (_encode(reads), environment, visible))
 
 
-def _read_statement(text: str) -> Reads | None:
+def _read_statement(text: str, find: Callable[[ast.Node], Reads] = find_reads) -> Reads | None:
     statements = parse(text)
     try:
-        return find_reads(statements[0].stmt) if statements else None
+        return find(statements[0].stmt) if statements else None
     except RecursionError:
         return None
 
@@ -220,11 +235,13 @@ def _unread(text: str, reads: Reads | None) -> list[str]:
 
 async def _fetch_notices(conn: db.Connection, query: str, values: tuple[object, ...]) -> list[str]:
     try:
-        cursor = await conn.execute(query.encode(), values)
+        # The rollback releases the function's locks, which a later call would take for reads.
+        async with conn.transaction(force_rollback=True):
+            cursor = await conn.execute(query.encode(), values)
     except psycopg.errors.UndefinedFunction:
         return ["could not check whether the result is complete: the database needs kld migrate"]
     except psycopg.Error as exc:
-        reason = exc.diag.message_primary or "the connection was lost"
+        reason = _shortened(exc.diag.message_primary) or "the connection was lost"
         return [f"could not check whether the result is complete: {reason}"]
     return list(dict.fromkeys(notice for (notice,) in await cursor.fetchall()))
 
@@ -244,12 +261,15 @@ def describe_error(exc: psycopg.Error, text: str, advice: str | None = None) -> 
     Never DETAIL or CONTEXT, which hold values.
     """
     if exc.sqlstate in BY_SQLSTATE or db.connection_failed(exc):
-        return db.translate(exc)
+        error = db.translate(exc)
+        if len(error.message) + len(str(error.details)) > _MAX_MESSAGE:  # they may quote a value
+            return KilolockError(error.code, _shortened(error.message))
+        return error
     if reason := find_reason(text):
         return KilolockError(
             "query_refused", f"{reason}; use one SELECT, VALUES, TABLE, WITH or EXPLAIN"
         )
-    message = exc.diag.message_primary or "the statement returns no rows"
+    message = _shortened(exc.diag.message_primary) or "the statement returns no rows"
     if isinstance(exc, psycopg.errors.QueryCanceled):
         message += "; narrow the query, or raise KL_QUERY_SECONDS (on the server, if you use one)"
     elif advice:
@@ -259,7 +279,10 @@ def describe_error(exc: psycopg.Error, text: str, advice: str | None = None) -> 
             "; type_attributes lists the columns of typed views. A block that can repeat is one"
             " jsonb column. An attribute of a newer provider needs kl provider import and kld views"
         )
-    details: dict[str, Any] = {"sqlstate": exc.sqlstate, "hint": exc.diag.message_hint}
+    details: dict[str, Any] = {
+        "sqlstate": exc.sqlstate,
+        "hint": _shortened(exc.diag.message_hint) or None,
+    }
     if position := exc.diag.statement_position:
         before = text[: int(position) - 1 - (0 if EXPLAIN.match(text) else len(_START))]
         line, column = _position_after(before)
@@ -267,6 +290,12 @@ def describe_error(exc: psycopg.Error, text: str, advice: str | None = None) -> 
         details |= {"line": line, "column": column}
     details = {key: value for key, value in details.items() if value is not None}
     return KilolockError("query_failed", message, details, sqlstate=exc.sqlstate)
+
+
+def _shortened(message: str | None) -> str:
+    if message and len(message) > _MAX_MESSAGE:
+        return f"{message[:_MAX_MESSAGE]}..."
+    return message or ""
 
 
 def _position_after(start: str) -> tuple[int, int]:

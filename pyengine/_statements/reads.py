@@ -55,6 +55,8 @@ class Reads(Struct):
     typed_paths: list[NamedPath] = []
     # kl.name_notices checks only for paths that miss the wrapper of a planned value.
     only_planned_wrappers: bool = False
+    # kl.query_notices returns only the warnings that make a result incomplete (deciding.py).
+    only_incomplete: bool = False
 
 
 def find_reads(statement: ast.Node) -> Reads:

@@ -14,7 +14,7 @@ from pyengine._statements.paths import find_paths, is_only_shown
 from pyengine._statements.tree import TYPED_PREFIX, Placed, function_name, source_name
 
 # Functions whose result shows their argument, masks included.
-_PRESENTING: Final = (
+PRESENTING: Final = (
     *("to_json", "to_jsonb", "row_to_json", "jsonb_pretty", "jsonb_strip_nulls"),
     *("array_agg", "json_agg", "jsonb_agg", "json_build_object", "jsonb_build_object"),
 )
@@ -56,7 +56,7 @@ def searches_documents(nodes: Sequence[Placed], passed_on: Sequence[ast.ColumnRe
 def _is_harmless(value: Any, parents: tuple[Any, ...]) -> bool:  # noqa: ANN401
     """Return whether a value is only shown, measured or tested for null."""
     above = list(parents)
-    while isinstance(above[-1], ast.TypeCast) or function_name(above[-1]) in _PRESENTING:
+    while isinstance(above[-1], ast.TypeCast) or function_name(above[-1]) in PRESENTING:
         value = above.pop()
     user = above[-1]
     if function_name(user) in _MEASURING:

@@ -261,7 +261,12 @@ _FIXED_ROUTES: Final[dict[str, Any]] = {
     "/v1/query": {
         "post": {
             "summary": "Run one query in SQL, on masked data",
-            "requestBody": _body({"properties": {"sql": {"type": "string"}}, "required": ["sql"]}),
+            "requestBody": _body(
+                {
+                    "properties": {"sql": {"type": "string"}, "preview": {"type": "boolean"}},
+                    "required": ["sql"],
+                }
+            ),
             "responses": _responses({"type": "object"}),
         }
     },

@@ -1,6 +1,8 @@
 """POST /v1/query: run a query in SQL, on masked data."""
 
-from typing import Final
+from collections.abc import AsyncGenerator
+from contextlib import closing
+from typing import IO, Final
 
 import msgspec
 from sanic import Blueprint, HTTPResponse, Request
@@ -8,14 +10,16 @@ from sanic import Blueprint, HTTPResponse, Request
 from pyengine import db
 from pyengine.errors import KilolockError
 from server.auth import caller_of
-from server.bodies import read_body
+from server.bodies import read_body, send_document
 from server.readers import ReaderPool
 
 _BODY_BYTES: Final = 1 << 20
+_BLOCK_BYTES: Final = 1 << 16
 
 
 class _Query(msgspec.Struct, forbid_unknown_fields=True):
     sql: str
+    preview: bool = False
 
 
 def blueprint() -> Blueprint:
@@ -25,7 +29,7 @@ def blueprint() -> Blueprint:
     return routes
 
 
-async def query(request: Request) -> HTTPResponse:
+async def query(request: Request) -> HTTPResponse | None:
     """Run one statement that only reads, and return its rows."""
     caller = caller_of(request)
     body = await read_body(request, _BODY_BYTES)
@@ -37,5 +41,15 @@ async def query(request: Request) -> HTTPResponse:
     except (msgspec.DecodeError, UnicodeDecodeError) as exc:
         raise KilolockError("invalid_request", f'the body must be {{"sql": TEXT}}: {exc}') from exc
     readers: ReaderPool = request.app.ctx.readers
-    result = await readers.run(readers.door.ask(given.sql))
-    return HTTPResponse(msgspec.json.encode(result), content_type="application/json")
+    if given.preview:
+        answer = await readers.run(readers.door.ask(given.sql))
+        return HTTPResponse(msgspec.json.encode(answer), content_type="application/json")
+    with closing(await readers.run(readers.door.export(given.sql))) as result:
+        await send_document(request, _blocks(result.file))
+    return None
+
+
+async def _blocks(file: IO[bytes]) -> AsyncGenerator[bytes, None]:
+    file.seek(0)
+    while block := file.read(_BLOCK_BYTES):
+        yield block

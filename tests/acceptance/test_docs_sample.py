@@ -124,6 +124,12 @@ def test_no_query_or_policy_of_the_project_gets_a_warning_about_names(server):
     assert paths > 40
 
 
+def test_no_shipped_query_fails(server):
+    for file in (ROOT / "sql/queries").glob("*.sql"):
+        response = server.client.post("/v1/query", json={"sql": file.read_text()})
+        assert "incomplete" not in response.raise_for_status().json(), file.name
+
+
 def test_a_mirror_does_not_mention_it(reader):
     (reader.home / "states").mkdir()
     (reader.home / "states/own.tfstate").write_bytes(encoded(state(1, resource("a"))))

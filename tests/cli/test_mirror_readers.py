@@ -81,9 +81,8 @@ def test_a_result_names_the_readers_that_it_leaves_out(kl, newest_cluster):
         for path in ("impact", "downstream"):
             page = mirror.page(path, state="m/net", address="terraform_data.vpc")
             assert "Readers in m/web are left out" in page
-        assert (
-            "readers in m/web are left out" in mirror.command("query", RADIUS.format("m/net")).err
-        )
+        partial = mirror.command("query", RADIUS.format("m/net"), exit_code=1)
+        assert "readers in m/web are left out" in partial.err
 
         server.backend("never-imported").post(NET).raise_for_status()
         assert "left out" not in mirror.command("query", RADIUS.format("never-imported")).err

@@ -52,10 +52,31 @@ def test_errors(at: Kl) -> None:
     assert wrong.err.startswith('kl: query_failed: line 2, column 2: column "nope"')
 
 
-def test_a_cut_answer_says_so(at: Kl) -> None:
-    done = at("query", "select g from generate_series(1, 20000) as g", "--format", "csv")
-    assert (done.exit_code, len(done.lines)) == (0, 10_001)
-    assert done.err == "kl: showing only the first 10,000 rows; narrow the query\n"
+def test_a_cut_table_is_a_failure(at: Kl) -> None:
+    many = "select g from generate_series(1, 20000) as g"
+    done = at("query", many)
+    assert done.exit_code == 1
+    assert len(done.out.splitlines()) == 10_001
+    assert "showing only the first 10,000 rows; for all, add -format csv" in done.err
+    assert at("query", many, "-allow-incomplete").exit_code == 0
+
+
+@pytest.mark.parametrize("place", ["sql", "http"], indirect=True)  # neither is a variant
+def test_csv_and_json_are_complete(at: Kl) -> None:
+    many = "select g, repeat('é', 1000) as text from generate_series(1, 10500) as g"  # 20 MiB
+    rows = [[number, "é" * 1000] for number in range(1, 10_501)]
+    done = at("query", many, "-format", "csv")
+    assert (done.exit_code, done.err) == (0, "")
+    assert done.lines == ["g,text", *(f"{number},{text}" for number, text in rows)]
+    result = at("query", many, "-json").json
+    assert (result["row_count"], result["truncated"]) == (10_500, False)
+    assert result["rows"] == rows
+
+
+def test_a_late_error_prints_no_row(at: Kl) -> None:
+    done = at("query", "select 1 / (30000 - g) from generate_series(1, 30000) as g", "-format=csv")
+    assert (done.exit_code, done.out) == (1, b"")
+    assert "division by zero" in done.err
 
 
 @pytest.fixture

@@ -52,6 +52,22 @@ def test_a_stale_writer_cannot_replace_the_value(network):
     assert network.post(stale).status_code == 409
 
 
+def test_a_query_of_the_outputs_is_incomplete_during_a_clash(backend, network):
+    def ask(view):
+        sql = f"select name from {view} where state_name = '{backend.name}' order by 1"
+        return backend.server.client.post("/v1/query", json={"sql": sql}).json()
+
+    save(network, vpc=output("of network"))
+    assert ask("outputs")["incomplete"]
+    assert "output_clashes" in ask("outputs")["warnings"][0]
+    assert ask("output_clashes")["rows"] == [["vpc"]]
+    assert "warnings" not in ask("output_clashes")
+
+    save(network, vpc_id=output("of network"))
+    assert ask("outputs")["rows"] == [["vpc"], ["vpc_id"]]
+    assert "warnings" not in ask("outputs")
+
+
 def test_renaming_the_output_ends_the_clash(backend, network):
     save(network, vpc=output("of network"))
     save(network, vpc_id=output("of network"))

@@ -4,14 +4,16 @@ import asyncio
 import json
 import time
 from collections.abc import Awaitable, Callable, Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any, TypeVar
 
 import psycopg
 import pytest
 
+from pyengine._query_file import Answer
 from pyengine.errors import KilolockError
-from pyengine.query import Answer, Limits, QueryDoor
+from pyengine.query import Limits, QueryDoor
 from tests.support.clusters import Cluster, Database
 from tests.support.documents import instance, resource, state
 from tests.support.writing import put
@@ -199,6 +201,11 @@ def test_what_only_reads_is_answered(filled: Database) -> None:
                 [[1], [2]],
             ),
             ("select 1 as a, 2 as a", [[1, 2]]),
+            ("select 1 as q, 2 as r, 3 as line, 4 as piece, 5 as c0", [[1, 2, 3, 4, 5]]),
+            ("select from generate_series(1, 2)", [[], []]),
+            ("select pg_sleep(0), row(1), E'{\\n}'::json", [["", {"f1": 1}, {}]]),
+            (f"select {', '.join(['1'] * 200)}", [[1] * 200]),
+            ("select repeat('€', 40000)", [["€" * 40_000]]),
             ("select attributes from resources", [[{"id": "1", "password": "(sensitive value)"}]]),
         ):
             assert _rows(await door.ask(text)) == rows, text
@@ -235,6 +242,37 @@ def test_large_answers_are_cut(filled: Database) -> None:
         return [(answer.row_count, answer.truncated) for answer in answers]
 
     assert _ask(filled, work, bytes=1 << 20) == [(10_000, True), (10_000, False), (10, True)]
+
+
+def test_an_export_is_complete_or_fails(filled: Database) -> None:
+    async def work(door: QueryDoor) -> None:
+        with closing(await door.export("select generate_series(1, 100)")) as result:
+            result.file.seek(0)
+            assert json.load(result.file)["rows"] == [[number] for number in range(1, 101)]
+        with pytest.raises(KilolockError, match="more than 100 rows"):
+            await door.export("select generate_series(1, 101)")
+        with pytest.raises(KilolockError, match="more than 1 MiB"):
+            await door.export("select repeat('x', 100000) from generate_series(1, 20)")
+
+    _ask(filled, work, rows=10, exported_rows=100, exported_bytes=1 << 20)
+
+
+def test_errors_and_plans_are_bounded(filled: Database) -> None:
+    async def work(door: QueryDoor) -> None:
+        for text in (
+            "select repeat('x', 2000000)::int",
+            "select * from kl.state_history(repeat('x', 2000000))",
+            "explain verbose select repeat('x', 2000000)",
+        ):
+            with pytest.raises(KilolockError) as failed:
+                await door.ask(text)
+            assert len(f"{failed.value.message}{failed.value.details}") < 5000, text
+        plan = await door.ask("explain select 1 union select 2")
+        assert (plan.row_count, plan.truncated) == (2, True)
+        with pytest.raises(KilolockError, match="there are 2 statements"):
+            await door.ask("explain select 1; select 2")
+
+    _ask(filled, work, rows=2, bytes=1 << 20)
 
 
 @pytest.mark.slow

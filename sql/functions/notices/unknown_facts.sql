@@ -60,6 +60,61 @@ begin
 end;
 $$;
 
+-- The warning that kl.outputs lacks the value of a slice (slices/clashing_outputs.sql).
+create or replace function kl_internal.describe_clashes(p_environment text, p_states text[])
+returns setof text
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_custom_plan  -- to use the index on the names in p_states
+as $$
+begin
+    return query
+    select format(
+        'results may be incomplete: outputs lacks a value of a slice of %s, because another slice'
+            ' has used the same name; rename the outputs that the view output_clashes lists',
+        names
+    )
+    from kl_internal.name_states(p_environment, p_states, array(
+        select clash.state_id
+        from kl.output_clashes as clash
+        where p_states is null or clash.state_name = any (p_states)
+    )) as names;
+end;
+$$;
+
+-- The warning for check blocks that the last apply has not evaluated. A destruction evaluates none,
+-- so a state without objects does not count.
+create or replace function kl_internal.describe_unevaluated(p_environment text, p_states text[])
+returns setof text
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_custom_plan  -- to use the index on the names in p_states
+set enable_nestloop = on  -- the user's query may have run with nested loops off
+set jit = off
+as $$
+declare
+    v_state_ids constant uuid[] := array(
+        select result.state_id
+        from kl.check_results as result
+        where (p_states is null or result.state_name = any (p_states))
+            and result.kind = 'check' and result.status = 'unknown'
+    );
+begin
+    if v_state_ids = '{}' then
+        return;
+    end if;
+    return query
+    select format(
+        'results may be incomplete: the last apply of %s has not evaluated every check block; run'
+            ' kl apply without -changed, -f or -target',
+        names
+    )
+    from kl_internal.name_states(
+        p_environment, p_states, kl_internal.states_with_types(v_state_ids, null)
+    ) as names;
+end;
+$$;
+
 -- The warnings for mirrored states that are gone from their source (the old backend), or whose
 -- mirror has stopped.
 create or replace function kl_internal.describe_outdated(
@@ -256,7 +311,8 @@ begin
 end;
 $$;
 
--- The states among p_state_ids that have a current object of one of p_types.
+-- The states among p_state_ids that have a current object of one of p_types, or of any type if
+-- that is null.
 create or replace function kl_internal.states_with_types(p_state_ids uuid[], p_types text[])
 returns uuid[]
 language sql stable

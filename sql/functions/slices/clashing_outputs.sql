@@ -4,6 +4,18 @@
 -- Example: the slice net owns the output id, and the slice app uploads an output id too. The whole
 -- state keeps net's value. app's value is stored in app's row of the table slices, where it has no
 -- history and only app reads it.
+create or replace view kl.output_clashes
+with (security_barrier)
+as
+select state.id as state_id, state.name as state_name, slice.name as slice, clash.name
+from kl_internal.visible_states as state
+join kl_internal.slices as slice on slice.state_id = state.id
+cross join unnest(slice.clashing) as clash (name);
+
+comment on view kl.output_clashes is
+'The outputs of slices that kl.outputs and the whole state lack, because another slice had the name.
+
+Each slice still reads its own value. Rename one of the outputs, and apply its slice.';
 
 -- Return p_changes, the summary of what an upload to p_slice changes. On entry, its field skipped
 -- names the uploaded outputs that other slices own. For a permanent slice, move those names to the

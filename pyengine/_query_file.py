@@ -1,0 +1,81 @@
+"""The JSON of a query's complete result, in a form that is written and read in constant memory.
+
+It is one ordinary JSON object, with each row on a line of its own:
+
+    {"columns":[{"name":"n","type":"integer"}],"rows":[
+    [1],
+    [2]
+    ],"row_count":2,"truncated":false}
+
+A result goes to a temporary file before its first byte is sent or printed. So an error in the last
+row is still an error, and never the end of a shorter result. A slow reader holds no transaction.
+"""
+
+import tempfile
+from collections.abc import Iterator
+from typing import IO, Final
+
+import msgspec
+from msgspec import Struct
+
+_MEMORY_BYTES: Final = 1 << 20
+_ROWS_START: Final = b',"rows":['
+
+
+class Column(Struct, frozen=True):
+    """A column of a result, with the name of its type in PostgreSQL."""
+
+    name: str
+    type: str
+
+
+class Answer(Struct, frozen=True, omit_defaults=True):
+    """The result of a query. Each row is a JSON array, in which numbers keep every digit."""
+
+    columns: list[Column]
+    rows: list[msgspec.Raw]
+    row_count: int
+    # Only a preview can lack rows.
+    truncated: bool
+    # Why the result may be partial: hidden states, and what functions of schema kl have left out.
+    warnings: list[str] = []
+    # At least one of the warnings means that the result may be wrong.
+    incomplete: bool = False
+
+
+class QueryFile:
+    """A temporary file for one result. A small result stays in memory."""
+
+    def __init__(self) -> None:
+        self.file: IO[bytes] = tempfile.SpooledTemporaryFile(_MEMORY_BYTES)  # noqa: SIM115 - see close
+        self._separator = b"\n"
+
+    def close(self) -> None:
+        """Delete the file."""
+        self.file.close()
+
+    def write_start(self, columns: list[Column]) -> None:
+        """Write what precedes the rows."""
+        self.file.write(b'{"columns":' + msgspec.json.encode(columns) + _ROWS_START)
+
+    def write_row(self, row: bytes) -> None:
+        """Write a JSON array that has no line break."""
+        self.file.write(self._separator + row)
+        self._separator = b",\n"
+
+    def write_end(self, answer: Answer) -> None:
+        """Write the fields that follow the rows."""
+        fields = msgspec.to_builtins(answer)
+        del fields["columns"], fields["rows"]
+        self.file.write(b"\n]," + msgspec.json.encode(fields).removeprefix(b"{"))
+
+    def read_summary(self) -> Answer:
+        """Return the result without its rows."""
+        self.file.seek(0)
+        outer = b"".join(line for line in self.file if not line.startswith(b"["))
+        return msgspec.json.decode(outer, type=Answer)
+
+    def read_rows(self) -> Iterator[bytes]:
+        """Yield each row."""
+        self.file.seek(0)
+        return (line.rstrip(b",\n") for line in self.file if line.startswith(b"["))

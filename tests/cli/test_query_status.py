@@ -1,0 +1,108 @@
+"""kl query exits with 1 if its result may be wrong, and only then."""
+
+import pytest
+
+from tests.support.client import Kl
+from tests.support.documents import ENCRYPTED, state, without_schema
+from tests.support.old_states import block
+from tests.support.service import running_server
+
+SHOP = "from inventory where state_name = 'shop'"
+OLD = "from inventory where state_name = 'old'"
+AMI = "properties ->> 'ami'"
+ID = "properties ->> 'id'"
+ADDRESS = "properties ->> 'public_ip'"
+
+
+@pytest.fixture(scope="module")
+def server(cluster):
+    marked = block("aws_instance", {"id": "i-1", "ami": "treetop", "public_ip": "192.0.2.1"})
+    marked["instances"][0]["sensitive_attributes"] = [[{"type": "get_attr", "value": "ami"}]]
+    older = block("aws_instance", {"id": "i-2", "ami": "ami-2"}, "b")
+    with cluster.clone() as database, running_server(database) as server:
+        server.backend("shop").post(state(1, marked, older)).raise_for_status()
+        server.backend("old").post(without_schema("a")).raise_for_status()
+        server.backend("vault").post(ENCRYPTED).raise_for_status()
+        moved = state(40, block("aws_vpc", {"id": "vpc-1"}))
+        server.backend("moved").post(moved, source="import").raise_for_status()
+        yield server
+
+
+@pytest.fixture
+def query(server, capfdbinary):
+    return lambda *words: Kl(capfdbinary)("query", *words, f"-state-url={server.url}")
+
+
+@pytest.mark.parametrize("form", ["table", "csv", "json"])
+@pytest.mark.parametrize("is_direct", [False, True])
+def test_the_rows_and_the_warning_come_with_the_failure(server, capfdbinary, form, is_direct):
+    direct = f"-query-url={server.database.conninfo('kl_query')}"
+    words = "query", f"select 1234 + count(*) {SHOP} and {AMI} = 'treetop'", f"-format={form}"
+    words += (direct if is_direct else f"-state-url={server.url}",)
+
+    failed = Kl(capfdbinary)(*words)
+    assert failed.exit_code == 1
+    assert b"1234" in failed.out
+    assert "ami is masked in 1 object" in failed.err
+    assert "add -allow-incomplete" in failed.err
+
+    allowed = Kl(capfdbinary)(*words, "-allow-incomplete")
+    assert (allowed.exit_code, allowed.out) == (0, failed.out)
+    assert "ami is masked in 1 object" in allowed.err
+
+
+@pytest.mark.variant
+@pytest.mark.parametrize(
+    "sql",
+    [
+        f"select address {SHOP} and properties ->> 'public_ipp' = '192.0.2.1'",
+        f"select properties ->> 'public_ipp' {SHOP}",
+        f"select address {SHOP} and type = 'aws_instanse'",
+        f"select address {SHOP} and {ADDRESS} = '192.0.2.1'",
+        f"select {AMI}, count(*) {SHOP} group by 1",
+        f"select {AMI} = 'treetop' {SHOP}",
+        f"select address {OLD} and {ID} = 'a'",
+        f"select distinct {ID} {OLD}",
+        f"select {ID} {OLD} order by 1 limit 1",
+        f"select {ID} as id {OLD} order by id limit 1",
+        f"select {ID} {OLD} except select 'a'",
+        f"select address from (select * {OLD}) as old where {ID} = 'a'",
+        f"select address {SHOP} and {AMI} in ('treetop', '(sensitive value)')",
+        "select count(*) from inventory",
+        "select address from drift where state_name = 'shop'",
+        "select address from inventory where state_name = 'moved' and first_seen_at < now()",
+    ],
+)
+def test_a_result_that_may_be_wrong_fails(query, sql):
+    done = query(sql, "-json")
+    assert done.exit_code == 1
+    assert "kl: warning" in done.err
+    assert b'"incomplete": true' in done.out
+
+
+@pytest.mark.variant
+@pytest.mark.parametrize(
+    "sql",
+    [
+        f"select {ADDRESS} {SHOP}",
+        f"select * {OLD}",
+        f"select properties, resource_id {OLD} order by address limit 5",
+        f"select {ID} {OLD} order by 1",
+        f"select {ID} {OLD} union all select {AMI} {SHOP}",
+        f"select {AMI} <> 'treetop' as masked {SHOP} and {AMI} in ('treetop', '(sensitive value)')",
+        "select * from inventory where state_name = 'moved'",
+        "select max(created_at) from state_versions where state_name = 'moved'",
+        "select address from resource_changes where state_name = 'moved'",
+    ],
+)
+def test_a_gap_that_the_result_shows_is_only_a_warning(query, sql):
+    done = query(sql, "-json")
+    assert "kl: warning" in done.err
+    assert done.exit_code == 0
+    assert b'"incomplete":' not in done.out
+
+
+def test_selecting_a_masked_value_is_no_failure(query):
+    done = query(f"select {AMI} as ami {SHOP} order by address", "-format=csv")
+    assert (done.exit_code, done.err) == (0, "")
+    assert done.lines == ["ami", "(sensitive value)", "ami-2"]
