@@ -14,7 +14,7 @@ _OPERATIONAL: Final = (
     *("provider_configs", "provider_schemas", "refresh_runs", "resource_reservations"),
     *("sensitive_marks", "state_locks", "state_sizes", "state_sources", "unlinked_reads"),
     *("listing_gaps", "resource_runs", "shared_parents", "tolerated_fields", "unmanaged_rules"),
-    *("reporting_fields", "examined_providers", "independent_types"),
+    *("reporting_fields", "examined_providers", "independent_types", "output_clashes"),
 )
 
 VIEWS: Final = """

@@ -157,7 +157,7 @@ output "a" { value = [terraform_data.a.output, {{1=>2}}] }
 
 
 @pytest.mark.opentofu
-def test_results_of_checks_stay(terraform: Terraform, backend: Backend) -> None:
+def test_a_check_outside_the_scope_becomes_unknown(terraform: Terraform, backend: Backend) -> None:
     text = """
 resource "terraform_data" "a" { input = {{1=>2}} }
 check "a" {
@@ -168,9 +168,24 @@ check "a" {
 }
 """
     edited(terraform, text)
-    before = backend.get().json()["check_results"]
+
+    def audit():
+        sql = f"select status from check_results where state_name = '{backend.name}'"
+        sql += " and failing is not true"
+        result = backend.server.client.post("/v1/query", json={"sql": sql}).json()
+        return result["rows"], "incomplete" in result
+
+    assert audit() == ([["pass"]], False)
     apply_scope(terraform, "-target=terraform_data.a")
-    assert backend.get().json()["check_results"] == before
+    assert audit() == ([["unknown"]], True)
+
+    # Its plan is empty, but it evaluates the check.
+    terraform.apply()
+    assert audit() == ([], False)
+
+    write_version(terraform, text.replace("=>2", "=>3"), 2)
+    apply_scope(terraform, "-target=terraform_data.a")
+    assert [result["status"] for result in backend.get().json()["check_results"]] == ["fail"]
 
 
 def test_data_sources_are_read_again(terraform: Terraform) -> None:

@@ -66,6 +66,11 @@ begin
         v_head.rest := kl_internal.merge_check_results(
             (kl_internal.current_version(v_state.id)).rest, p_rest, v_slice.writes
         );
+        if v_changes.differ and not (kl_internal.require_slice(v_state.id, p_slice)).permanent then
+            v_head.rest := kl_internal.expire_check_results(
+                v_head.rest, v_state.id, v_run_id, v_slice.writes
+            );
+        end if;
     end if;
 
     if v_lock.info ->> 'Operation' = 'migration destination state' and not p_force then
