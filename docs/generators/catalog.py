@@ -51,6 +51,9 @@ def module(database: Database) -> str:
         (types,) = conn.execute("select kl_internal.types_with_constant_id()").fetchone()
         comment = "From kl_internal.types_with_constant_id."
         parts.append(_set_of_names("TYPES_WITH_CONSTANT_ID", comment, types))
+        paths = conn.execute("select * from kl_internal.identifying_attributes()")
+        function = "kl_internal.identifying_attributes"
+        parts.append(_mapping("IDENTIFYING_ATTRIBUTES", function, paths))
         cursor = conn.cursor(row_factory=dict_row)
         functions = cursor.execute("select * from kl.functions").fetchall()
     for constant, column, comment in _SETS:

@@ -179,6 +179,6 @@ def test_a_hidden_state_in_another_database(alone, newest_cluster):
         of_slice = alone.token("state:read", slice="jobs")
         assert teams.found(of_slice, slice="jobs") == [(JOBS, "manages")]
         from_far = teams.call(of_slice, state=teams.hidden.name, slice="jobs")
-        assert from_far.json() == [{"used_address": None, "relation": "unsearched"}]
+        assert [row["relation"] for row in from_far.json()] == ["unknown"]
         teams.leave()
         assert teams.found() == [(JOBS, "left_behind")]

@@ -40,7 +40,7 @@ select
         when 'number' then (c.document -> 'schema_version')::numeric else 0
     end as schema_version,
     coalesce(c.document -> 'sensitive_attributes', '[]') as sensitive_attributes,
-    kl_internal.indexable(c.attributes ->> 'id') as resource_id,
+    kl_internal.indexable(kl_internal.resource_id(c.type, c.attributes)) as resource_id,
     kl_internal.indexable(c.attributes ->> 'arn') as arn,
     -- Take the upstream's name from the unmasked document, because a state's name is never a
     -- secret.

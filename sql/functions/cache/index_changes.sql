@@ -181,7 +181,8 @@ select
     changed.action, changed.is_inventory,
     kl_internal.object_region('managed', changed.type, shown.attributes)
         is not distinct from 'global' as is_global,
-    shown.hidden_cause, kl_internal.indexable(shown.attributes ->> 'id') as resource_id,
+    shown.hidden_cause,
+    kl_internal.indexable(kl_internal.resource_id(changed.type, shown.attributes)) as resource_id,
     shown.hidden_attributes
 from kl_internal.state_versions as version
 left join kl_internal.states as state on state.id = version.state_id

@@ -179,12 +179,13 @@ as $$
         join kl_internal.states as state
             on state.environment_id = own.environment_id and state.deleted_at is null
         join kl_internal.blocks as block on block.state_id = state.id
-            and kl_internal.identity_kind(block.mode, block.type) = lost.kind
+            -- This only saves time. The kind of a manifest is not known before it is parsed.
+            and (block.mode || '.' || kl_internal.object_kind(block.type) <> lost.kind) is not true
         join kl_internal.objects as object
             on object.state_id = state.id and object.block = block.digest
             and object.closed_no is null
         cross join lateral kl_internal.object_identity(object.state_id, object.id) as other
-        where finding.kind = 'deleted' and coalesce(
+        where finding.kind = 'deleted' and other.kind = lost.kind and coalesce(
             other.unique_id = lost.unique_id,
             (other.object_id, other.parent) = (lost.object_id, lost.parent)
                 and (other.arn <> lost.arn) is not true

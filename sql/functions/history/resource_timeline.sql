@@ -47,7 +47,13 @@ begin
             l.*, lead(l.opened_by) over w as next_opened_by,
             lag(l.closed_by) over w as last_closed_by,
             lag(l.document) over w as last_document, lag(l.compared) over w as last_compared,
-            lag(l.provider) over w as last_provider, lag(l.dependencies) over w as last_dependencies
+            lag(l.provider) over w as last_provider,
+            lag(l.dependencies) over w as last_dependencies,
+            l.digest = lag(l.digest) over w and l.source = 'apply' and exists (
+                select
+                from kl_internal.version_of(l.state_id, l.opened_no) as version
+                where kl_internal.is_rewrite(version.source, version.operation)
+            ) as is_rewrite
         from lives as l
         -- Skip intermediate revisions, which the same apply wrote and then replaced or removed.
         where l.closed_by is distinct from l.opened_by
@@ -79,10 +85,13 @@ begin
         )
     ) as c (cut_off)
     cross join lateral (
-        select case when o.last_closed_by = o.opened_by then kl_internal.changed_parts(
-            o.last_document, o.last_provider, o.last_dependencies,
-            o.document, o.provider, o.dependencies
-        ) end
+        select case
+            when o.is_rewrite then '{replaced}'
+            when o.last_closed_by = o.opened_by then kl_internal.changed_parts(
+                o.last_document, o.last_provider, o.last_dependencies,
+                o.document, o.provider, o.dependencies
+            )
+        end
         offset 0
     ) as p (parts)
     order by o.path collate "C", o.opened_no;
@@ -95,7 +104,8 @@ comment on function kl.resource_timeline(text, text) is
 p_address: an instance, or a resource, module or output. An apply is one change, however often
 Terraform saved during it. status: current; restored (added again after a removal, or by a
 rollback); superseded (changed later); removed; encrypted (the client encrypts the state now).
-changes, changed_parts: as in kl.diff_versions. cut_off: kl prune has removed the earlier history,
-so the object may be older.
+changes, changed_parts: as in kl.diff_versions. changed_parts is {replaced} if kl apply has replaced
+the object with an equal one. cut_off: kl prune has removed the earlier history, so the object may
+be older.
 Raises: KL001, KL101, KL102, KL201, KL203, KL206.
 Tags: analysts, report.';

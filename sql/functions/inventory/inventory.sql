@@ -74,7 +74,8 @@ comment on column kl.inventory.provider is 'The provider configuration, with its
 comment on column kl.inventory.config_address is 'The address without instance keys.';
 comment on column kl.inventory.path is 'A sort key for the address; see kl.address_path.';
 comment on column kl.inventory.resource_id is
-'The value of the attribute "id", masked if it is secret. Indexed for equality.';
+'The value of the attribute "id", masked if it is secret. Indexed for equality.
+A kubernetes_manifest has NAMESPACE/NAME or NAME, like a typed Kubernetes resource.';
 comment on column kl.inventory.arn is 'The attribute arn, masked if it is secret.';
 comment on column kl.inventory.attributes is
 'The attributes as Terraform stored them, with secrets masked.';

@@ -10,6 +10,8 @@
 -- 3. The last object that had the address: "restored" if it is the same object, which had only left
 --    the state, or else "successor". A successor within the same run is a replacement.
 --
+-- If kl apply wrote the version, its plan overrules these guesses (history/planned_actions.sql).
+--
 -- Except for a successor, the content inherits the time at which its object was first seen, and
 -- whether that is its real age (unknown_ages.sql).
 --
@@ -22,9 +24,13 @@ language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_closed bigint[];
-    v_opened bigint[];
-    v_paired bigint := 0;
+    v_closed  bigint[];
+    v_opened  bigint[];
+    v_run_id  uuid;
+    v_rest    record;
+    -- The opened contents at whose addresses the plan creates objects. Null without a plan.
+    v_created bigint[];
+    v_paired  bigint := 0;
 begin
     perform kl_internal.record_unknown_past(p_version);
     if p_version.version_no = 1 then
@@ -35,22 +41,39 @@ begin
         return;
     end if;
     v_closed := kl_internal.closed_ids(p_version, kl_internal.compared_version(p_version));
+    v_run_id := kl_internal.planned_run(p_version);
+    if v_run_id is not null then
+        v_rest := kl_internal.record_planned_moves(
+            p_version.state_id, v_run_id, v_closed, v_opened
+        );
+        v_closed := v_rest.p_closed;
+        v_opened := v_rest.p_opened;
+        v_created := array(
+            select planned.id
+            from kl_internal.planned_contents(p_version.state_id, v_run_id, v_opened) as planned
+            where planned.is_created
+        );
+    end if;
     if v_closed <> '{}' then
-        v_paired := kl_internal.pair_objects(p_version.state_id, v_closed, p_version, v_opened);
+        v_paired := kl_internal.pair_objects(
+            p_version.state_id, v_closed, p_version, v_opened, v_created
+        );
     end if;
     if v_paired < cardinality(v_opened) then
-        perform kl_internal.record_successors(p_version, v_opened);
+        perform kl_internal.record_successors(p_version, v_opened, v_created);
     end if;
 end;
 $$;
 
 -- Link the opened contents to the closed contents of the same objects: first at the same address
--- (step 1), then at other addresses (step 2). Returns the number of pairs.
+-- (step 1), then at other addresses (step 2). Returns the number of pairs. p_created: the opened
+-- contents at whose addresses the version's plan creates objects, or null if it has no known plan.
 create or replace function kl_internal.pair_objects(
     p_old_state_id uuid,
     p_closed       bigint[],
     p_version      kl_internal.state_versions,
-    p_opened       bigint[]
+    p_opened       bigint[],
+    p_created      bigint[] default null
 )
 returns bigint
 language plpgsql volatile
@@ -74,7 +97,10 @@ begin
                 closed.id as old_id, opened.id as new_id, closed.first_seen_at, closed.changed_at,
                 closed.is_found, opened.mode = 'managed' as is_managed,
                 case when closed.id is not null and opened.id is not null then coalesce(
-                    kl_internal.relation_in_place(closed, opened, p_version),
+                    kl_internal.relation_in_place(
+                        closed, opened, p_version,
+                        p_created is not null and opened.id not in (select unnest(p_created))
+                    ),
                     case when p_version.source = 'rollback'
                         and kl_internal.had_content(p_version.state_id, closed.id, opened.id)
                         then 'updated'
@@ -104,6 +130,19 @@ begin
         from compared as pair;
         perform kl_internal.record_bookkeeping(
             p_old_state_id, v_old_ids, p_version.state_id, v_new_ids
+        );
+    end if;
+    if p_created <> '{}' then
+        -- An object that the plan creates has not moved, even if it has a destroyed one's name. But
+        -- one that the plan moves and replaces may be saved between those two steps.
+        p_opened := array(
+            select unnest(p_opened)
+            except
+            select planned.id
+            from kl_internal.planned_contents(
+                p_version.state_id, kl_internal.planned_run(p_version), p_opened
+            ) as planned
+            where planned.is_created and planned.moved_from is null
         );
     end if;
     if p_closed <> '{}' and p_opened <> '{}' then
@@ -218,10 +257,11 @@ as $$
 $$;
 
 -- Step 3: link each opened content that has no predecessor yet to the last one at its address,
--- unless that object has moved to another address.
+-- unless that object has moved to another address. p_created: as for pair_objects.
 create or replace function kl_internal.record_successors(
     p_version kl_internal.state_versions,
-    p_opened  bigint[]
+    p_opened  bigint[],
+    p_created bigint[]
 )
 returns void
 language plpgsql volatile
@@ -265,6 +305,7 @@ begin
             from kl_internal.identities_of(p_version.state_id, array[previous.id]) as forgotten
             cross join kl_internal.identities_of(p_version.state_id, array[opened.id]) as back
             where previous.closed_no < p_version.version_no
+                and opened.id not in (select unnest(p_created))
                 and kl_internal.relation_in_place(forgotten, back, p_version) is not null
                 -- An equal cloud ID may be a reused name, as for a bucket, so it does not prove
                 -- that the same object is back. Require an equal unique ID, or an operation that

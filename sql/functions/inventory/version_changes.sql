@@ -65,9 +65,16 @@ begin
         end,
         block.mode = 'managed' and opened.id is not null
     from (
-        select changed.*
+        select changed.path, changed.old_id, changed.new_id
         from kl_internal.changed_objects(p_state_id, v_from_no, p_version_no) as changed
         where v_is_listed
+        union all
+        -- These objects equal the ones that they have replaced (history/planned_actions.sql).
+        select object.path, link.previous_id, link.id
+        from unnest(kl_internal.opened_ids(v_version)) as opened (id)
+        cross join lateral kl_internal.object_of(p_state_id, opened.id) as object
+        join kl_internal.predecessors as link on link.state_id = p_state_id and link.id = opened.id
+        where v_is_listed and kl_internal.is_rewrite(v_version.source, v_version.operation)
     ) as changed
     full join unnest(kl_internal.opened_ids(v_version)) as opened (id) on opened.id = changed.new_id
     cross join lateral kl_internal.object_of(

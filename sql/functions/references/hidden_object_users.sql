@@ -22,14 +22,15 @@ declare
 begin
     if p_slice = '' then
         perform kl_internal.require_permission('state:view');
-        perform kl_internal.require_visible(p_state);
+        perform kl_internal.skip_unreachable_databases();
+        perform kl_internal.searched_state_id(p_state);  -- raises unless the caller may view it
     else
         begin
             v_addresses := kl_internal.addresses_of_slice(p_state, p_slice, v_addresses);
         exception when sqlstate 'KL310' then
             -- Only this database can search, but another one has the slice. Clients would retry
             -- that error.
-            return query select null, 'unsearched';
+            return query select 'a token for a slice cannot search from its database', 'unknown';
             return;
         end;
     end if;
@@ -81,30 +82,9 @@ p_addresses: instance addresses in p_state. relation: "uses" or "manages" as in 
 "left_behind" if the managing state or slice is in kl.departed_states. A row with the relation
 "unsearched" and no address says that some hidden state could not be searched. p_slice: for a token
 that is limited to this slice. Only its addresses then count, and all other states are searched.
-If a database is missing, a row then has the relation "unknown", and the cause in used_address.
+If that search fails, a row has the relation "unknown", and the cause in used_address.
 Raises: KL001, KL101, KL102, KL201, KL206, KL310.
 Tags: private.';
-
--- Raise an error unless the caller may view a state, in whichever database it is.
-create or replace function kl_internal.require_visible(p_state text)
-returns void
-language plpgsql stable
-set search_path = pg_catalog, pg_temp
--- Plan each call anew: a cached plan would ignore kl.local, which limits views to this database.
-set plan_cache_mode = force_custom_plan
-as $$
-begin
-    perform kl_internal.skip_unreachable_databases();
-    if not exists (
-        select
-        from kl_internal.secured_states as state
-        where state.state_name = kl.unqualified_name(p_state)
-            and p_state in (state.state, state.short_name)
-    ) then
-        perform kl.state_id(p_state);  -- raises an error that says why
-    end if;
-end;
-$$;
 
 -- The rows of kl.object_users, with the relation "left_behind" for a copy that a migration has left
 -- behind. The caller of kl.hidden_object_users can neither see nor delete that copy.

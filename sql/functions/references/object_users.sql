@@ -16,11 +16,7 @@ declare
     v_identifiers text[];
 begin
     perform kl_internal.skip_unreachable_databases();
-    select s.state_id into v_state_id
-    from kl_internal.secured_states as s
-    where s.state_name = kl.unqualified_name(p_state) and p_state in (s.state, s.short_name);
-    -- If the state was not found, kl.state_id raises an error that says why.
-    v_state_id := coalesce(v_state_id, kl.state_id(p_state));
+    v_state_id := kl_internal.searched_state_id(p_state);
     v_identifiers := array(
         select distinct i.identifier
         from kl.resource_identifiers as i
@@ -104,6 +100,26 @@ database that cannot be reached".
 The list can include p_state itself: the identifiers to search for may then be unknown.
 Raises: KL101, KL102.
 Tags: analysts.';
+
+-- The ID of a state that the caller may view, in whichever database it is.
+create or replace function kl_internal.searched_state_id(p_state text)
+returns uuid
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+-- Plan each call anew: a cached plan would ignore kl.local, which limits views to this database.
+set plan_cache_mode = force_custom_plan
+as $$
+declare
+    v_state_id uuid;
+begin
+    select state.state_id into v_state_id
+    from kl_internal.secured_states as state
+    where state.state_name = kl.unqualified_name(p_state)
+        and p_state in (state.state, state.short_name);
+    -- If the state was not found, kl.state_id raises an error that says why.
+    return coalesce(v_state_id, kl.state_id(p_state));
+end;
+$$;
 
 -- Whether this database has a state that the caller may not view.
 create or replace function kl_internal.has_hidden_states()

@@ -52,9 +52,9 @@ begin
             where change.state_name = stored.state_name and change.address = stored.address
                 and case change.action
                     when 'delete' then true
-                    -- "forget" removes an object from its state without destroying it. That ends a
-                    -- "manages" conflict, but not a "uses" conflict.
-                    when 'forget' then stored.relation = 'manages'
+                    -- "forget" removes an object from its state without destroying it. That ends
+                    -- every conflict but "uses".
+                    when 'forget' then stored.relation <> 'uses'
                     when 'read' then stored.relation = 'uses'
                     -- An update ends the conflict if the attribute's new value no longer names the
                     -- destroyed object. If the attribute does not change, "mentions" lacks it. The
@@ -76,13 +76,14 @@ $$;
 comment on function kl.plan_conflicts(text, jsonb, jsonb, jsonb, jsonb, text) is
 'Decide which objects that a plan destroys are still needed after the plans of other states.
 
-p_users: the rows of kl.object_users for those objects. p_changes: the planned changes of these
-users, as [{"state_name", "address", "action", "mentions"}]. The action is "delete", "forget",
-"read" or "update". For an update, "mentions" maps each changed top-level attribute to a list with
-the used_address of each object that its new value still names. p_destroyed and p_imported: the
-objects that the plan destroys, and those that any plan imports, as for kl.same_objects.
-relation: "uses" or "manages" with user_no, a position in p_users; or "imports" with destroyed_no
-and imported_no, positions in p_destroyed and p_imported.
+p_users: the rows of kl.object_users and kl.namesakes for those objects. p_changes: the planned
+changes of these users, as [{"state_name", "address", "action", "mentions"}]. The action is
+"delete", "forget", "read" or "update". For an update, "mentions" maps each changed top-level
+attribute to a list with the used_address of each object that its new value still names.
+p_destroyed and p_imported: the objects that the plan destroys, and those that any plan imports, as
+for kl.same_objects.
+relation: "uses", "manages" or "namesake" with user_no, a position in p_users; or "imports" with
+destroyed_no and imported_no, positions in p_destroyed and p_imported.
 Positions start at 1. Nothing is stored.
 Raises: KL001, KL101, KL102, KL201, KL206.
 Tags: private.';

@@ -1,6 +1,7 @@
 -- An identifier is a string that is unique across cloud accounts, such as an ARN, a generated AWS
 -- ID, an Azure resource ID, a Google path or a UUID. Bare names, email addresses and most ARNs
 -- without an account are not identifiers: they repeat, so they would link unrelated objects.
+-- An object's unique ID (core/same_object.sql) is its own identifier, whatever its format.
 --
 -- A string can also refer to a larger object: the ARN of an S3 object to its bucket, a version to
 -- its secret, key or function, and an Azure ID to the parents with which it begins.
@@ -92,8 +93,10 @@ returns text[]
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
-    select array_agg(lower(kl_internal.json_escaped(i.identifier) collate "C"))
+    select array_agg(lower(kl_internal.json_escaped(searched.part) collate "C"))
     from unnest(p_identifiers) as i (identifier)
+    -- The unique ID of a Helm release joins three attributes, so search only for the last.
+    cross join regexp_replace(i.identifier, '^[^/:]+/[^/]+/(?=\d+$)', '') as searched (part)
     where cardinality(p_identifiers) <= 500;
 $$;
 
@@ -115,6 +118,12 @@ set jit = off
 as $$
 declare
     v_other_spellings constant text[] := kl_internal.other_spellings(p_type, p_attributes);
+    v_unique_id       constant text := case
+        -- The objects of these clouds have an ARN, a resource ID or a path, too.
+        when p_mode = 'managed' and not p_type ^@ any ('{aws_,azurerm_,google_}')
+            and not kl_internal.is_local_type(p_type)
+        then kl_internal.indexable(kl_internal.unique_id(p_type, p_attributes))
+    end;
 begin
     if p_deposed is not null or p_type = 'terraform_remote_state' then
         return;
@@ -153,7 +162,7 @@ begin
     )
     select distinct w.identifier, b.path, case
         when p_mode <> 'managed' or not w.is_whole then 'mention'
-        when b.path = any (v_other_spellings) then 'own'
+        when w.identifier = v_unique_id or b.path = any (v_other_spellings) then 'own'
         when b.path in ('id', 'arn', 'self_link', 'object_id')
         then kl_internal.identifier_role(p_type, p_attributes, b.path, w.identifier)
         else 'mention'
@@ -161,6 +170,16 @@ begin
     from below as b
     cross join lateral kl_internal.identifiers_in(b.value #>> '{}') as w
     where jsonb_typeof(b.value) = 'string';
+
+    -- The query above has returned a unique ID only if it has a known format, as a UUID does.
+    if v_unique_id is not null and not exists (
+        select from kl_internal.identifiers_in(v_unique_id) as w where w.identifier = v_unique_id
+    ) then
+        return query
+        select v_unique_id, coalesce(min(attribute.key), 'metadata'), 'own'
+        from jsonb_each_text(p_attributes) as attribute
+        where attribute.value = v_unique_id;
+    end if;
 
     if p_attributes ->> 'id' ilike '/subscriptions/%' then
         return query

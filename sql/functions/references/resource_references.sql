@@ -239,21 +239,6 @@ begin
 end;
 $$;
 
--- Return a type's "kind": one name for all types that manage the same cloud objects, such as aws_lb
--- for aws_alb. Null for azapi_resource, which can manage Azure objects of any kind. Inlined.
-create or replace function kl_internal.object_kind(p_type text)
-returns text
-language sql immutable parallel safe
-as $$
-    select case
-        when p_type = 'azapi_resource' then null
-        when p_type = 'aws_s3_bucket_object' then 'aws_s3_object'
-        when starts_with(p_type, 'azurerm_')
-        then regexp_replace(replace(p_type, 'web_app', 'app_service'), 'linux_|windows_', '')
-        else replace(replace(p_type, 'aws_alb', 'aws_lb'), 'aws_default_', 'aws_')
-    end;
-$$;
-
 -- Return {project number: project ID} for the Google projects that visible states manage or look
 -- up.
 create or replace function kl_internal.google_project_ids()

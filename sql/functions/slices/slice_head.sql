@@ -73,19 +73,20 @@ as $$
         coalesce(o.closed_no, n.opened_no), coalesce(o.path, n.path), o.body, n.body,
         o.dependencies, n.dependencies
     from (
-        select o.closed_no, o.path, o.body, o.dependencies
+        select o.closed_no, o.digest, o.path, o.body, o.dependencies
         from kl_internal.objects as o
         join kl_internal.blocks as b
             on b.state_id = o.state_id and b.digest = o.block and b.mode = 'managed'
         where o.state_id = p_state_id and o.closed_no > p_after_no and o.closed_no <= p_until_no
     ) as o
     full join (
-        select n.opened_no, n.path, n.body, n.dependencies
+        select n.opened_no, n.digest, n.path, n.body, n.dependencies
         from kl_internal.objects as n
         join kl_internal.blocks as b
             on b.state_id = n.state_id and b.digest = n.block and b.mode = 'managed'
         where n.state_id = p_state_id and n.opened_no > p_after_no and n.opened_no <= p_until_no
-    ) as n on n.path = o.path and n.opened_no = o.closed_no;
+    ) as n on n.path = o.path and n.opened_no = o.closed_no
+    where o.digest is distinct from n.digest;  -- see kl_internal.is_rewrite
 $$;
 
 -- Return only the attributes and the status of an object's JSON. They describe the real

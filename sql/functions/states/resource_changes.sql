@@ -73,7 +73,9 @@ select
         select state.deleted_at from kl_internal.states as state where state.id = listed.state_id
     ) as state_deleted_at,
     (
-        select kl_internal.attributes_of(link.state_id, link.previous_id) ->> 'id'
+        select kl_internal.resource_id(
+            listed.type, kl_internal.attributes_of(link.state_id, link.previous_id)
+        )
         from kl_internal.predecessors as link
         where listed.action = 'replaced'
             and link.state_id = listed.state_id and link.id = listed.new_id

@@ -37,7 +37,8 @@ comment on column kl.state_versions.serial is
 'Terraform''s counter in the state document. It may repeat or decrease.';
 comment on column kl.state_versions.operation is
 'The operation that Terraform''s lock names, such as OperationTypeApply. terraform import reports
-OperationTypeInvalid.';
+OperationTypeInvalid. replace: kl apply has replaced objects with equal ones, so the document is
+unchanged.';
 comment on column kl.state_versions.run_id is
 'The ID of Terraform''s lock, or of a run. All versions that one apply saved share it.';
 comment on column kl.state_versions.version_id is 'The ID of the version.';
