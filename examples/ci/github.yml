@@ -136,6 +136,10 @@ jobs:
       - name: Verify
         if: github.event_name == 'schedule'
         run: exec kl plan -recursive -changed -verify -values -lock-timeout=10m -summary "$GITHUB_STEP_SUMMARY"
+      # Until a plan has stored this, each pull request refreshes every object. Its own token cannot store it.
+      - name: Confirm the provider settings
+        if: github.event_name == 'schedule' && !cancelled()
+        run: exec kl plan -recursive -changed -refresh -lock-timeout=10m
       - name: Check the policies
         if: github.event_name == 'schedule' && !cancelled()
         run: exec kl check

@@ -271,6 +271,13 @@ terraform-verify:
   script:
     - exec kl plan -recursive -changed -verify -lock-timeout=10m
 
+# Until a plan has confirmed the provider settings, each merge request refreshes every object. Its
+# own token cannot store that.
+terraform-confirm:
+  extends: terraform-verify
+  script:
+    - exec kl plan -recursive -changed -refresh -lock-timeout=10m
+
 terraform-check:
   extends: terraform-verify
   script:
