@@ -21,6 +21,7 @@ from typing import Final
 import grpc
 from msgspec import Struct
 
+from pyengine._go_programs import log_variable, with_defaults
 from pyengine.provider.errors import ProviderError
 
 HANDSHAKE_TIMEOUT: Final = 60.0
@@ -218,14 +219,13 @@ def _environment(plugin: str, sockets: str, environ: Mapping[str, str] | None) -
         environ = {name: value for name, value in os.environ.items() if not name.startswith("KL_")}
         environ["TMPDIR"] = sockets
     inherited = {name: value for name, value in environ.items() if not name.startswith("PLUGIN_")}
-    # Some providers spend a tenth of their time on log lines, which may contain secrets.
-    quiet = {"TF_LOG_SDK": "off"}
+    quiet = {"TF_LOG_SDK": "off"}  # log lines may contain secrets
     if not _LOG.isEnabledFor(logging.DEBUG):
         provider = plugin.removeprefix("terraform-provider-").partition("_")[0]
-        quiet[f"TF_LOG_PROVIDER_{provider.upper().replace('-', '_')}"] = "warn"
+        quiet[log_variable(provider)] = "warn"
     return {
         **quiet,
-        **inherited,
+        **with_defaults(inherited),
         "TF_PLUGIN_MAGIC_COOKIE": MAGIC_COOKIE,
         "PLUGIN_PROTOCOL_VERSIONS": "5,6",
         "PLUGIN_UNIX_SOCKET_DIR": sockets,

@@ -128,7 +128,7 @@ def test_every_lane_is_relayed(pet):
 
 
 @pytest.mark.costly
-def test_applies_and_the_full_plan_of_verify_are_not_relayed(pet):
+def test_provisioners_and_the_full_plan_of_verify_are_not_relayed(pet):
     pet.write(
         'resource "terraform_data" "a" {\nprovisioner "local-exec" {\n'
         'command = "echo attached: $TF_REATTACH_PROVIDERS >> seen"\n}\n}\n',

@@ -21,6 +21,7 @@ from itertools import takewhile
 from pathlib import Path
 from typing import Any, Final
 
+from pyengine._go_programs import with_defaults
 from pyengine._workflows.terraform.signals import STOP_SIGNALS, TerraformProcess, Witness
 from pyengine.errors import KilolockError
 from pyengine.module_directory import binary_name, data_directory
@@ -75,6 +76,8 @@ class TerraformBinary:
     checks: list[Callable[[Sequence[str]], None]] = field(default_factory=list, repr=False)
     # At the earliest of these values of time.monotonic, a plan is stopped with PlanTimeoutError.
     deadlines: list[float] = field(default_factory=list, repr=False)
+    # The sources of the providers that the relay has served to this binary without a failure.
+    relayed: set[str] = field(default_factory=set, repr=False)
 
     @property
     def name(self) -> str:
@@ -164,6 +167,7 @@ class TerraformBinary:
             raise PlanTimeoutError
         directory = directory or self.directory
         chdir = [] if directory == self.started_in else [f"-chdir={directory}"]
+        installed = [provider.name for provider in self.data.glob("providers/*/*/*")]
         witness: Witness | None = None
 
         def note(number: int, _: object) -> None:
@@ -185,7 +189,7 @@ class TerraformBinary:
                 process = TerraformProcess(
                     [self.path, *chdir, *args],
                     cwd=self.started_in,
-                    env=self.environment(variables),
+                    env=with_defaults(self.environment(variables), installed),
                     pass_fds=[inherited, *options.pop("pass_fds", ())],
                     **options,
                 )

@@ -59,6 +59,10 @@ def run_relayed(
     with session.serving(plugins, named):
         failure = session.failure(attempt(session.variables))
     _LOG.info("served %s", ", ".join(session.attached) or "no provider")
+    if failure:
+        binary.relayed.clear()
+    else:
+        binary.relayed.update(session.attached)
     was_interrupted = len(binary.interrupts) > before
     if failure and not was_interrupted:
         for line in "\n".join(session.panics).splitlines():

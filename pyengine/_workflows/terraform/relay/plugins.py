@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from pyengine._go_programs import wants_logs
 from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.provider_graph import default_name, without_default_host
@@ -65,8 +66,7 @@ def is_enabled(environ: Mapping[str, str]) -> bool:
     if setting not in ("on", "off"):
         raise KilolockError("invalid_configuration", f"invalid KL_RELAY {setting!r}: use on or off")
     # Terraform gets no log lines from an attached provider.
-    logs = any(value and re.match("TF_LOG(?!_PATH)", name) for name, value in environ.items())
-    return setting == "on" and not logs
+    return setting == "on" and not wants_logs(environ)
 
 
 def find_plugins(

@@ -1,0 +1,122 @@
+"""The relay of an apply lives as long as Terraform, and no longer."""
+
+import os
+import signal
+import tempfile
+import threading
+from contextlib import contextmanager
+from pathlib import Path
+
+import psutil
+import pytest
+
+from tests.support.leftovers import is_alive
+from tests.support.relay import relaying
+from tests.support.rest_cloud import PROVIDER, running_rest_cloud
+from tests.support.scoped_plans import install_providers
+from tests.support.waiting import wait_for
+
+pytestmark = pytest.mark.slow
+
+APPLY = ("apply", "-changed", "-auto-approve")
+RELAYED = "restapi in the apply"
+OBJECT = """
+resource "restapi_object" "{name}" {{
+  path = "/items"
+  data = jsonencode({{ id = "{name}" }})
+  {more}
+}}
+"""
+CHAIN = OBJECT.format(name="a", more="") + OBJECT.format(
+    name="b", more="depends_on = [restapi_object.a]"
+)
+
+
+class SlowObjects(dict):
+    """The objects of a cloud whose creations wait."""
+
+    def __init__(self):
+        super().__init__()
+        self.has_begun, self.may_end = threading.Event(), threading.Event()
+
+    def __setitem__(self, path, value):
+        self.has_begun.set()
+        self.may_end.wait(300)
+        super().__setitem__(path, value)
+
+
+@pytest.fixture
+def cloud(terraform):
+    install_providers(terraform, "restapi")
+    with running_rest_cloud() as running:
+        terraform.write(PROVIDER % running.url + CHAIN)
+        terraform("init")
+        yield running
+
+
+@contextmanager
+def creating(terraform, cloud):
+    """Lend a `kl apply` during its first creation. Afterwards, nothing of it may be left."""
+    cloud.objects = SlowObjects()
+    with (
+        tempfile.TemporaryDirectory(prefix="kl-", dir="/tmp") as temporary,
+        relaying(terraform, TMPDIR=temporary).running(*APPLY) as run,
+    ):
+        try:
+            wait_for(cloud.objects.has_begun.is_set)
+            processes = psutil.Process(run.process.pid).children(recursive=True)
+            assert any("relay.host" in " ".join(each.cmdline()) for each in processes)
+            yield run
+        finally:
+            cloud.objects.may_end.set()
+        wait_for(lambda: not any(map(is_alive, processes)))
+        wait_for(lambda: not list(Path(temporary).glob("kl-*/0")))  # the relay's socket
+
+
+def stored(backend):
+    return [each["name"] for each in backend.get().json()["resources"]]
+
+
+@pytest.mark.opentofu
+def test_an_apply_is_relayed(terraform, cloud):
+    done = relaying(terraform).attempt(*APPLY)
+    assert (done.exit_code, RELAYED in done.err) == (0, True), done
+    assert sorted(cloud.objects) == ["/items/a", "/items/b"]
+    terraform("plan", "-detailed-exitcode")
+
+
+@pytest.mark.opentofu
+def test_terraform_finishes_after_kl_is_killed(terraform, cloud, backend):
+    with creating(terraform, cloud) as run:
+        run.process.kill()
+        run.process.wait()
+    assert stored(backend) == ["a", "b"]
+    assert backend.lock({"ID": "probe"}).is_success
+
+
+def test_ctrl_c_lets_a_creation_finish(terraform, cloud, backend):
+    with creating(terraform, cloud) as run:
+        os.killpg(run.process.pid, signal.SIGINT)
+        wait_for(lambda: "Interrupt received" in run.log.read_text())
+    assert run.finish().exit_code != 0
+    assert stored(backend) == ["a"]
+
+
+def test_nothing_remains_of_a_killed_job(terraform, cloud):
+    with creating(terraform, cloud) as run:
+        os.killpg(run.process.pid, signal.SIGKILL)
+
+
+def test_two_configurations_and_a_saved_plan_are_not_relayed(terraform, cloud):
+    kl = relaying(terraform)
+    kl("plan", "-changed", "-out=saved")
+    done = kl.attempt("apply", "saved")
+    assert (done.exit_code, RELAYED in done.err) == (0, False), done
+
+    west = f'provider "restapi" {{\nalias = "west"\nuri = "{cloud.url}"\n}}\n'
+    both = OBJECT.format(name="c", more="") + OBJECT.format(
+        name="d", more="provider = restapi.west"
+    )
+    terraform.write(west + both, "more.tf")
+    done = kl.attempt(*APPLY)
+    assert (done.exit_code, RELAYED in done.err) == (0, False), done

@@ -1,0 +1,55 @@
+"""Terraform and its providers are quiet and collect less often, unless that could do harm."""
+
+import pytest
+
+from pyengine import _go_programs
+from pyengine._go_programs import has_memory_to_spare, with_defaults
+
+GIB = 1 << 30
+
+
+@pytest.fixture
+def machine(tmp_path, monkeypatch):
+    """Return a function that sets the machine's memory, and the files of its control groups."""
+
+    def describe(size, own_groups="", **files):
+        monkeypatch.setattr(_go_programs, "sysconf", {"SC_PHYS_PAGES": size, "SC_PAGE_SIZE": 1}.get)
+        (tmp_path / "own").write_text(own_groups)
+        for name, limit in files.items():
+            (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+            (tmp_path / name).write_text(f"{limit}\n")
+
+    monkeypatch.setattr(_go_programs, "_CGROUPS", tmp_path)
+    monkeypatch.setattr(_go_programs, "_OWN_CGROUPS", tmp_path / "own")
+    has_memory_to_spare.cache_clear()
+    yield describe
+    has_memory_to_spare.cache_clear()
+
+
+@pytest.mark.parametrize(
+    ("size", "groups", "files", "gogc"),
+    [
+        (16 * GIB, "", {}, "300"),
+        (4 * GIB, "", {}, None),
+        (16 * GIB, "0::/jobs/1", {"jobs/1/memory.max": "max"}, "300"),
+        (16 * GIB, "0::/", {"memory.max": 8 * GIB}, None),
+        (16 * GIB, "0::/jobs/1", {"jobs/1/memory.max": "max", "jobs/memory.max": GIB}, None),
+        (16 * GIB, "4:memory:/docker/1", {"memory/memory.limit_in_bytes": GIB}, None),
+        (16 * GIB, "4:memory:/", {"memory/memory.limit_in_bytes": 1 << 62}, "300"),
+    ],
+)
+def test_collections_are_rarer_only_with_memory_to_spare(machine, size, groups, files, gogc):
+    machine(size, groups, **files)
+    assert with_defaults({}).get("GOGC") == gogc
+
+
+def test_the_users_settings_stay(machine):
+    machine(16 * GIB)
+    assert with_defaults({"GOGC": "50"})["GOGC"] == "50"
+    assert "GOGC" not in with_defaults({"GOMEMLIMIT": "1GiB"})
+    assert "TF_LOG_SDK" not in with_defaults({"TF_LOG_PROVIDER": "debug"})
+
+
+def test_unread_logs_are_off():
+    found = with_defaults({"TF_LOG": "off", "TF_LOG_PATH": "log"}, ["google-beta"])
+    assert found["TF_LOG_SDK_PROTO"] == found["TF_LOG_PROVIDER_GOOGLE_BETA"] == "off"
