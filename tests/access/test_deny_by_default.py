@@ -34,7 +34,7 @@ VIEW = {
     "state_id", "state_status", "version_author", "version_no", "blast_radius_across_states",
     "locate_resources", "object_users", "unsearched_states", "list_policies",
     "incomplete_notices", "count_unmanaged", "list_unmanaged", "list_unmanaged_rules",
-    "unmanaged_gaps", "has_hidden_readers", "hidden_object_users", "list_activity",
+    "namesakes", "unmanaged_gaps", "has_hidden_readers", "hidden_object_users", "list_activity",
 }  # fmt: skip
 SLICE = {
     "dropped_objects", "once_configured",
