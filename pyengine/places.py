@@ -140,7 +140,9 @@ class Places:
         return [
             (
                 await self._open(row.database),
-                structs.replace(caller, token=None, checked=row.caller),
+                structs.replace(
+                    caller, token=None, checked=row.caller, enforced_policies=row.enforced_policies
+                ),
             )
             for row in found
         ]

@@ -14,6 +14,7 @@ class Policy(Struct, frozen=True):
     name: str
     statement: str
     is_advisory: bool = False
+    is_enforced: bool = False
 
 
 class EncodedPlan(Struct, frozen=True):
@@ -83,6 +84,8 @@ class PolicyResult(Struct, frozen=True):
     is_advisory: bool
     # In commands, the names of the environment's states start with this prefix.
     state_prefix: str = ""
+    # Only an administrator may ignore the policy in an apply.
+    is_enforced: bool = False
     # Only `kl` sets this, for -ignore-policy.
     is_ignored: bool = False
     # Why the policy has no result.

@@ -1,6 +1,7 @@
 """kl migrate to replaces a state's old file, and that state may later migrate back."""
 
 import json
+import uuid
 from pathlib import Path
 
 import pytest
@@ -110,3 +111,25 @@ def test_only_an_export_to_the_origin_lets_the_state_return(run, app):
     assert migrate_with_terraform(app, state(4, WEB)) == 409
     assert run("migrate to old") == 0
     assert migrate_with_terraform(app, state(4, WEB)) == 200
+
+
+@pytest.mark.parametrize("way_back", ["state-push", "migration destination state"])
+def test_a_state_that_has_left_refuses_applies_until_it_returns(run, app, way_back):
+    apply = lock_info("stale checkout", "OperationTypeApply")
+    save(state(1, WEB))
+    assert run("migrate from old") == run("migrate to backup") == 0
+    assert app.lock(apply).is_success
+    app.unlock(apply).raise_for_status()
+
+    assert run("migrate to old") == 0
+    refusal = app.lock(apply)
+    assert refusal.status_code == 423
+    assert f"kl migrate to has moved this state to {FILE.resolve()}" in refusal.json()["ID"]
+    run_without_lock = {"lane": "full-trunk-fallback", "slice": "", "actor": "ann"}
+    body = {"state": app.name, "apply_id": str(uuid.uuid4())} | run_without_lock
+    assert "has moved" in app.request("POST", "/v1/call/begin_scoped_apply", json=body).text
+
+    # Terraform uploads nothing if the state is unchanged.
+    app.lock(lock_info("back", way_back)).raise_for_status()
+    app.unlock(lock_info("back", way_back)).raise_for_status()
+    assert app.lock(apply).is_success

@@ -23,10 +23,10 @@ TAKEN = """
 
 
 @contextmanager
-def stored(server, name, sql, *, advisory=False, environment=""):
+def stored(server, name, sql, *, advisory=False, environment="", enforced=False):
     """Keep a policy stored inside the block."""
-    add = "select kl.add_policy(%s, %s, %s, %s)"
-    server.superuser.execute(add, (name, sql, advisory, environment))
+    add = "select kl.add_policy(%s, %s, %s, %s, %s)"
+    server.superuser.execute(add, (name, sql, advisory, environment, enforced))
     try:
         yield
     finally:

@@ -206,7 +206,12 @@ def _save_with_new_lock(root: RootModule, document: bytes, apply_id: str) -> Non
     A version has the ID of its lock. With the apply's ID, it counts as a write of that apply.
     """
     state = root.state
-    info = {"ID": apply_id, "Operation": "OperationTypeApply", "Who": root.settings.actor}
+    info = {
+        "ID": apply_id,
+        "Operation": "OperationTypeApply",
+        "Who": root.settings.actor,
+        "Info": "kl recover",
+    }
 
     # The call returns the conflicting lock, if there is one.
     if state.call("lock_state", lock_info=info, slice=state.slice_name):

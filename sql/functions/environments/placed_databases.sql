@@ -2,16 +2,25 @@
 -- keeps the environment's row and the tokens. A Kilolock server looks up the environment in the
 -- main database, and then connects to the database that stores the states.
 create or replace function kl.placed_databases(p_state text default null)
-returns table (database text, caller text)
+returns table (database text, caller text, enforced_policies text)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_grants constant kl_internal.access_grant[] := kl_internal.caller_grants();
-    v_name   constant text := kl.unqualified_name(p_state);
+    v_grants   constant kl_internal.access_grant[] := kl_internal.caller_grants();
+    v_name     constant text := kl.unqualified_name(p_state);
+    v_enforced constant jsonb := (
+        select jsonb_object_agg(enforced.environment_id, enforced.names)
+        from (
+            select policy.environment_id, array_agg(policy.name) as names
+            from kl_internal.policies as policy
+            where policy.is_enforced
+            group by policy.environment_id
+        ) as enforced
+    );
 begin
     return query
-    select distinct e.database, v_grants::text
+    select distinct e.database, v_grants::text, v_enforced::text
     from kl_internal.placed_environments as e
     join kl_internal.workspaces as w on w.id = e.workspace_id
     where case
@@ -27,7 +36,8 @@ comment on function kl.placed_databases(text) is
 
 If p_state is null, all other databases are listed. There is no row if the state is in this
 database. database: a connection string without credentials. caller: the value to set as kl.caller
-in a transaction in that database.
+in a transaction in that database. enforced_policies: the value for kl.enforced_policies there, with
+the names of the enforced policies by environment ID.
 Raises: KL101.
 Tags: private, direct.';
 

@@ -56,6 +56,8 @@ comment on column kl.activity.state_deleted_at is 'When the state was deleted. N
 comment on column kl.activity.first_addresses is
 'The addresses of the first three objects that it added, changed or removed: resources in the order
 of kl.diff_versions, then outputs. Null like added.';
+comment on column kl.activity.bypassed_policies is
+'The enforced policies that the change has bypassed, as with -lock=false. Null if there are none.';
 
 -- The versions that may end a change, without a permission check. The expression of author must
 -- stay the same as in the two indexes state_versions_activity_*author_idx.
@@ -85,7 +87,13 @@ select
     origin.person_id, origin.token_name, origin.git_commit, origin.ci_run, origin.proven,
     size.saves, size.added, size.changed, size.removed, size.changed_outputs, save.run_id,
     origin.invocation_id, origin.run_status, save.encrypted, save.pruned, save.state_deleted_at,
-    size.first_addresses
+    size.first_addresses,
+    (
+        select array(select jsonb_array_elements_text(event.detail -> 'policies'))
+        from kl_internal.events as event
+        where event.state_id = save.state_id and event.kind = 'bypass_policy'
+            and event.detail ->> 'version_no' = save.version_no::text
+    ) as bypassed_policies
 from (
     -- Sort before describing, so that a query with a limit describes only the rows that it returns.
     select

@@ -2,7 +2,8 @@ create or replace function kl.add_policy(
     p_name        text,
     p_statement   text,
     p_advisory    boolean default false,
-    p_environment text default ''
+    p_environment text default '',
+    p_enforce     boolean default false
 )
 returns boolean
 language plpgsql volatile security definer
@@ -20,29 +21,38 @@ begin
             message = 'invalid policy name: use up to 128 letters, digits, "_", "." and "-", and '
                 'start with a letter or digit';
     end if;
+    if p_advisory and p_enforce then
+        raise exception using
+            errcode = 'KL001', detail = '{}',
+            message = 'a policy cannot be both advisory and enforced';
+    end if;
     v_environment := kl_internal.named_environment(p_environment);
     v_replaces := exists (
         select from kl_internal.policies as p
         where p.environment_id = v_environment.id and p.name = p_name
     );
-    insert into kl_internal.policies (environment_id, name, statement, is_advisory, added_by)
-    values (v_environment.id, p_name, p_statement, p_advisory, kl_internal.actor())
+    insert into kl_internal.policies (
+        environment_id, name, statement, is_advisory, is_enforced, added_by
+    )
+    values (v_environment.id, p_name, p_statement, p_advisory, p_enforce, kl_internal.actor())
     on conflict (environment_id, name) do update
     set statement = excluded.statement, is_advisory = excluded.is_advisory,
-        added_by = excluded.added_by, added_at = excluded.added_at;
+        is_enforced = excluded.is_enforced, added_by = excluded.added_by,
+        added_at = excluded.added_at;
     perform kl_internal.record_event(null, 'add_policy', json_build_object(
         'name', p_name, 'environment', v_environment.name, 'is_advisory', p_advisory,
-        'statement', p_statement, 'replaces', v_replaces
+        'is_enforced', p_enforce, 'statement', p_statement, 'replaces', v_replaces
     ));
     return v_replaces;
 end;
 $$;
 
-comment on function kl.add_policy(text, text, boolean, text) is
+comment on function kl.add_policy(text, text, boolean, text, boolean) is
 'Store a policy, and return whether it replaces one of the same name.
 
 Use kld policy add, which first tries the statement as the database role that runs users'' queries.
 p_environment is WORKSPACE/ENVIRONMENT, or empty for the default environment.
+p_enforce: refuse every apply in that environment that kl apply has not checked.
 Raises: KL001, KL101, KL102, KL206.
 Tags: public, direct.';
 
@@ -85,7 +95,8 @@ returns table (
     is_advisory boolean,
     statement   text,
     added_by    text,
-    added_at    timestamptz
+    added_at    timestamptz,
+    is_enforced boolean
 )
 language sql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -93,7 +104,7 @@ as $$
     select
         policy.name, policy.environment, policy.is_advisory,
         case when '' = any (scope.visible) then policy.statement end, policy.added_by,
-        policy.added_at
+        policy.added_at, policy.is_enforced
     from kl.policies_to_run(p_environment) as policy
     cross join kl.check_scope(policy.environment, p_has_plan => true) as scope
     order by policy.environment, policy.name;
@@ -114,7 +125,8 @@ returns table (
     is_advisory boolean,
     statement   text,
     added_by    text,
-    added_at    timestamptz
+    added_at    timestamptz,
+    is_enforced boolean
 )
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -129,7 +141,7 @@ begin
         perform kl.check_scope(p_environment, p_has_plan => true);
     end if;
     return query
-    select p.name, e.name, p.is_advisory, p.statement, p.added_by, p.added_at
+    select p.name, e.name, p.is_advisory, p.statement, p.added_by, p.added_at, p.is_enforced
     from kl_internal.policies as p
     join kl_internal.named_environments as e on e.id = p.environment_id
     where e.id = coalesce(v_only, e.id) and exists (

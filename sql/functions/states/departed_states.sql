@@ -7,6 +7,7 @@
 --
 -- The state stays in Kilolock either way. It may then be replaced by a migration back
 -- (imports/refuse_old_copy.sql), and may be a mere leftover (references/hidden_object_users.sql).
+-- After the second way, which is proven, it also refuses applies.
 
 create or replace view kl.departed_states
 with (security_barrier)
@@ -52,9 +53,53 @@ comment on function kl.record_export(text, text, numeric) is
 'Record that kl migrate to has written a state to another backend.
 
 p_location: the file''s URL or path. p_serial: the serial that it has. If the state was imported
-from that file, and is no mirror, it then appears in kl.departed_states.
+from that file, and is no mirror, it then appears in kl.departed_states, and refuses applies.
 Raises: KL001, KL101, KL102, KL201, KL206.
 Tags: private, repeatable.';
+
+-- Return why a state refuses applies, or null if it accepts them. An apply from an outdated
+-- checkout would create objects that the exported file lacks.
+--
+-- Any write but a refresh ends the refusal. A state that returns unchanged gets no new version, so
+-- the commands that bring it back count, too.
+create or replace function kl_internal.departure_refusal(p_state_id uuid)
+returns text
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_export kl_internal.events%rowtype;
+begin
+    select event.* into v_export
+    from kl_internal.events as event
+    where event.state_id = p_state_id and event.kind = 'export'
+        and event.detail -> 'is_departure' = 'true'
+    order by event.occurred_at desc
+    limit 1;
+    if not found then
+        return null;
+    elsif (kl_internal.last_write(p_state_id)).created_at > v_export.occurred_at then
+        return null;
+    elsif exists (
+        select
+        from kl_internal.events as event
+        where event.state_id = p_state_id and event.id > v_export.id and (
+            event.kind = 'switch'
+            or event.kind = 'lock'
+                and event.detail #>> '{lock,Operation}'
+                    in ('state-push', 'migration destination state')
+        )
+    ) then
+        return null;
+    end if;
+    return format(
+        'kl migrate to has moved this state to %s; update your checkout, and run: terraform init'
+            ' -reconfigure. To use Kilolock again instead, download that file, and run: terraform'
+            ' state push FILE',
+        v_export.detail ->> 'location'
+    );
+end;
+$$;
 
 -- The rows of kl.departed_states for one state.
 create or replace function kl_internal.unwritten_departures(p_state_id uuid)
