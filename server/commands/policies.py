@@ -58,6 +58,12 @@ def policy() -> None:
 @click.argument("name")
 @click.argument("file", type=click.File("rb"))
 @click.option("--advisory", is_flag=True, help="Report violations, but stop no plan or apply.")
+@click.option(
+    "--enforce",
+    is_flag=True,
+    help="Refuse plain terraform apply in the policy's environment. Only an administrator can then"
+    " use -ignore-policy.",
+)
 @_environment_option
 @click.option(
     "--query-url",
@@ -73,6 +79,7 @@ def add_policy(
     query_url: str | None,
     *,
     advisory: bool,
+    enforce: bool,
 ) -> None:
     """Store a policy, or replace the one of that name.
 
@@ -80,10 +87,11 @@ def add_policy(
     runs on the current states, and is refused if it fails, or has a mistyped type or attribute.
     """
     settings = settings_of(context, query_url=query_url)
-    given = Policy(name, textfile.read_stream(file, code="query_refused"), advisory)
+    given = Policy(name, textfile.read_stream(file, code="query_refused"), advisory, enforce)
     result, replaces, warnings = asyncio.run(_add(settings, given, environment))
+    level = _level(is_advisory=advisory, is_enforced=enforce)
     print_line(
-        f"{'Replaced' if replaces else 'Added'} the {_level(is_advisory=advisory)} policy {name}."
+        f"{'Replaced' if replaces else 'Added'} the {level} policy {name}."
         f" It finds {count(result.violation_count, 'existing violation')}."
     )
     for warning in warnings:
@@ -128,6 +136,7 @@ async def _add(
                 name=given.name,
                 statement=given.statement,
                 advisory=given.is_advisory,
+                enforce=given.is_enforced,
                 environment=environment,
             )
     return result, replaces, warnings
@@ -144,7 +153,11 @@ def list_policies(context: click.Context, *, as_json: bool) -> None:
         print_json(policies)
         return
     rows = [
-        (item["name"], item["environment"], _level(is_advisory=item["is_advisory"]))
+        (
+            item["name"],
+            item["environment"],
+            _level(is_advisory=item["is_advisory"], is_enforced=item["is_enforced"]),
+        )
         for item in policies
     ]
     print_table(("NAME", "ENVIRONMENT", "LEVEL"), rows)
@@ -161,5 +174,7 @@ def delete_policy(context: click.Context, name: str, environment: str) -> None:
     print_line(f"Deleted the policy {name}.")
 
 
-def _level(*, is_advisory: bool) -> str:
+def _level(*, is_advisory: bool, is_enforced: bool) -> str:
+    if is_enforced:
+        return "enforced"
     return "advisory" if is_advisory else "mandatory"

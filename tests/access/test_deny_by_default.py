@@ -37,7 +37,7 @@ VIEW = {
     "namesakes", "unmanaged_gaps", "has_hidden_readers", "hidden_object_users", "list_activity",
 }  # fmt: skip
 SLICE = {
-    "dropped_objects", "once_configured",
+    "admit_apply", "dropped_objects", "once_configured",
     "begin_scoped_apply", "force_unlock", "list_resources", "list_slices", "lock_state",
     "read_outputs", "record_state_reads", "slice_access", "state_outline", "stored_providers",
     "unconfigured_resources", "unlock_state", "open_drift", "pending_moves", "settle_moves",
