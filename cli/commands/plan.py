@@ -170,12 +170,16 @@ ignore_policy_option = click.option(
 @click.option(
     "-values",
     is_flag=True,
-    help="Show old and new values in the summary, and bind them in the review file. Masks secrets.",
+    help="Show old and new values in the summary and the review file. Masks secrets.",
 )
 @click.option(
     "-bind-secrets",
-    is_flag=True,
-    help="With -values: the apply of the review file must also have the same secrets.",
+    type=bool,
+    is_flag=False,
+    flag_value=True,
+    default=None,
+    metavar="false",
+    help="Let the apply of the review file have other secrets, for a plan with placeholders.",
 )
 @ignore_policy_option
 @click.option(
@@ -196,7 +200,7 @@ def plan(
     *,
     verify: bool,
     values: bool,
-    bind_secrets: bool,
+    bind_secrets: bool | None,
     detailed_exitcode: bool,
     ignore_policy: tuple[str, ...],  # noqa: ARG001 - each request takes it from the context
     **scope: Any,  # noqa: ANN401 - those of scope_options
@@ -223,8 +227,8 @@ def plan(
         raise click.UsageError(f"unexpected argument {more_files[0]!r}; a file needs -f", ctx)
     if values and not (summary or (out and is_recursive(ctx))):
         raise click.UsageError("-values needs -summary, or -recursive with -out", ctx)
-    if bind_secrets and not (values and out and is_recursive(ctx)):
-        raise click.UsageError("-bind-secrets needs -recursive, -values and -out", ctx)
+    if bind_secrets is not None and not (out and is_recursive(ctx)):
+        raise click.UsageError("-bind-secrets needs -recursive and -out", ctx)
     if is_recursive(ctx):
         refuse_unknown_flags(ctx)
         return run_recursive(

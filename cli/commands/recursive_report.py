@@ -10,7 +10,6 @@ from cli.terminal import Terminal
 from pyengine._workflows.planning.reporting import summary
 from pyengine._workflows.roots.outcome import RootOutcome, Status
 from pyengine._workflows.roots.reviewing.report import (
-    BINDS_NO_VALUES,
     DESTROYS,
     IGNORES,
     listed_roots,
@@ -41,8 +40,6 @@ def print_review(review: Review) -> None:
     Terminal().roots_ended(table_of("plan", outcomes, explain=False))
     if review.destroy:
         print_notice(DESTROYS)
-    if review.frees_all_values:
-        print_notice(BINDS_NO_VALUES)
     for name in review.ignored_policies or ():
         print_notice(IGNORES.format(name))
     for root in review.roots:

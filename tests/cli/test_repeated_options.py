@@ -23,7 +23,7 @@ SCALARS = {
     "kl migrate": "-endpoint",
     "kl mirror": "-endpoint -webhook",
     "kl output": "-slice",
-    "kl plan": "-jobs -out -plan-json -summary",
+    "kl plan": "-bind-secrets -jobs -out -plan-json -summary",
     "kl provider": "-alias -concurrency -from -from-json",
     "kl prune": "-keep",
     "kl query": "-f -query-url",

@@ -83,7 +83,7 @@ def test_values(server, tmp_path, capsys, workload):
         plans, applies = [], []
         for number in range(rounds):
             plan, apply = merge(repository, "", f"plain-{number}")
-            plan_values, apply_values = merge(repository, "-values -bind-secrets", f"v{number + 1}")
+            plan_values, apply_values = merge(repository, "-values", f"v{number + 1}")
             plans.append(plan_values / plan)
             applies.append(apply_values / apply)
         assert "sensitive value)" in (terraform.folder / "review.json").read_text()

@@ -2,7 +2,16 @@
 
 import pytest
 
-from tests.support.reviewed_values import APPLY, PLAN, TAG, VAULT, leaked, review, summary
+from tests.support.reviewed_values import (
+    APPLY,
+    PLACEHOLDERS,
+    PLAN,
+    TAG,
+    VAULT,
+    leaked,
+    review,
+    summary,
+)
 from tests.support.scoped_plans import install_providers
 
 PIN = 'variable "pin" { sensitive = true }\n'
@@ -45,7 +54,7 @@ def test_a_free_secret_does_not_free_the_tag_beside_it(repository):
     app = """R "db" { input = var.pin }
         R "web" { input = "${var.tag} ${T.db.input}" }"""
     repository.root("app", TAG + PIN + app)
-    repository.plan(PLAN, TF_VAR_tag="v2", TF_VAR_pin="placeholder")
+    repository.plan(PLACEHOLDERS, TF_VAR_tag="v2", TF_VAR_pin="placeholder")
     assert "ones: var.tag;" in stop(repository, TF_VAR_pin="real")
     assert "are empty now: var.pin" in stop(repository, TF_VAR_tag="v2", TF_VAR_pin="")
     done = repository.kl(f"{APPLY} -summary ../plan.md", TF_VAR_tag="v2", TF_VAR_pin="real")
@@ -54,10 +63,10 @@ def test_a_free_secret_does_not_free_the_tag_beside_it(repository):
 
 
 @pytest.mark.slow
-def test_bind_secrets_stops_a_lost_rotation(repository):
+def test_a_lost_rotation_stops_unless_secrets_are_free(repository):
     repository.root("app", PIN + 'R "a" { input = var.pin }')
     repository.apply(TF_VAR_pin="old")
-    repository.plan(PLAN, TF_VAR_pin="new")
+    repository.plan(PLACEHOLDERS, TF_VAR_pin="new")
     assert "are free: var.pin" in repository.kl(APPLY, TF_VAR_pin="old").err
     repository.plan(f"{PLAN} -bind-secrets", TF_VAR_pin="new")
     assert 'unbound_attributes = ["var.pin"]' in stop(repository, TF_VAR_pin="old")
@@ -65,9 +74,8 @@ def test_bind_secrets_stops_a_lost_rotation(repository):
     assert "already applied" in repository.kl(APPLY, TF_VAR_pin="new").err
 
 
-def test_bind_secrets_needs_a_review_file_with_values(repository):
-    done = repository.plan("-bind-secrets -out ../review.json", 2)
-    assert "-bind-secrets needs -recursive, -values and -out" in done.err
+def test_bind_secrets_needs_a_review_file(repository):
+    assert "-bind-secrets needs -recursive and -out" in repository.plan("-bind-secrets=0", 2).err
 
 
 @pytest.mark.slow
@@ -111,7 +119,7 @@ def test_a_template_with_a_free_secret_stands_for_its_arguments(repository, queu
         }}
         R "a" {{ input = data.null_data_source.script.outputs.text }}"""
     repository.root("app", TAG + PIN + QUEUE + app)
-    repository.plan(PLAN, TF_VAR_tag="v2", TF_VAR_pin="placeholder")
+    repository.plan(PLACEHOLDERS, TF_VAR_tag="v2", TF_VAR_pin="placeholder")
     assert "ones: var.tag;" in stop(repository, TF_VAR_pin="real")
     assert repository.kl(APPLY, TF_VAR_tag="v2", TF_VAR_pin="real").results == APPLIED
 
@@ -122,7 +130,7 @@ def test_a_preview_binds_the_known_outputs(repository):
     repository.root("vault", TAG + QUEUE + VAULT + outputs)
     repository.root("app", 'READ(vault)\nR "a" { input = jsonencode(O.vault) }')
     repository.write("vault/.kl.toml", 'unbound_attributes = ["var.tag"]')
-    repository.plan(f"{PLAN} -bind-secrets", TF_VAR_tag="v2")
+    repository.plan(PLAN, TF_VAR_tag="v2")
     assert "ones: data.terraform_remote_state.vault.outputs.tag;" in stop(repository)
     repository.kl("apply -recursive -only vault -auto-approve", TF_VAR_tag="v2")
     assert repository.kl(APPLY, TF_VAR_tag="v2").results["app"] == "applied"
@@ -193,7 +201,7 @@ def test_a_free_secret_does_not_free_the_variable_that_selects_it(repository):
     repository.root("app", TAG + app)
     repository.write("../v1", "for production")
     repository.write("../v2", "for staging")
-    repository.plan(PLAN, TF_VAR_tag="v2")
+    repository.plan(PLACEHOLDERS, TF_VAR_tag="v2")
     assert "ones: var.tag;" in stop(repository)
     repository.write("../v2", "rotated")
     assert repository.kl(APPLY, TF_VAR_tag="v2").results == APPLIED
@@ -209,7 +217,7 @@ def test_a_free_token_does_not_free_the_result_of_its_lookup(repository):
         R "a" { input = "shop:${data.external.release.result.tag}" }"""
     repository.root("app", PIN + app)
     repository.write("../feed", '{"tag": "v2", "time": "1"}')
-    repository.plan(PLAN, TF_VAR_pin="job1")
+    repository.plan(PLACEHOLDERS, TF_VAR_pin="job1")
     repository.write("../feed", '{"tag": "latest", "time": "2"}')
     assert "ones: data.external.release.result.tag;" in stop(repository, TF_VAR_pin="job2")
     repository.write("../feed", '{"tag": "v2", "time": "3"}')

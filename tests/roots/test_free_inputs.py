@@ -2,15 +2,10 @@
 
 import json
 
-import msgspec
 import pytest
 
-from pyengine._workflows.configuration.addresses import Node
-from pyengine._workflows.configuration.checkout import Checkout
 from pyengine._workflows.planning.reporting.summary import ChangeRecord, Section, as_markdown
-from pyengine._workflows.policies.plan_json import Change
-from pyengine._workflows.roots.reviewing.write_only import find_write_only
-from tests.support.reviewed_values import APPLY, PLAN, review, summary
+from tests.support.reviewed_values import APPLY, PLACEHOLDERS, PLAN, review, summary
 from tests.support.scoped_plans import install_providers
 
 FREE = "these inputs are free, and may differ in the apply: "
@@ -109,11 +104,10 @@ def test_the_summary_names_each_input_that_is_not_bound(repository):
         'file(lower("../FEED")) in terraform_data.unknown': "not evaluated",
         'fileset("..", "f*") in terraform_data.unknown': "not evaluated",
         "plantimestamp()": "not evaluated",
-        "var.proxy": "provider configuration",
         "var.session": "ephemeral",
     }
 
-    done = repository.plan(PLAN, **variables)
+    done = repository.plan(PLACEHOLDERS, **variables)
     assert free_inputs(repository) == secrets | others
     shown = repository.kl("show ../review.json").err
     for text in (summary(repository).replace("`", ""), done.out + done.err, shown):
@@ -121,7 +115,7 @@ def test_the_summary_names_each_input_that_is_not_bound(repository):
         for name, reason in (secrets | others).items():
             assert f"{name} ({reason})" in line
 
-    repository.plan(f"{PLAN} -bind-secrets", **variables)
+    repository.plan(PLAN, **variables)
     assert free_inputs(repository) == others
 
 
@@ -249,23 +243,3 @@ def test_a_destroy_time_provisioner_binds_its_files(repository):
     repository.write("one", "false")
     repository.write("two", "false")
     assert "ones: file:../one, file:../two;" in stop(repository)
-
-
-@pytest.mark.parametrize(
-    ("body", "expected"),
-    [
-        ("password_wo = random_password.a.result", {"password_wo"}),
-        ("login {\nkey_wo = var.set\n}", {"key_wo"}),
-        ("body = { key = var.set }", {"body"}),
-        ("password_wo = var.unset", set()),
-        ("# password_wo = 1\nbody = other.a.body\nname = var.set", set()),
-    ],
-)
-def test_a_write_only_argument_is_named_if_it_is_set(tmp_path, body, expected):
-    variables = 'variable "set" { default = "x" }\nvariable "unset" { default = null }\n'
-    (tmp_path / "main.tf").write_text(f'{variables}resource "db" "a" {{\n{body}\n}}\n')
-    after = msgspec.Raw(b'{"name": "x", "password_wo": null, "body": null}')
-    written = {Node("", "db.a"): [Change(("create",), after=after)]}
-    checkout = Checkout(tmp_path)
-    found = find_write_only(checkout, checkout.variables, written)
-    assert set(found) == {f"db.a.{name}" for name in expected}

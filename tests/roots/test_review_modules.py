@@ -11,7 +11,7 @@ from pyengine._workflows.configuration.installed import InstalledModule, write_i
 from pyengine._workflows.roots.reviewing.digests import module_digests
 from pyengine._workflows.roots.reviewing.releases import release_digests
 from tests.support.monorepo import git_module
-from tests.support.reviewed_values import APPLY, PLAN, summary
+from tests.support.reviewed_values import APPLY, PLAN
 
 STOP = "these modules differ from the reviewed ones: "
 
@@ -26,9 +26,7 @@ def release(repository, tag):
 @pytest.mark.opentofu
 def test_only_the_reviewed_release_of_a_module_is_applied(repository):
     repository.root("app", release(repository, "v1"))
-    repository.plan("-out ../review.json -summary ../plan.md")
-    assert "all values are free" in summary(repository)
-    assert "all values are free" in repository.kl("show ../review.json").err
+    repository.plan("-out ../review.json")
 
     release(repository, "v2")
     repository.clean()
@@ -75,7 +73,7 @@ def test_a_release_is_its_version_or_the_files_that_init_wrote(tmp_path):
     def release_of(version=""):
         write_installed(data, [InstalledModule("m", "acme/shop/aws", str(package), version)])
         os.utime(data / "modules/modules.json", (installed_at, installed_at))
-        return release_digests(Configuration(tmp_path, data, tofu=False), None)["module.m"]
+        return release_digests(Configuration(tmp_path, data, tofu=False), b"key")["module.m"]
 
     def save(name, text, written_at):
         (package / name).write_text(text)
@@ -98,7 +96,7 @@ def test_a_release_is_its_version_or_the_files_that_init_wrote(tmp_path):
 def test_a_module_counts_although_kl_cannot_read_its_call(tmp_path):
     def digests_of(text):
         (data / "modules/m/main.tf").write_text(text)
-        return module_digests(Configuration(tmp_path, data, tofu=False), None)
+        return module_digests(Configuration(tmp_path, data, tofu=False), b"key")
 
     data = tmp_path / ".terraform"
     (data / "modules/m").mkdir(parents=True)

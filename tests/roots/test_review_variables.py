@@ -5,7 +5,7 @@ import json
 import pytest
 
 from pyengine._workflows.configuration.checkout import Checkout
-from pyengine._workflows.roots.reviewing.given_variables import find_given, name_forgotten
+from pyengine._workflows.roots.reviewing.given_variables import find_forgotten, find_given
 from pyengine._workflows.roots.root import DiscoveredRoot
 
 TAG = 'variable "tag" { default = "latest" }\n'
@@ -50,9 +50,9 @@ def test_a_variable_is_recorded_unless_its_default_is_as_good(
 
 
 def test_the_environment_can_replace_a_flag(tmp_path, monkeypatch):
-    assert "var.tag" in name_forgotten(root_with(tmp_path), ["tag"])
+    assert "var.tag" in find_forgotten(root_with(tmp_path), ["tag"])
     monkeypatch.setenv("TF_VAR_tag", "v2")
-    assert name_forgotten(root_with(tmp_path), ["tag"]) is None
+    assert find_forgotten(root_with(tmp_path), ["tag"]) == []
     assert find_given(root_with(tmp_path)) == []
     assert find_given(root_with(tmp_path, "-var=tag=v2")) == ["tag"]
 
@@ -65,8 +65,8 @@ def test_a_value_in_the_repository_takes_the_place_of_the_default(tmp_path, monk
     assert find_given(root_with(tmp_path, table=table)) == []
     assert find_given(root_with(tmp_path, "-var=tag=stable", table=table)) == []
     assert find_given(root_with(tmp_path, "-var=tag=latest", table=table)) == ["tag"]
-    assert "var.tag" in name_forgotten(root_with(tmp_path, table=table), ["tag"])
-    assert name_forgotten(root_with(tmp_path, "-var=tag=latest", table=table), ["tag"]) is None
+    assert "var.tag" in find_forgotten(root_with(tmp_path, table=table), ["tag"])
+    assert find_forgotten(root_with(tmp_path, "-var=tag=latest", table=table), ["tag"]) == []
 
 
 def test_an_apply_without_the_reviewed_variable_stops(repository):

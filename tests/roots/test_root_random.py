@@ -4,6 +4,7 @@ import json
 import os
 import random
 import re
+import re
 from collections import Counter
 from copy import deepcopy
 from dataclasses import dataclass, field
@@ -139,6 +140,10 @@ def test_random_repository(repository, seed):
         assert "No changes." in repository.plain(name, "plan")
 
 
+# An interference may also change only the values of the reviewed changes.
+OTHER_VALUES = re.compile("these values were not reviewed|these inputs differ|its plan lacks")
+
+
 class Team:
     """A repository with a history, and what can happen between a review and its apply."""
 
@@ -214,6 +219,7 @@ class Team:
         before = self.states()
         done = self.repository.client().attempt("apply", "-recursive", str(self.file))
         assert outside_of(review, before, self.states()) == []
+        self.has_other_values = bool(OTHER_VALUES.search(done.out))
         assert done.exit_code == (1 if "review again" in done.out else 0), done.out + done.err
         return done.exit_code == 0
 
@@ -235,7 +241,7 @@ class Team:
         review, reviewed = self.review(), self.commits[-1]
         interfere()
         before = self.states()
-        is_applied = self.apply(review)
+        is_applied, had_other_values = self.apply(review), self.has_other_values
         after = self.states()
         edited = [name for name in self.models if self.models[name] != reviewed[name]]
         assert [name for name in edited if before[name] != after[name]] == []
@@ -249,7 +255,7 @@ class Team:
         if outside_of(review, after, self.states()):
             self.counts["stopped before a change outside the file"] += 1
         else:
-            assert edited or not is_complete(review)
+            assert edited or had_other_values or not is_complete(review)
 
 
 def is_complete(review):

@@ -5,7 +5,16 @@ import json
 import pytest
 
 from tests.support.monorepo import git_module
-from tests.support.reviewed_values import APPLY, PLAN, TAG, VAULT, leaked, review, summary
+from tests.support.reviewed_values import (
+    APPLY,
+    PLACEHOLDERS,
+    PLAN,
+    TAG,
+    VAULT,
+    leaked,
+    review,
+    summary,
+)
 from tests.support.scoped_plans import install_providers
 from tests.support.terraform import programs
 
@@ -68,7 +77,7 @@ def test_all_outputs_of_another_backend_are_secret(repository):
 
 
 @pytest.mark.costly
-def test_a_sensitive_variable_leaves_no_checksum_and_stays_free(repository):
+def test_a_sensitive_variable_leaves_no_checksum_and_can_be_free(repository):
     install_providers(repository.terraform, "local")
     repository.root(
         "app",
@@ -82,7 +91,7 @@ def test_a_sensitive_variable_leaves_no_checksum_and_stays_free(repository):
     )
     repository.apply(TF_VAR_key="first-key")
     repository.write("app/copy.tf", 'R "copy" { input = upper(T.kept.output) }')
-    repository.plan(PLAN, TF_VAR_key="second-key")
+    repository.plan(PLACEHOLDERS, TF_VAR_key="second-key")
     assert "content = (sensitive value) -> (new sensitive value)" in summary(repository)
     assert '"sum (' not in summary(repository)
     for secret in ("first-key", "second-key", "kiwi"):
@@ -99,15 +108,17 @@ def test_a_sensitive_variable_leaves_no_checksum_and_stays_free(repository):
 
 @pytest.mark.costly
 @pytest.mark.parametrize("repository", ["tofu"] if "tofu" in programs() else [], indirect=True)
-def test_an_encrypted_root_shows_only_names(repository):
+def test_an_encrypted_root_shows_only_names_and_binds_its_inputs(repository):
     encryption = """
         key_provider "pbkdf2" "k" { passphrase = "a-passphrase-for-this-test" }
         method "aes_gcm" "m" { keys = key_provider.pbkdf2.k }
         state { method = method.aes_gcm.m }"""
-    repository.root("app", 'R "a" { input = "kiwi" }')
+    repository.root("app", TAG + 'R "a" { input = "kiwi ${var.tag}" }')
     repository.plan(PLAN, TF_ENCRYPTION=encryption)
-    assert "no values are shown or bound, because TF_ENCRYPTION" in summary(repository)
+    assert "no values are shown, because TF_ENCRYPTION" in summary(repository)
     assert leaked(repository, "kiwi") == []
+    done = repository.kl(APPLY, 1, TF_ENCRYPTION=encryption, TF_VAR_tag="v2")
+    assert "differ from the reviewed ones: var.tag;" in done.table["app"][1]
     assert repository.kl(APPLY, TF_ENCRYPTION=encryption).results == {"app": "applied"}
 
 

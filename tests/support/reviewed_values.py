@@ -4,6 +4,7 @@ import base64
 import hashlib
 
 PLAN = "-values -out ../review.json -summary ../plan.md"
+PLACEHOLDERS = f"{PLAN} -bind-secrets=false"
 APPLY = "apply -recursive ../review.json"
 TAG = 'variable "tag" { default = "v1" }\n'
 VAULT = """

@@ -30,7 +30,7 @@ from pyengine._workflows.terraform.state_blocks import Pulled, read_sensitive_ou
 UNREADABLE: Final = (zipfile.BadZipFile, DecodeError, LookupError, ValueError, TypeError)
 _FORMAT: Final = 3
 _parse_provider: Final = cache(ProviderAddress.parse)
-_ACTIONS: Final = {
+ACTIONS: Final = {
     proto.Change.NO_OP: ("no-op",),
     proto.Change.CREATE: ("create",),
     proto.Change.READ: ("read",),
@@ -108,7 +108,7 @@ def _read_change(entry: proto.ResourceChange) -> PlannedChange | None:
     if not entry.address or not entry.HasField("change"):
         raise ValueError("incomplete change")
     change = entry.change
-    actions, is_import = _ACTIONS[change.action], change.HasField("importing")
+    actions, is_import = ACTIONS[change.action], change.HasField("importing")
     moved_from = entry.previous_address if entry.previous_address != entry.address else ""
     if actions == ("no-op",) and not moved_from and not is_import:
         return None

@@ -8,8 +8,16 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class Plan(_message.Message):
-    __slots__ = ("format_version", "resource_changes", "output_changes", "binary_version", "drift", "errored", "applyable", "invocations")
+    __slots__ = ("format_version", "variables", "resource_changes", "output_changes", "binary_version", "drift", "errored", "applyable", "invocations")
+    class VariablesEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: Value
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[_Union[Value, _Mapping]] = ...) -> None: ...
     FORMAT_VERSION_FIELD_NUMBER: _ClassVar[int]
+    VARIABLES_FIELD_NUMBER: _ClassVar[int]
     RESOURCE_CHANGES_FIELD_NUMBER: _ClassVar[int]
     OUTPUT_CHANGES_FIELD_NUMBER: _ClassVar[int]
     BINARY_VERSION_FIELD_NUMBER: _ClassVar[int]
@@ -18,6 +26,7 @@ class Plan(_message.Message):
     APPLYABLE_FIELD_NUMBER: _ClassVar[int]
     INVOCATIONS_FIELD_NUMBER: _ClassVar[int]
     format_version: int
+    variables: _containers.MessageMap[str, Value]
     resource_changes: _containers.RepeatedCompositeFieldContainer[ResourceChange]
     output_changes: _containers.RepeatedCompositeFieldContainer[OutputChange]
     binary_version: str
@@ -25,7 +34,7 @@ class Plan(_message.Message):
     errored: bool
     applyable: bool
     invocations: _containers.RepeatedCompositeFieldContainer[Invocation]
-    def __init__(self, format_version: _Optional[int] = ..., resource_changes: _Optional[_Iterable[_Union[ResourceChange, _Mapping]]] = ..., output_changes: _Optional[_Iterable[_Union[OutputChange, _Mapping]]] = ..., binary_version: _Optional[str] = ..., drift: _Optional[_Iterable[_Union[ResourceChange, _Mapping]]] = ..., errored: _Optional[bool] = ..., applyable: _Optional[bool] = ..., invocations: _Optional[_Iterable[_Union[Invocation, _Mapping]]] = ...) -> None: ...
+    def __init__(self, format_version: _Optional[int] = ..., variables: _Optional[_Mapping[str, Value]] = ..., resource_changes: _Optional[_Iterable[_Union[ResourceChange, _Mapping]]] = ..., output_changes: _Optional[_Iterable[_Union[OutputChange, _Mapping]]] = ..., binary_version: _Optional[str] = ..., drift: _Optional[_Iterable[_Union[ResourceChange, _Mapping]]] = ..., errored: _Optional[bool] = ..., applyable: _Optional[bool] = ..., invocations: _Optional[_Iterable[_Union[Invocation, _Mapping]]] = ...) -> None: ...
 
 class Invocation(_message.Message):
     __slots__ = ("address",)
@@ -40,9 +49,11 @@ class ResourceChange(_message.Message):
         NONE: _ClassVar[ResourceChange.Reason]
         TAINTED: _ClassVar[ResourceChange.Reason]
         TRIGGERED: _ClassVar[ResourceChange.Reason]
+        IN_CHECK: _ClassVar[ResourceChange.Reason]
     NONE: ResourceChange.Reason
     TAINTED: ResourceChange.Reason
     TRIGGERED: ResourceChange.Reason
+    IN_CHECK: ResourceChange.Reason
     DEPOSED_KEY_FIELD_NUMBER: _ClassVar[int]
     PROVIDER_FIELD_NUMBER: _ClassVar[int]
     CHANGE_FIELD_NUMBER: _ClassVar[int]
@@ -60,12 +71,14 @@ class ResourceChange(_message.Message):
     def __init__(self, deposed_key: _Optional[str] = ..., provider: _Optional[str] = ..., change: _Optional[_Union[Change, _Mapping]] = ..., replace_paths: _Optional[_Iterable[_Union[Path, _Mapping]]] = ..., reason: _Optional[_Union[ResourceChange.Reason, str]] = ..., address: _Optional[str] = ..., previous_address: _Optional[str] = ...) -> None: ...
 
 class OutputChange(_message.Message):
-    __slots__ = ("name", "change")
+    __slots__ = ("name", "change", "sensitive")
     NAME_FIELD_NUMBER: _ClassVar[int]
     CHANGE_FIELD_NUMBER: _ClassVar[int]
+    SENSITIVE_FIELD_NUMBER: _ClassVar[int]
     name: str
     change: Change
-    def __init__(self, name: _Optional[str] = ..., change: _Optional[_Union[Change, _Mapping]] = ...) -> None: ...
+    sensitive: bool
+    def __init__(self, name: _Optional[str] = ..., change: _Optional[_Union[Change, _Mapping]] = ..., sensitive: _Optional[bool] = ...) -> None: ...
 
 class Change(_message.Message):
     __slots__ = ("action", "values", "sensitive_before", "sensitive_after", "importing")

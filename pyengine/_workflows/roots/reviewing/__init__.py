@@ -13,17 +13,18 @@ Checks across roots:
 
 - shared_objects.py and imports.py find the destroyed objects that other roots still need.
 - destruction.py keeps -destroy from removing a root that is still read.
-- secret_outputs.py follows secrets from root to root, for -values.
+- secret_outputs.py follows secrets from root to root, to mask values.
 - policies.py runs the policies on the plans of several roots.
 
 Bounding the apply:
 
 - review_file.py writes and reads the file of -out, and digests.py hashes a root's files for it.
-  releases.py identifies the downloaded modules.
+  releases.py identifies the downloaded modules, and sealed_values.py hides the values.
 - bounds.py compares a root's files and its new plan with that file, and
   bound_values.py its values.
 - bound_inputs.py binds unknown values by the inputs that reach them, and inputs.py looks those up.
-- free_inputs.py names the inputs that remain free, and write_only.py finds such arguments for it.
+- hidden_arguments.py adds write-only arguments and providers, and provider_inputs.py their reads.
+- free_inputs.py names the inputs that remain free.
 - given_variables.py finds the variables of the plan that the apply has forgotten.
 - later_changes.py finds the changes of other runs that the apply would undo.
 

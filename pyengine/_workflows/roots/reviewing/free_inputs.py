@@ -1,29 +1,27 @@
-"""Name the inputs that a review with values leaves free.
+"""Name the inputs that a review leaves free.
 
 Whatever reaches an apply is bound, or the summary names it. bound_inputs.py binds the inputs that
 have a value in the plan. This file takes the same reads, and names each that has got no digest or
-may differ from it. It adds what no planned value shows: provider blocks and write-only arguments.
+may differ from it.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from enum import StrEnum
 
-from pyengine._workflows.configuration.addresses import Node, node_of, show
+from pyengine._workflows.configuration.addresses import show
 from pyengine._workflows.configuration.expressions import FILE_CALL, template_code
 from pyengine._workflows.configuration.function_reads import SURROUNDINGS, FileRead, Untraced
-from pyengine._workflows.configuration.graph import ALL, Configuration
+from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.named_files import content_digest
 from pyengine._workflows.configuration.remote_states import is_remote_state
-from pyengine._workflows.configuration.value_flow import AnyRead, Read, Reads
+from pyengine._workflows.configuration.value_flow import AnyRead
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.notices import FREE_INPUTS
 from pyengine._workflows.planning.preparing.root_module import RootModule
-from pyengine._workflows.planning.reporting.summary import ChangeRecord
 from pyengine._workflows.planning.values.masking import COMPOSING, PlanValues
 from pyengine._workflows.roots.outcome import BoundInput, RootOutcome
 from pyengine._workflows.roots.reviewing.bound_inputs import ReviewInputs
 from pyengine._workflows.roots.reviewing.inputs import selection_of
-from pyengine._workflows.roots.reviewing.write_only import find_write_only, find_written
 from pyengine._workflows.roots.running.work import RootTask
 
 
@@ -33,8 +31,7 @@ class Reason(StrEnum):
     SECRET = "secret"  # noqa: S105
     LISTED = "unbound_attributes"
     EPHEMERAL = "ephemeral"
-    WRITE_ONLY = "write-only"
-    PROVIDER = "provider configuration"
+    CREDENTIALS = "credentials"
     DEFERRED = "read during the apply"
     NOT_EVALUATED = "not evaluated"
     UNKNOWN_SYNTAX = "unknown syntax"
@@ -48,20 +45,19 @@ def bind_inputs(
     task: RootTask, module: RootModule, outcome: RootOutcome, planned: PlanValues, key: bytes
 ) -> list[str]:
     """Give an outcome the bound and the free inputs for its review file. Return the notices."""
-    if not outcome.changes:
-        return []
     unbound = list(module.settings.unbound_attributes)
-    variables = Variables(module.directory, task.request.flags)
-    inputs = ReviewInputs(module, variables, planned, outcome.changes, outcome.values, unbound)
+    inputs = ReviewInputs(
+        module,
+        Variables(module.directory, task.request.flags),
+        planned,
+        outcome.changes,
+        planned.changes,
+        outcome.hidden_arguments,
+        unbound,
+    )
     outcome.inputs = inputs.record(key, binds_secrets=task.options.binds_secrets)
-    outcome.unbound_attributes = unbound
 
-    written = find_written(planned.plan_json)
-    write_only = find_write_only(module.configuration, variables, written)
-    found = [
-        *_FreeInputs(module.configuration, inputs, outcome.inputs).find(outcome.changes, written),
-        *((name, Reason.WRITE_ONLY) for name in write_only),
-    ]
+    found = _FreeInputs(module.configuration, inputs, outcome.inputs).find()
     free: dict[str, Reason] = {}
     for name, reason in found:
         if not inputs.is_listed(name):
@@ -82,21 +78,16 @@ class _FreeInputs:
         self._configuration, self._inputs, self._recorded = configuration, inputs, recorded
         self._name_of = inputs.of_plan.name_of
 
-    def find(self, changes: Sequence[ChangeRecord], written: Iterable[Node]) -> Iterator[_Free]:
+    def find(self) -> Iterator[_Free]:
         """Yield each with its reason. One that occurs twice has its best reason first."""
         yield from ((name, Reason.SECRET) for name, each in self._recorded.items() if each.is_free)
         deciding = self._inputs.find_deciding(self._recorded)
         for read in deciding:
             yield from self._of_read(read)
-
-        yield from self._find_ephemeral(written)
-
-        changed = {node_of(change.address) for change in changes if change.kind != "output"}
-        # A deciding input is bound already, or has a reason of its own.
-        for read in self._reads_of_providers(changed) - deciding:
-            is_passed_on = isinstance(read, Read) and read.node.kind == "var" and read.node.module
-            if not is_passed_on:
-                yield self._name_of(read), Reason.PROVIDER
+        for read in self._inputs.credentials - deciding:
+            yield self._name_of(read), Reason.CREDENTIALS
+        if self._configuration.unreadable:
+            yield "all inputs except variables", Reason.UNKNOWN_SYNTAX
 
     def _of_read(self, read: AnyRead) -> Iterator[_Free]:
         """Yield what a read takes beyond its recorded inputs."""
@@ -123,24 +114,3 @@ class _FreeInputs:
             codes = (template_code(path.read_bytes()) for path in files if content_digest(path))
             if any(FILE_CALL.search(code) or SURROUNDINGS.search(code) for code in codes):
                 yield f"calls in {name}", Reason.NOT_EVALUATED
-
-    def _find_ephemeral(self, blocks: Iterable[Node]) -> Iterator[_Free]:
-        """Yield the ephemeral values that arguments read. Only a write-only one may do that."""
-        configuration = self._configuration
-        variables = (configuration.fact(node, "ephemeral") for node in configuration.root("var"))
-        if "true" not in variables and not configuration.nodes("ephemeral"):
-            return
-        for block in blocks:
-            for read in self._inputs.reads(block, ALL):
-                if isinstance(read, Untraced) and read.is_ephemeral:
-                    yield read.name, Reason.EPHEMERAL
-
-    def _reads_of_providers(self, blocks: set[Node]) -> Reads:
-        """Return the reads of the provider blocks that some blocks use."""
-        configuration = self._configuration
-        if all(block in configuration for block in blocks):
-            used = {node for block in blocks for node, _ in configuration.edges(block)}
-        else:  # only the state has the provider of a removed block
-            used = set(configuration.nodes("provider"))
-        providers = (node for node in used if node.kind == "provider")
-        return set().union(*(self._inputs.reads(provider, ALL) for provider in providers))

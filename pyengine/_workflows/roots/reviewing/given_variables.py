@@ -9,16 +9,15 @@ fallback. The apply must set those too, with a flag or with TF_VAR_NAME.
 """
 
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from pyengine._workflows.configuration.checkout import Checkout
 from pyengine._workflows.configuration.evaluation import UNKNOWN, Value, Values, arguments
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.roots.root import DiscoveredRoot
-from pyengine.wording import listed
 
 
-def find_given(root: DiscoveredRoot) -> list[str]:
+def find_given(root: DiscoveredRoot, unbound: Sequence[str] = ()) -> list[str]:
     """Return the names of the variables that the apply of this root's plan must set again."""
     checkout = root.checkout
     if checkout is None:
@@ -27,18 +26,18 @@ def find_given(root: DiscoveredRoot) -> list[str]:
     names = []
     for node in checkout.root("var"):
         name = node.key.removeprefix("var.")
-        is_ephemeral = checkout.fact(node, "ephemeral") == "true"
-        if is_ephemeral or not _is_set_by_flag(name, checkout.variables, fallbacks):
+        is_free = checkout.fact(node, "ephemeral") == "true" or node.key in unbound
+        if is_free or not _is_set_by_flag(name, checkout.variables, fallbacks):
             continue
         if _may_have_other_fallback(name, checkout, fallbacks):
             names.append(name)
     return sorted(names)
 
 
-def name_forgotten(root: DiscoveredRoot, given: Iterable[str]) -> str | None:
-    """Return the reason to stop, if this command leaves a `given` variable at its fallback."""
+def find_forgotten(root: DiscoveredRoot, given: Iterable[str]) -> list[str]:
+    """Return the `given` variables that this command leaves at their fallback, as inputs."""
     if root.checkout is None:
-        return None
+        return []
     fallbacks = _read_fallbacks(root)
     forgotten = []
     for name in given:
@@ -46,12 +45,7 @@ def name_forgotten(root: DiscoveredRoot, given: Iterable[str]) -> str | None:
         is_from_environment = f"TF_VAR_{name}" in os.environ and name not in fallbacks.texts
         if not (is_from_environment or _is_set_by_flag(name, root.checkout.variables, fallbacks)):
             forgotten.append(f"var.{name}")
-    if not forgotten:
-        return None
-    return (
-        f"the review got {listed(forgotten)} from -var or -var-file, but this apply does not;"
-        " repeat those flags"
-    )
+    return forgotten
 
 
 def _read_fallbacks(root: DiscoveredRoot) -> Variables:

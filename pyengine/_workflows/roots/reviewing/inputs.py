@@ -31,6 +31,7 @@ from pyengine._secret_names import SECRET, secrecy
 from pyengine._workflows.configuration.addresses import Node, node_of, show
 from pyengine._workflows.configuration.computed_paths import ComputedPaths
 from pyengine._workflows.configuration.data_files import literal_path
+from pyengine._workflows.configuration.evaluation import Value, Values
 from pyengine._workflows.configuration.expressions import MODULE
 from pyengine._workflows.configuration.function_reads import FileRead, Untraced
 from pyengine._workflows.configuration.graph import ALL, Configuration
@@ -65,6 +66,7 @@ class PlanInputs:
         """`reviewed` has the changes of the review, and `unbound` its `unbound_attributes`."""
         self._configuration, self._planned, self._unbound = configuration, planned, unbound
         self._reviewed = {change.address: change for change in reviewed if not change.deposed}
+        self._variables, self._evaluated = variables, Values(configuration, variables)
         self._computed_paths = ComputedPaths(configuration, variables)
         self._paths = cache(self._find_paths)
         self._instances: defaultdict[Node, list[PriorResource]] = defaultdict(list)
@@ -137,12 +139,19 @@ class PlanInputs:
         return {self.name_of(read): Input(digests[0] if read.is_literal else digests)}
 
     def _variable(self, variable: Node) -> Input:
-        value = self._planned.plan_json.variables.get(variable.name, {}).get("value")
+        value = self._value_of(variable)
         declared = self._configuration.fact(variable, "sensitive")
         if declared is not None:
             return Input(value, declared != "false")
         is_password = variable.name in self._passwords and not is_switch(value)
         return Input(value, is_password or variable.key in self._planned.secret_inputs)
+
+    def _value_of(self, variable: Node) -> Json:
+        """A plan file has no defaults, so kl evaluates them. The files' digests bind the others."""
+        if variable.name in self._variables.texts or self._variables.unreadable:
+            return self._planned.plan_json.variables.get(variable.name, {}).get("value")
+        default = self._evaluated.of(variable.key)
+        return default if _is_json(default) else "(its default)"
 
     @cached_property
     def _passwords(self) -> set[str]:
@@ -190,6 +199,13 @@ def selection_of(read: Read) -> tuple[str, ...]:
     if is_remote_state(read.node) and read.path[:1] not in (("outputs",), INSTANCES):
         return ("outputs",)
     return read.path[:2]
+
+
+def _is_json(value: Value) -> bool:
+    """Return whether an evaluated value has neither an unknown part nor a set."""
+    if isinstance(value, dict | list):
+        return all(map(_is_json, value.values() if isinstance(value, dict) else value))
+    return value is None or isinstance(value, str | int)
 
 
 def _select(read: Read, instances: list[PriorResource]) -> dict[tuple[str, ...], dict[str, Json]]:

@@ -47,6 +47,8 @@ from pyengine._workflows.text import encode_json
 from pyengine.quoting import quoted
 
 Json = Any
+# Receives a finished plan, and the function that runs `show -json` on it.
+SaveJson = Callable[[Round, Callable[[], bytes]], None]
 
 # In an expression, this stands for the outputs in a local state file, until that file has a block.
 _KNOWN_OUTPUTS: Final = "\0"
@@ -101,12 +103,12 @@ def preview(
     flags: Sequence[str],
     nodes: Sequence[Node],
     states: Mapping[str, PlannedState],
-    save_json: Callable[[bytes], None] | None,
+    save_json: SaveJson | None,
 ) -> tuple[Round, dict[str, str]]:
     """Plan a whole root. Return the plan, and each file that it has read in place of a URL.
 
-    `nodes` are the remote state blocks that may read those states. `save_json` is called with the
-    output of `show -json`. Raises FallbackError if a copy cannot stand in for the real directory,
+    `nodes` are the remote state blocks that may read those states. `save_json` is called while
+    the plan file exists. Raises FallbackError if a copy cannot stand in for the real directory,
     and PlanFailedError if Terraform fails.
     """
     configuration = module.configuration
@@ -145,7 +147,7 @@ def _plan(
     copy: Scratch,
     whole: Cut,
     flags: Sequence[str],
-    save_json: Callable[[bytes], None] | None,
+    save_json: SaveJson | None,
 ) -> Round:
     """Plan the copy, and check that it behaves as the real directory would."""
     scratch_checks.before_plan(module.configuration, whole, copy)
@@ -162,7 +164,7 @@ def _plan(
         workplace.plan()
         last = workplace.read()
         if save_json:
-            save_json(workplace.show())
+            save_json(last, workplace.show)
     finally:
         module.runs.abandon(run)
         module.runs = real_runs

@@ -24,7 +24,7 @@ from pyengine._workflows.roots.reviewing.digests import called_modules, keyed_ha
 from pyengine._workflows.roots.skipping.pins import clones_of
 
 
-def release_digests(configuration: Configuration, key: bytes | None) -> dict[str, str]:
+def release_digests(configuration: Configuration, key: bytes) -> dict[str, str]:
     """Return a digest of the release of each downloaded module or library, by its address."""
     digests = {}
     libraries = [each.key for each in configuration.libraries()]
@@ -35,7 +35,7 @@ def release_digests(configuration: Configuration, key: bytes | None) -> dict[str
         if not LOCAL_SOURCE.match(module.source) and not is_link:
             address = show(Node(name))
             release = _release_of(configuration, module)
-            digests[address] = keyed_hash(key or b"", "release", address, *release)[:32]
+            digests[address] = keyed_hash(key, "release", address, *release)[:32]
     return digests
 
 

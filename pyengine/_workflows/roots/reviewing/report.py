@@ -30,9 +30,6 @@ NamedOutcomes = Mapping[str, RootOutcome]  # in order
 
 DESTROYS: Final = "this plan destroys everything in the selected root modules, readers first"
 IGNORES: Final = "the policy {} is ignored"
-BINDS_NO_VALUES: Final = (
-    "all values are free, and may differ in the apply; to bind them, add -values"
-)
 _UNCHANGED: Final = (Status.UNCHANGED, Status.SKIPPED)
 
 

@@ -1,7 +1,7 @@
 """Turn a root's finished plan or preview into its outcome, once the guards have judged it."""
 
 from collections.abc import Callable
-from functools import cache
+from functools import cache, partial
 
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.notices import as_warning
@@ -21,7 +21,7 @@ from pyengine._workflows.planning.rounds.one_round import Round, Workplace
 from pyengine._workflows.planning.values.exposure import Previewed
 from pyengine._workflows.roots.outcome import RootOutcome, Status
 from pyengine._workflows.roots.running.cases import PlannedRoot
-from pyengine._workflows.roots.running.plan_values import add_values, pass_on_json
+from pyengine._workflows.roots.running.plan_values import add_values, pass_on_json, read_json
 from pyengine._workflows.roots.running.results import conclude_success, outcome_of
 from pyengine._workflows.roots.running.work import RootTask
 from pyengine._workflows.terraform.masking import without_secrets
@@ -30,7 +30,8 @@ from pyengine._workflows.terraform.masking import without_secrets
 def conclude_plan(task: RootTask, module: RootModule, planned: Planned) -> RootOutcome:
     """Report a plan on the stored outputs."""
     outcome = conclude_success(task, module, planned)
-    show = cache(Workplace(module, planned.last.run, task.request.flags).show)
+    workplace = Workplace(module, planned.last.run, task.request.flags)
+    show = cache(partial(read_json, task, module, planned.last, workplace.show))
     pass_on_json(task, module, outcome, planned.last, show)
     for notice in add_values(task, module, outcome, planned.last, show, Previewed()):
         outcome.notices.append(notice)

@@ -9,6 +9,7 @@ root is planned on the stored outputs after all. It is then incomplete. So is a 
 fails while an upstream root has changes. It *waits*, and no apply of this review changes it.
 """
 
+from collections.abc import Callable
 from dataclasses import replace
 
 from msgspec import UNSET
@@ -20,10 +21,9 @@ from pyengine._workflows.planning.entry import plan_request
 from pyengine._workflows.planning.planner import Planner
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.records.planned_reads import planned_urls
-from pyengine._workflows.planning.rounds.one_round import PlanFailedError
+from pyengine._workflows.planning.rounds.one_round import PlanFailedError, Round
 from pyengine._workflows.planning.scoping.orphans import Orphans
 from pyengine._workflows.planning.values.exposure import Previewed
-from pyengine._workflows.policies.checking import stored_policies
 from pyengine._workflows.roots.outcome import RootOutcome, Status
 from pyengine._workflows.roots.reviewing.digests import module_digests
 from pyengine._workflows.roots.reviewing.failures import find_failed_lookups, quote_error
@@ -32,6 +32,7 @@ from pyengine._workflows.roots.reviewing.preview import PlannedState, preview
 from pyengine._workflows.roots.reviewing.releases import release_digests
 from pyengine._workflows.roots.root import DiscoveredRoot, name_roots
 from pyengine._workflows.roots.running.plan_conclusion import conclude_plan, conclude_preview
+from pyengine._workflows.roots.running.plan_values import needs_json, read_json
 from pyengine._workflows.roots.running.results import conclude_failure
 from pyengine._workflows.roots.running.upstream import Upstream
 from pyengine._workflows.roots.running.upstream_secrets import find_secrets
@@ -71,7 +72,7 @@ class RootPlan:
 
         outcome.version_id = version_id
         if self.task.options.out and (outcome.changes or outcome.has_outdated_settings):
-            key = self.task.options.review_keys.get(self.task.root)
+            key = self.task.options.review_keys[self.task.root]
             outcome.modules = module_digests(self.module.configuration, key)
             outcome.releases = release_digests(self.module.configuration, key)
         outcome.mark_incomplete_after(self.upstream.unfinished, self.task.outcomes)
@@ -126,12 +127,11 @@ class RootPlan:
         # `show -json` needs the preview's temporary directory, so its result is collected
         # meanwhile.
         plan_json_texts: list[bytes] = []
-        needs_json = (
-            task.options.plan_json
-            or task.request.with_values
-            or stored_policies(module.invocation, module.settings)
-        )
-        keep_json = plan_json_texts.append if needs_json else None
+
+        def save_json(last: Round, show: Callable[[], bytes]) -> None:
+            plan_json_texts.append(read_json(task, module, last, show))
+
+        keep_json = save_json if needs_json(task, module) else None
         try:
             states = {url: self.upstream.planned_state(source) for url, source in sources.items()}
             last, used_urls = preview(

@@ -1,4 +1,4 @@
-"""Pass the values of a root's plan on to -values, -plan-json and the policies."""
+"""Pass the values of a root's plan on to the review, -plan-json and the policies."""
 
 from collections.abc import Callable, Sequence
 
@@ -8,13 +8,41 @@ from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.reporting.summary import addresses_in
 from pyengine._workflows.planning.rounds.one_round import Round
 from pyengine._workflows.planning.values.exposure import Previewed
-from pyengine._workflows.planning.values.masking import read_values
+from pyengine._workflows.planning.values.masking import PlanValues, read_values
+from pyengine._workflows.policies.checking import stored_policies
 from pyengine._workflows.roots.outcome import RootOutcome
 from pyengine._workflows.roots.reviewing.free_inputs import bind_inputs
+from pyengine._workflows.roots.reviewing.hidden_arguments import find_hidden_arguments
 from pyengine._workflows.roots.reviewing.plan_json import write_plan
+from pyengine._workflows.roots.reviewing.provider_inputs import provider_versions
+from pyengine._workflows.roots.reviewing.sealed_values import seal
 from pyengine._workflows.roots.reviewing.secret_outputs import SecretOutputs
 from pyengine._workflows.roots.running.work import RootTask
 from pyengine._workflows.terraform.masking import mask_keys
+from pyengine._workflows.terraform.plan_values import read_plan_values
+
+
+def needs_json(task: RootTask, module: RootModule) -> bool:
+    """Return whether anything asks for the values of a plan."""
+    return bool(task.options.out) or _needs_schemas(task, module)
+
+
+def read_json(task: RootTask, module: RootModule, last: Round, show: Callable[[], bytes]) -> bytes:
+    """Return a plan as JSON. `show` runs Terraform, unless the plan file has all that is needed."""
+    if _needs_schemas(task, module):
+        return show()
+    return read_plan_values(last.run.plan, last.plan) or show()
+
+
+def _needs_schemas(task: RootTask, module: RootModule) -> bool:
+    """Return whether the run shows values, or depends on which of them are sensitive."""
+    options = task.options
+    return bool(
+        task.request.with_values
+        or options.plan_json
+        or (options.out and (module.configuration.unreadable or not options.binds_secrets))
+        or stored_policies(module.invocation, module.settings)
+    )
 
 
 def add_values(
@@ -25,9 +53,9 @@ def add_values(
     show: Callable[[], bytes],
     previewed: Previewed,
 ) -> list[str]:
-    """Give an outcome the values for -values, and its masked addresses. Return the notices."""
+    """Give an outcome its values, its inputs and its masked addresses. Return the notices."""
     notices, secrets = [], list(previewed.secrets)
-    if task.request.with_values:
+    if task.request.with_values or task.options.out:
         values = read_values(
             module,
             last.plan,
@@ -36,12 +64,13 @@ def add_values(
             more_secrets=SecretOutputs(module, task).of,
             review_id=task.options.review_id,
         )
-        outcome.values, outcome.secret_outputs = values.changes, values.secret_outputs
-        notices += values.notices
+        outcome.secret_outputs = values.secret_outputs
         secrets += values.secrets
-        key = task.options.review_keys.get(task.root)
-        if key and not values.omission:
-            notices += bind_inputs(task, module, outcome, values, key)
+        if task.request.with_values:
+            outcome.values = values.changes
+            notices += values.notices
+        if task.options.out and outcome.changes:
+            notices += _bind(task, module, outcome, last, values)
 
     outcome.masked_addresses = mask_keys(addresses_in(outcome.changes), secrets)
     if outcome.masked_addresses and task.options.out:
@@ -49,6 +78,18 @@ def add_values(
             as_warning("a for_each key is a sensitive output, and is in the review file")
         )
     return notices
+
+
+def _bind(
+    task: RootTask, module: RootModule, outcome: RootOutcome, last: Round, values: PlanValues
+) -> list[str]:
+    """Give an outcome all that bounds the apply of its changes. Return the notices."""
+    key = task.options.review_keys[task.root]
+    if not task.request.with_values:
+        outcome.sealed_values = seal(values.changes, key)
+    outcome.providers = provider_versions(module.configuration)
+    outcome.hidden_arguments = find_hidden_arguments(module.configuration, last.plan, values)
+    return bind_inputs(task, module, outcome, values, key)
 
 
 def pass_on_json(
