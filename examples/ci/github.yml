@@ -100,7 +100,7 @@ jobs:
           for name in $ONLY_ROOTS; do selection+=("-only=$name"); done
           for name in $EXCLUDED_ROOTS; do selection+=("-exclude=$name"); done
           status=0
-          kl plan -recursive -changed -values -bind-secrets -detailed-exitcode "${selection[@]}" "${overrides[@]}" \
+          kl plan -recursive -changed -values -detailed-exitcode "${selection[@]}" "${overrides[@]}" \
             -out "$RUNNER_TEMP/review.json" -summary "$GITHUB_STEP_SUMMARY" || status=$?
           if [ -n "${selection[*]}" ]; then
             printf '\n**This run covers only some root modules:**\n\n    %s\n' "${selection[*]}" >>"$GITHUB_STEP_SUMMARY"

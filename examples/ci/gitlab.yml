@@ -76,7 +76,7 @@ terraform-plan:
     # Plan the result of the merge. The branch alone would seem to undo the merges that it lacks.
     - git fetch origin "$CI_MERGE_REQUEST_TARGET_BRANCH_NAME"
     - git -c user.name=ci -c user.email=ci@localhost merge --no-edit FETCH_HEAD
-    - exec kl plan -recursive -changed -values -bind-secrets -out review.json -summary plan.md
+    - exec kl plan -recursive -changed -values -out review.json -summary plan.md
   artifacts:
     expose_as: plan
     paths: [plan.md]
@@ -158,7 +158,7 @@ terraform-review:
         if [ "$KILOLOCK_IGNORE_OTHER_STATES" = true ]; then apply_overrides="$overrides -ignore-other-states"; fi
       fi
       status=0
-      kl plan -recursive -changed -values -bind-secrets -detailed-exitcode $selection $overrides -out review.json -summary plan.md || status=$?
+      kl plan -recursive -changed -values -detailed-exitcode $selection $overrides -out review.json -summary plan.md || status=$?
       if [ -n "$selection" ]; then
         printf '\n**This run covers only some root modules:**\n\n    %s\n' "$selection" >>plan.md
       fi

@@ -4,7 +4,6 @@ import json
 import os
 import random
 import re
-import re
 from collections import Counter
 from copy import deepcopy
 from dataclasses import dataclass, field
