@@ -1,5 +1,5 @@
 -- Find the secrets that a command, a statement or a file names without "=" or ":". Their words may
--- be plain, so only the syntax gives them away. named_values.sql treats them as assignments.
+-- be plain, so only the syntax gives them away. assigned_secrets.sql treats them as assignments.
 --
 --     --password x, --api-key x                 an option that is named like a secret
 --     <password>x</password>                    such an element
