@@ -30,6 +30,10 @@ SECRETS = [
     "create user 'app'@'%' identified with mysql_native_password by 'treetop'",
     "GRANT ALL ON shop.* TO app IDENTIFIED BY 'treetop'",
     "CREATE USER app IDENTIFIED BY treetop;",
+    "execute 'CREATE USER app PASSWORD ''treetop'''",
+    "psql -c 'ALTER USER app PASSWORD '\\''treetop'\\'''",
+    "select dblink('host=db password=''treetop''')",
+    "docker run -e NEO4J_AUTH=neo4j/treetop neo4j",
     "requirepass treetop",
     'echo "masterauth treetop" >> redis.conf',
     "machine example.com login ann password treetop",
@@ -72,6 +76,9 @@ HARMLESS = [
     "location / {\n  proxy_pass backend;\n}",
     "<password>${env.PASSWORD}</password><key>name</key>",
     "net user ann /add",
+    "CREATE USER app PASSWORD '' VALID UNTIL 'infinity'",
+    "login({password:''})",
+    "NEO4J_AUTH=none CLIENT_AUTH=require OAUTH=a/b PROXY_AUTH=https://example.com/login",
 ]
 
 
@@ -105,6 +112,8 @@ def test_further_names_and_pairs(database):
             {"BASIC_AUTH": login},
             {"ParameterKey": "DbPassword", "ParameterValue": password},
             {"header_name": "X-Secret", "header_value": password},
+            {"http_header_name": "X-Secret", "values": [password]},
+            {"name": "external-secrets", "chart": "external-secrets", "values": ["replicas: 2"]},
             {"header_name": "X-Key-Name", "header_value": "shop"},
         ]
 

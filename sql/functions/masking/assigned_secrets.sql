@@ -53,8 +53,10 @@ as $$
             )
             (?:
                 \\*" ([^"\n]*) | ' ([^'\n]*)
+                # Inside another string, the quotes are doubled or escaped.
+                | (?:[\\"']+(?=\w))?
                 # A value may start with ampersands, unlike the empty one in ?password=&user=ann.
-                | ( (?: &+(?![a-z_.-]+\d?=|amp;) )? [^\s"'\\=;&,] [^\s"';&,]* )
+                ( (?: &+(?![a-z_.-]+\d?=|amp;) )? [^\s"'\\=;&,] [^\s"';&,]* )
             )
         $pattern$,
         'g'

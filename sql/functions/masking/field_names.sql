@@ -29,23 +29,30 @@ as $$
         end,
         field.value
     from jsonb_each(p_object) as field
-    where p_is_map or right(field.key, 5) in ('value', 'Value') or (
+    where p_is_map or right(rtrim(field.key, 's'), 5) in ('value', 'Value') or (
         kl_internal.has_stem(field.key || field.value::text)
         and kl_internal.may_name_secret(field.key || ' ' || field.value::text)
     );
 $$;
 
 -- The name that a JSON object gives its field p_key, if that is one half of a pair such as
--- header_name and header_value, and if the name suggests a secret. Otherwise null.
+-- header_name and header_value, and if the name suggests a secret. Otherwise null. A list "values"
+-- pairs with its only sibling. With more siblings, the name is the object's own, as in a Helm
+-- release named external-secrets.
 create or replace function kl_internal.paired_name(p_object jsonb, p_key text)
 returns text
 language plpgsql immutable parallel safe
 as $$
 declare
     v_stem constant text := left(p_key, -5);
-    v_name constant text := case right(p_key, 5)
-        when 'value' then coalesce(p_object ->> (v_stem || 'name'), p_object ->> (v_stem || 'key'))
-        when 'Value' then coalesce(p_object ->> (v_stem || 'Name'), p_object ->> (v_stem || 'Key'))
+    v_name constant text := case
+        when right(p_key, 5) = 'value'
+            then coalesce(p_object ->> (v_stem || 'name'), p_object ->> (v_stem || 'key'))
+        when right(p_key, 5) = 'Value'
+            then coalesce(p_object ->> (v_stem || 'Name'), p_object ->> (v_stem || 'Key'))
+        when p_key in ('values', 'Values')
+            and jsonb_array_length(jsonb_path_query_array(p_object, 'strict $.*')) = 2
+            then jsonb_path_query_first(p_object - p_key, 'strict $.*') #>> '{}'
     end;
 begin
     if v_name is not null and kl_internal.secrecy(v_name, null) >= kl_internal.level('secret') then

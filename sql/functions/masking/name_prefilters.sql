@@ -32,7 +32,7 @@ returns boolean
 language sql immutable parallel safe
 as $$
     select lower(p_text collate "C") ~ (
-        'pass|pw|secret|token|key|string|sig|dsn|hook|credential|@|bearer|psk|basic|'
+        'pass|pw|secret|token|key|string|sig|dsn|hook|credential|@|bearer|psk|auth|'
         || kl_internal.password_syntax_hint()
     );
 $$;

@@ -16,7 +16,9 @@ language sql immutable parallel safe
 as $$
     select
         coalesce(found.match[1], found.match[2], 'password'),
-        coalesce(found.match[3], found.match[4], found.match[5], found.match[6], found.match[7])
+        rtrim(coalesce(
+            found.match[3], found.match[4], found.match[5], found.match[6], found.match[7]
+        ), '\')
     from regexp_matches(
         p_text collate "C",
         format(
@@ -30,7 +32,8 @@ as $$
                     | %2$s
                 )
                 (?: \\*" ([^"\\\s;,)][^"\\\n]*) | ' ([^'\s;,)][^'\n]*)
-                    | ([^\s"'\\<>|;&,=\#-] [^\s"'<;,]*) )
+                    # Inside another string, the quotes are doubled or escaped.
+                    | (?:[\\"']+(?=\w))? ([^\s"'\\<>|;&,=\#-] [^\s"'<;,]*) )
                 | %3$s
             $pattern$,
             kl_internal.hinted_name(),

@@ -30,9 +30,13 @@ begin
     elsif v_is_core or v_name ~ kl_internal.name_ending('secret', p_has_variants => true) then
         v_level := kl_internal.level('secret');
     elsif v_name ~ kl_internal.name_ending('address') then
-        -- Under a name such as webhook or dsn, only a URL or USER:PASSWORD is a secret.
+        -- Under a name such as webhook or dsn, only a URL or USER:PASSWORD is a secret. Under
+        -- one such as NEO4J_AUTH, a URL is not, but USER/PASSWORD is.
         return case
-            when p_value ~ '^(?!arn:)[\w.+-]+:\S' then kl_internal.level('secret')
+            when p_value ~ case
+                when right(v_name, 4) = 'auth' then '^(?!arn:)[\w.+@-]+[:/](?!/)\S'
+                else '^(?!arn:)[\w.+-]+:\S'
+            end then kl_internal.level('secret')
             else kl_internal.level('possible')
         end;
     elsif v_name ~ kl_internal.name_ending('identifier') then
@@ -104,7 +108,7 @@ as $$
             | (?:account|api|app|auth|encryption|license|master|private|secret|signing) [_.-]?key
             | shared[_-]?access[_-]?(?:key|signature) | sig'
         when 'address' then '
-            webhook (?:[_-]?ur[il])? | dsn | credentials? | basic_?auth'
+            webhook (?:[_-]?ur[il])? | dsn | credentials? | (?:^|[_.-]|basic) auth'
         when 'doubtful' then '
             (?:creation|idempotency|client_?request|continuation|next_?page) [_-]?token
             | (?:domain_verification|validation|^lock|^next|^page|^sync|^update|^version) [_-]?token
@@ -131,7 +135,7 @@ as $$
         when 'hint' then '
             pass (?:words?|wd|phrase|code)? | pwd? | secrets? | tokens? | string | binary
             | key (?:s|_base|_pem|_openssh|_pem_pkcs8)? | sig (?:nature)? | hook (?:.?ur[il])?
-            | credentials? | dsn | psk | basic_?auth'
+            | credentials? | dsn | psk | auth'
         -- Attributes that say where an object is, and are seldom derived from a secret argument.
         -- URLs and digests are not listed, because they can contain or reveal a secret.
         when 'locator' then '
