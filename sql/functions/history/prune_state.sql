@@ -61,6 +61,16 @@ begin
         );
         if p_apply then
             perform kl_internal.forget_versions(v_state.id, v_first_no, v_versions, v_objects);
+            -- An earlier prune has covered the runs before its own first kept version.
+            perform kl_internal.forget_run_hashes(
+                v_state.id,
+                (
+                    select earlier.created_at
+                    from kl_internal.version_of(v_state.id, upper(v_state.pruned_versions))
+                        as earlier
+                ),
+                first_kept_at
+            );
             perform kl_internal.record_event(v_state.id, 'prune', json_build_object(
                 'versions', versions, 'objects', objects, 'first_kept_no', first_kept_no
             ));

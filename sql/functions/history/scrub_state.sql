@@ -22,6 +22,7 @@ begin
             )
             where s.state_id = v_state.id and v_state.deleted_at is not null;
             perform kl_internal.forget_secrets(v_state.id);
+            perform kl_internal.forget_hashes(v_state.id);
             perform kl_internal.drop_cache(v_state.id);
             update kl_internal.state_versions as v
             set rest = kl_internal.scrub_json(v.rest, v_forms)
