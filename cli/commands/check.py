@@ -27,6 +27,7 @@ from pyengine._policies.messages import Policy
 from pyengine._workflows.checking.given_plans import (
     GivenPlan,
     compare_with_state,
+    find_configuration,
     find_state,
     read_configuration,
 )
@@ -152,10 +153,10 @@ def _read_given_plans(ctx: click.Context, arguments: Sequence[str]) -> list[Give
     if has_state_option(ctx) and not unnamed:
         option = "-state" if "state" in ctx.ensure_object(dict) else "-root"
         raise click.UsageError(f"{option} names the state of a plan that has no STATE=", ctx)
-    return [_read_given_plan(ctx, name, file) for name, file in pairs]
+    return [_read_given_plan(ctx, name, file, is_alone=len(pairs) == 1) for name, file in pairs]
 
 
-def _read_given_plan(ctx: click.Context, name: str, file: str) -> GivenPlan:
+def _read_given_plan(ctx: click.Context, name: str, file: str, *, is_alone: bool) -> GivenPlan:
     """Parse one plan, find its state, and compare the two."""
     if file == "-":
         plan = parse_plan(sys.stdin.buffer.read(), "standard input")
@@ -167,7 +168,12 @@ def _read_given_plan(ctx: click.Context, name: str, file: str) -> GivenPlan:
         refuse_root(ctx)
     state, slice_name = find_state(partial(call, ctx), name, plan) if name else slice_of(ctx)
     given = compare_with_state(partial(call, ctx), plan, file, state, slice_name)
-    return given if name else replace(given, configuration=read_configuration(Path.cwd()))
+    if not name:
+        return replace(given, configuration=read_configuration(Path.cwd()))
+    directories = [Path(file).expanduser().absolute().parent]
+    if is_alone:  # several plans cannot all be from the current directory
+        directories.append(Path.cwd())
+    return replace(given, configuration=find_configuration(plan, directories))
 
 
 def _split_argument(argument: str) -> tuple[str, str]:

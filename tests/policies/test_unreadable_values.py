@@ -140,6 +140,29 @@ def test_nested_blocks(effects, blocks, expected):
     assert effects(SELECT + "properties @? '$.rule[*].port ? (@ == 22)'", planned) == expected
 
 
+@pytest.mark.parametrize(
+    ("block", "exit_code"),
+    [
+        ('"a" {\n dynamic "rule" {\n for_each = later.a.ports\n content {}\n }\n}', 3),
+        ('"a" {\n dynamic "rule" {\n for_each = []\n content {}\n }\n}', 0),
+        ('"a" {}', 0),
+        ('"a" {}\nmodule "uninstalled" { source = "./m" }', 0),
+    ],
+)
+@pytest.mark.parametrize(
+    ("root", "file"),
+    [("app", "app/plan.json"), pytest.param(".", "plans/app.json", marks=pytest.mark.variant)],
+)
+@pytest.mark.usefixtures("effects")
+def test_a_named_plan_gets_its_dynamic_blocks_from_the_files(kl, root, file, block, exit_code):
+    Path(root, ".terraform").mkdir(parents=True, exist_ok=True)
+    Path(root, "main.tf").write_text(f'resource "bucket" {block}\n')
+    Path(file).parent.mkdir(exist_ok=True)
+    Path(file).write_bytes(configured({"rule": True}, {}))
+    Path("draft.sql").write_text(SELECT + "properties @? '$.rule[*].port ? (@ == 22)'")
+    assert kl("check", f"app={file}", "-policy=draft.sql").exit_code == exit_code
+
+
 @pytest.mark.parametrize("name", ["vpc_id", "subnet_ids", "role_arn", "bucket"])
 def test_an_unknown_identifier_does_not_count(effects, name):
     policy = SELECT + f"properties ->> '{name}' = 'a'"

@@ -4,7 +4,8 @@ A plan has one marker for two things: an expression whose value is unknown, and 
 the provider will choose. Only the first stops a mandatory policy. When in doubt, a value is set.
 
 A plan's JSON has the references of each expression, but lacks local values and `dynamic` blocks.
-So a run in a root module also reads the files. Elsewhere, `kl check` can only use the JSON.
+So a check also reads the root module's files, if it finds them. Nothing in the JSON tells a
+`dynamic` block whose `for_each` is unknown from an unset block that the provider fills in.
 """
 
 from collections import defaultdict
@@ -82,6 +83,16 @@ class Blocks:
             return is_dynamic or _is_set(block, expressions, resource.change.after_unknown, path)
 
         return list(filter(is_configured, unknown))
+
+
+def has_blocks_of(configuration: Configuration, plan: PlanJson) -> bool:
+    """Return whether a configuration has all resource blocks of a plan."""
+    planned = {
+        address
+        for address, block in _find_blocks(plan.configuration.root_module, "", set())
+        if not block.resource.address.startswith(("data.", "ephemeral."))
+    }
+    return bool(planned) and planned <= find_block_arguments(configuration).keys()
 
 
 def _is_set(block: _Block, body: Mapping[str, Json], unknown: Json, path: Path) -> bool:
