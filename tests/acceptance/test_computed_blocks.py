@@ -43,7 +43,7 @@ def test_a_file_outside_the_directory_of_the_path_is_noticed(estate):
     estate.terraform.write("first", "far")
     estate.create(COMPUTED.replace("${key}-", ""))
     assert "No changes" in estate.kl(APPLY).out
-    assert estate.reads == set()
+    assert estate.reads == repos("r0")  # one object shows the place
     estate.terraform.write("second", "far")
     assert "1 to change" in estate.kl("plan -changed").out
     estate.kl(APPLY)

@@ -46,11 +46,11 @@ def edit_one_grant(estate, text):
 
 
 @pytest.mark.opentofu
-def test_an_edit_reads_no_instance_but_locks_all(estate):
+def test_an_edit_reads_one_instance_but_locks_all(estate):
     edit_one_grant(estate, REPOS + GRANTS % "null")
     done = estate.kl(f"{APPLY} -explain")
     assert "0 added, 1 changed" in done.out
-    assert estate.reads == set()
+    assert estate.reads == repos("r0")  # one object shows the place
     assert "locks all instances, because terraform_data.grant has it in depends_on" in done.err
 
 
@@ -61,8 +61,8 @@ def test_an_edit_reads_no_instance_but_locks_all(estate):
     [
         (REPOS + GRANTS % "restapi_object.repo[each.key].id", ["r1"]),
         (REPOS + GRANTS % "length(restapi_object.repo)", KEYS),
-        (REPOS + MODULES, []),
-        (COUNTED + SINGLE, []),
+        (REPOS + MODULES, ["r0"]),
+        (COUNTED + SINGLE, ["r0"]),
     ],
     ids=["by key", "whole", "module", "count"],
 )

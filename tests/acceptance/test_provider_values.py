@@ -108,7 +108,7 @@ def test_kl_refresh_counts_for_a_confirmed_address(estate, source):
     estate.kl("refresh")
     estate.kl("plan -changed")
     estate.kl(APPLY)
-    assert estate.reads == set()
+    assert estate.reads == repos("r0")  # one object shows the place
 
 
 def prepare_a_move(estate):
@@ -208,7 +208,7 @@ def test_an_object_of_another_apply_is_read_once(estate):
     estate.kl("plan -changed -refresh")
     assert estate.reads == repos("r1")
     estate.kl("plan -changed -refresh")
-    assert estate.reads == set()
+    assert estate.reads == repos("r0")  # one object shows the place
 
 
 @pytest.mark.costly
@@ -221,7 +221,7 @@ def test_colleagues_with_their_own_tokens_keep_their_confirmations(estate):
 
     estate.terraform.write("ann", "token.txt")
     estate.kl("plan -changed -refresh")
-    assert estate.reads == set()
+    assert estate.reads == repos("r0")  # one object shows the place
 
 
 @pytest.mark.costly

@@ -12,11 +12,15 @@ from tests.support.terraform import Terraform
 REQUIRED = f'terraform {{\nrequired_providers {{\ndisk = {{ source = "{SOURCE}" }}\n}}\n}}\n'
 
 
-def install_disk(terraform: Terraform) -> Path:
+def install_disk(terraform: Terraform, *, assumes_unchanged: bool = True) -> Path:
     """Let `init` find the provider. Return the directory of the account "own", which it uses."""
     mirror = mirror_of(terraform)
     install_program(mirror, [sys.executable, "-m", "tests.provider_stub.disk"], source=SOURCE)
     terraform.find_providers_in(mirror)
+    # The provider is not examined, so -changed would otherwise skip none of its blocks.
+    project_file = terraform.folder / ".kl.toml"
+    if assumes_unchanged and not project_file.exists():
+        project_file.write_text('assume_unchanged = ["disk_item"]\n')
     return use_account(terraform, "own")
 
 
@@ -39,7 +43,7 @@ class SharedDisk:
         self.directory = directory
 
     def configure(self, terraform: Terraform, *, with_blocks: bool = True) -> None:
-        install_disk(terraform)
+        install_disk(terraform, assumes_unchanged=False)
         terraform.variables["DISK"] = str(self.directory)
         if with_blocks:
             terraform.write(REQUIRED, "versions.tf")

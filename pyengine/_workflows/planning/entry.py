@@ -7,10 +7,11 @@
 """
 
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.conflicts.links import Link, warnings
+from pyengine._workflows.planning.changed.seen_drift import require_refresh_of_drift
 from pyengine._workflows.planning.changed.strategy import ChangedScope
 from pyengine._workflows.planning.concurrency.changes import loses_sensitive
 from pyengine._workflows.planning.destroyed import record_destroyed
@@ -22,6 +23,7 @@ from pyengine._workflows.planning.moves import settle_followed
 from pyengine._workflows.planning.named.strategy import NamedScope
 from pyengine._workflows.planning.plain import PlainScope
 from pyengine._workflows.planning.planner import Planner, Strategy
+from pyengine._workflows.planning.preparing.program import require_same_program
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.records import state_reads
 from pyengine._workflows.planning.reporting.affected_states import reader_notices
@@ -109,6 +111,7 @@ class NewPlan(Case):
 def plan_request(planner: Planner, request: Request) -> Planned:
     """Plan, and report the result. Raises PlanFailedError after reporting Terraform's errors."""
     root = planner.root
+    require_same_program(root)
     variables = Variables(root.directory, request.flags)
     if terraform_flags.allows_input(request.flags) and not variables.unreadable:
         _ask_for_missing(root, variables)
@@ -122,6 +125,9 @@ def plan_request(planner: Planner, request: Request) -> Planned:
         _report_failure(root, request, strategy, skipped, exc)
         raise
 
+    if isinstance(strategy, ChangedScope):
+        last = replace(last, place=strategy.place)
+    _record_drift(root, strategy, last)
     last = state_reads.conclude(root, request, last)
     moves = read_moves(root.state)
     if last.options.skips_reverts:
@@ -162,14 +168,20 @@ def plan_request(planner: Planner, request: Request) -> Planned:
         planned.notices.extend(warn_of_unfinished(root.state.name, read_unfinished(root.state)))
     if last.outdated:
         planned.notices.append(
-            "the state may have another lifecycle setting or another provider configuration for"
-            f" {names(last.outdated)}; kl apply stores the new one"
+            "the state may have other dependencies, another lifecycle setting or another provider"
+            f" configuration for {names(last.outdated)}; kl apply stores the new ones"
         )
 
     if request.will_apply and last.cut and last.plan.destroyed:
         record_destroyed(root, strategy, last)
     _report_plan(root, request, planned)
     return planned
+
+
+def _record_drift(root: RootModule, strategy: Strategy, last: Round) -> None:
+    """Pass the drift of a plan on to `-changed`, unless its cached results have it already."""
+    if not (isinstance(strategy, ChangedScope) and strategy.caches_results):
+        require_refresh_of_drift(root, last)
 
 
 def _report_failure(

@@ -265,9 +265,16 @@ def _interrupt(process: TerraformProcess) -> None:
             process.wait(_GRACE_SECONDS)
 
 
-def find_binary(directory: Path, started_in: Path, settings: Settings) -> TerraformBinary:
-    """Return the binary for a root module: KL_IAC_BIN, tofu or terraform."""
+def find_binary(
+    directory: Path, started_in: Path, settings: Settings, *, has_tofu_state: bool = False
+) -> TerraformBinary:
+    """Return the binary for a root module: KL_IAC_BIN, tofu or terraform.
+
+    Set `has_tofu_state` if OpenTofu has written the state, and kl initializes the directory itself.
+    """
     name = binary_name(directory)
+    if has_tofu_state and not os.environ.get("KL_IAC_BIN"):
+        name = "tofu"
     path = shutil.which(name)
     if path is None:
         raise KilolockError(

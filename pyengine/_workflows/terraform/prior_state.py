@@ -108,6 +108,7 @@ class PriorState:
                 fresh.setdefault(node_of(resource["address"]), {})[key] = Instance(
                     attributes=Raw(msgspec.json.encode(resource.get("values", {}))),
                     sensitive_attributes=[resource.get("sensitive_values")],
+                    dependencies=resource.get("depends_on"),
                     address=resource["address"],
                 )
         drifted = {node_of(resource["address"]) for resource in shown.get("resource_drift", ())}
@@ -258,6 +259,28 @@ class PriorState:
                 if bool(fresh.create_before_destroy) != bool(stored.create_before_destroy):
                     found.add(node)
         return found
+
+    def gained_dependencies(self, exceptions: Iterable[str]) -> dict[Node, set[Node]]:
+        """Return for some blocks the dependencies that their objects have gained since the save.
+
+        One that an object inherits from an earlier dependency does not count, since the order of
+        destruction follows from that one. Neither do the objects at the addresses in `exceptions`.
+        """
+        excepted = self._identify(exceptions)
+        lists = {
+            (node, tuple(stored.dependencies or ()), tuple(found.dependencies))
+            for node, _, stored, found in self._results
+            if found and found.dependencies and found.dependencies != stored.dependencies
+            if id(stored) not in excepted
+        }
+        gained: dict[Node, set[Node]] = {}
+        for node, before, after in lists:
+            new = set(after).difference(before)
+            for earlier in set(after).intersection(before):
+                for instance in self._fresh.get(node_of(earlier), {}).values():
+                    new.difference_update(instance.dependencies or ())
+            gained.setdefault(node, set()).update(map(node_of, new))
+        return gained
 
     def stored_with(self, *, create_before_destroy: bool) -> set[Node]:
         """Return the blocks with a current object that is stored with this setting."""

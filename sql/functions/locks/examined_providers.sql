@@ -6,6 +6,9 @@
 -- that write without a request to delete. It can miss a type, and does not show what the service
 -- does with two requests at once. The comments say what was scanned, and what was read.
 --
+-- They were also scanned for types that read the clock, a file or a server while planning, which
+-- pyengine/_workflows/configuration/always_planned.py lists. So -changed may skip their blocks.
+--
 -- hashicorp/external and hashicorp/http need no row, because they have no resource types.
 create or replace view kl.examined_providers as
 select address.provider, examined.reaches_service, examined.source
@@ -47,9 +50,11 @@ from (values
 cross join unnest(examined.providers) as address (provider);
 
 comment on view kl.examined_providers is
-'The providers that were examined for resource types that rewrite another object.
+'The providers that were examined for resource types that rewrite another object, or that read the
+clock, a file or a server while planning.
 
-Applies that use any other provider take turns for that whole provider. provider is the source
-address in lower case, without the registry''s host. If reaches_service is false, the provider''s
-objects take no turn. source is the repository, with the release or commit that was examined. The
-list is model-labelled: most types were only scanned by a script, which can miss one.';
+Applies that use any other provider take turns for that whole provider, and kl plan -changed skips
+none of its blocks. provider is the source address in lower case, without the registry''s host.
+If reaches_service is false, the provider''s objects take no turn. source is the repository, with
+the release or commit that was examined. The list is model-labelled: most types were only scanned by
+a script, which can miss one.';

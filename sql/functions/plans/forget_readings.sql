@@ -5,7 +5,7 @@ set search_path = pg_catalog, pg_temp
 as $$
 begin
     perform kl_internal.forget_readings(
-        (kl_internal.find_state(p_state, 'state:write')).id, p_blocks
+        (kl_internal.find_state(p_state, 'state:read')).id, p_blocks
     );
 end;
 $$;
@@ -15,7 +15,8 @@ comment on function kl.forget_readings(text, text[]) is
 
 p_blocks may also name single instances; the other instances of their blocks then still count as
 refreshed. Afterwards, the receipts (cached results) of these blocks and of whole root modules count
-only for plans without a refresh.
+only for plans without a refresh. This needs only state:read, because a read-only plan finds drift,
+too, and the call can only cause a further refresh.
 Raises: KL001, KL101, KL102, KL201, KL206.
 Tags: private, repeatable.';
 

@@ -3,7 +3,7 @@ create or replace function kl.state_heads(
     p_slices  text[] default '{}',
     p_outputs boolean default false
 )
-returns table (name text, version_no bigint, digest text, outputs json)
+returns table (name text, version_no bigint, digest text, outputs json, is_tofu boolean)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
@@ -34,6 +34,7 @@ begin
         version_no := coalesce(v_state.version_no, 0);
         digest := null;
         outputs := null;
+        is_tofu := false;
         if v_state.encrypted is false and p_outputs then
             select coalesce(json_object_agg(o.name, kl_internal.text_digest(o.body::text)), '{}')
             into outputs
@@ -43,6 +44,7 @@ begin
             ) as o;
         elsif v_state.encrypted is false then
             digest := kl_internal.head_digest(v_state.id, version_no, v_wanted.slice, v_paths);
+            is_tofu := kl_internal.has_tofu_providers(v_state.id, v_paths.writes);
         end if;
         return next;
     end loop;
@@ -59,8 +61,35 @@ version_no: 0 if there is no state yet. digest: changes whenever a plan would se
 contents. p_outputs: return a digest of each output instead, for which outputs:read is enough.
 digest and outputs are null for a state that is encrypted or does not exist. digest is also null
 while the state or slice has an object that a refresh has reported as deleted in the cloud.
+is_tofu: an object has a provider from OpenTofu''s registry. It is false with p_outputs.
 Raises: KL001, KL002, KL101, KL102, KL205, KL206, KL310.
 Tags: private.';
+
+-- Whether a current object in p_paths has a provider from OpenTofu's registry.
+create or replace function kl_internal.has_tofu_providers(
+    p_state_id uuid,
+    p_paths    kl_internal.paths
+)
+returns boolean
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select exists (
+        select
+        from kl_internal.blocks as block
+        cross join lateral (
+            select object.provider
+            from kl_internal.objects as object
+            where object.state_id = p_state_id and object.block = block.digest
+                and (object.closed_no is null) is true and p_paths @> object.path
+            limit 1
+        ) as object
+        where block.state_id = p_state_id and block.mode = 'managed'
+            -- The first test spares the lookup of objects for the blocks of Terraform's registry.
+            and (strpos(block.provider, '"registry.opentofu.org/') > 0) is not false
+            and strpos(coalesce(object.provider, block.provider), '"registry.opentofu.org/') > 0
+    );
+$$;
 
 -- A digest of the contents that a plan of a state or slice would see. Writes to other slices do not
 -- change a slice's digest. The result is null while the state still has an object that a refresh

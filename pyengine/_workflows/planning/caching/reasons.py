@@ -17,6 +17,7 @@ class Reason(Enum):
     READS = "a resource that it reads changed in the state"
     UNREAD = "no refresh has read it since it was last written"
     SETTINGS = "no plan has refreshed it with the current settings of its provider"
+    PLACE = "its provider has not found the objects that it has read"
     # A review is the saved result of `kl plan -recursive`, which its apply plans again.
     REVIEWED = "the review has a change for it"
     DATA = "a data source that it reads has new values"
@@ -27,6 +28,8 @@ class Reason(Enum):
     DELETED = "its block was deleted"
     # Its result can differ with the same inputs. A detail is "it is a data source".
     VOLATILE = "always planned: {}"
+    # Only a probe plans it, unless it changes. The detail is the provider's source.
+    UNEXAMINED = "its provider {} is not examined, and its type is not in assume_unchanged"
     # Added as a precaution, before any plan has shown that the value changes.
     DOWNSTREAM = "it reads a value that may change"
     NEEDED = "a planned block depends on it"
@@ -37,7 +40,7 @@ class Reason(Enum):
 
         `-explain` groups such blocks by reason and module. Any other block gets its own line.
         """
-        return self in (Reason.VOLATILE, Reason.DOWNSTREAM, Reason.NEEDED)
+        return self in (Reason.VOLATILE, Reason.UNEXAMINED, Reason.DOWNSTREAM, Reason.NEEDED)
 
 
 class PlanCause(Struct, frozen=True, gc=False):

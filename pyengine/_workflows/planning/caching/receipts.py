@@ -37,6 +37,7 @@ from pyengine._workflows.planning.caching.drift import (
     find_read_drift,
     sources_among,
 )
+from pyengine._workflows.planning.caching.examined import find_unexamined, is_assumed
 from pyengine._workflows.planning.caching.reasons import PlanCause, Reason
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.terraform.binary import TerraformBinary
@@ -47,7 +48,7 @@ from pyengine.provider.lockfile import read_lock_file
 _Owner = TypeVar("_Owner", Node, str)
 
 # This is part of every digest. Raise it when the meaning of a receipt changes, to void old ones.
-_RULES_VERSION: Final = 6
+_RULES_VERSION: Final = 7
 _BATCH: Final = 20_000  # digests or addresses in one request
 # Variables through which providers get defaults that show in plans, or choose their service.
 _ENVIRONMENT: Final = re.compile(
@@ -91,7 +92,7 @@ class Receipts:
         self.digests: dict[Node, bytes] = {}
         # The blocks that never get a receipt, each with the reason.
         self.volatile: dict[Node, str] = {}
-        # Those, and the incomplete blocks in `digests`.
+        # Those, and the incomplete and the unexamined blocks in `digests`.
         self.always_planned: dict[Node, str] = {}
         # The hashes of the volatile blocks in which kl would see an edit. See `find_edits`.
         self._texts: dict[Node, bytes] = {}
@@ -113,6 +114,15 @@ class Receipts:
                 self.digests[node] = with_values(fingerprint.digest, [b"create_before_destroy"])
             if any(dependency.kind == "data" for dependency, _ in fingerprint.reads):
                 self._data_dependents[node] = fingerprint
+
+        # The other blocks whose receipts allow no skip, each with the source of its provider.
+        self.unexamined = {
+            node: source
+            for node, source in find_unexamined(root).items()
+            if node not in self.always_planned and not is_assumed(root, node)
+        }
+        for node, source in self.unexamined.items():
+            self.always_planned[node] = f"its provider {source} is not examined"
 
     def missing(self) -> dict[Node, PlanCause]:
         """Return the blocks without a receipt for the current state, each with the reason."""

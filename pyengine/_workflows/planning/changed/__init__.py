@@ -11,4 +11,5 @@ refresh from a probe and from earlier `readings`, and `surprises` checks the res
 
 At the end, `storing` finds the drift that the apply saves, and `reserving` what it locks.
 `recording` caches the results, `objections` can stop the apply, and `report` has the messages.
+Any plan that caches no results passes its drift on through `seen_drift`.
 """

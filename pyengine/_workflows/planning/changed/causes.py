@@ -8,10 +8,12 @@ from pyengine._workflows.planning.caching.reasons import PlanCause, Reason
 
 # A dependent that is planned only to save a round.
 PRECAUTION: Final = PlanCause(Reason.DOWNSTREAM)
+# A precaution needs no plan at all, and an unexamined block only one without a refresh.
+_LIGHT_REASONS: Final = {Reason.DOWNSTREAM: 0, Reason.UNEXAMINED: 1}
 
 
 class Causes(Mapping[Node, PlanCause]):
-    """A scope. A block keeps its first cause, except that a precaution yields to any other."""
+    """A scope. A block keeps its first cause, unless a later one needs more of the plan."""
 
     def __init__(self) -> None:
         self._causes: dict[Node, PlanCause] = {}
@@ -19,7 +21,7 @@ class Causes(Mapping[Node, PlanCause]):
     def add(self, causes: Mapping[Node, PlanCause]) -> None:
         """Add blocks, or give a precise cause to those that were only precautions."""
         for node, cause in causes.items():
-            if self._causes.get(node, PRECAUTION) == PRECAUTION:
+            if node not in self._causes or _weight(cause) > _weight(self._causes[node]):
                 self._causes[node] = cause
 
     def remove(self, nodes: set[Node]) -> None:
@@ -45,3 +47,7 @@ class Causes(Mapping[Node, PlanCause]):
 
     def __len__(self) -> int:
         return len(self._causes)
+
+
+def _weight(cause: PlanCause) -> int:
+    return _LIGHT_REASONS.get(cause.reason, len(_LIGHT_REASONS))

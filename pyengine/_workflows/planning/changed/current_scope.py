@@ -7,11 +7,11 @@ import msgspec
 
 from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.configuration.cut import Cut, Scope, cut
-from pyengine._workflows.planning.caching.reasons import Reason
+from pyengine._workflows.planning.caching.reasons import PlanCause, Reason
 from pyengine._workflows.planning.changed.causes import Causes
 from pyengine._workflows.planning.changed.locked import LockedBlocks
 from pyengine._workflows.planning.changed.outline import Outline
-from pyengine._workflows.planning.changed.probing import Probing
+from pyengine._workflows.planning.changed.probing import Phase, Probing
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.rounds.one_round import Round
@@ -28,6 +28,8 @@ class CurrentScope:
         self.root = root
         # The blocks to plan, with the reason for each.
         self.causes = Causes()
+        # The blocks that joined the scope only because their provider is not examined.
+        self.unexamined: dict[Node, PlanCause] = {}
         self.outline = self.read_outline()
         self.orphans = Orphans(root)
         self.locked = LockedBlocks(root, request)
@@ -48,6 +50,8 @@ class CurrentScope:
     def is_too_large(self) -> bool:
         """Return whether a cut would cost more than it saves."""
         size = sum(node.is_object for node in self.causes)
+        if self.probing.phase is Phase.PROBING:  # the full plan would refresh these, too
+            size -= len(self.causes.with_reason(Reason.UNEXAMINED))
         return size > max(_LARGE_SCOPE, len(self.root.configuration.objects) // 2)
 
     def cut(self) -> Cut:

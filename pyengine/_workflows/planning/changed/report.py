@@ -109,6 +109,9 @@ def _explain(changed: ChangedResult, kept: set[Node]) -> Iterator[str]:
                 routine.setdefault((str(cause), node.module), []).append(node.key)
             else:
                 yield f"  {show(node)}: {cause}"
+    for node in sorted(changed.scope.unexamined.keys() - kept):
+        reason = f"planned without a refresh, because {changed.scope.unexamined[node]}"
+        routine.setdefault((reason, node.module), []).append(node.key)
     for (reason, module), keys in sorted(routine.items()):
         prefix = f"in {show(Node(module))}, " if module else ""
         yield f"  {prefix}{', '.join(keys)}: {reason}"

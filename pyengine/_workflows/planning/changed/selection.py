@@ -44,13 +44,14 @@ class Selection:
         volatile = {
             node: PlanCause(Reason.VOLATILE, why)
             for node, why in receipts.always_planned.items()
-            if missing.get(node) != PlanCause(Reason.INPUT)
+            if node not in receipts.unexamined and missing.get(node) != PlanCause(Reason.INPUT)
         }
         scope.locked.update(scope.outline, scope.orphans)
         scope.causes.add(scope.locked.filter(receipts, missing | volatile))
         for address in terraform_flags.values(self._request.plan_flags, "-replace"):
             self._add([parse_target(address, "-replace").node], PlanCause(Reason.REPLACE))
         self._add(map(node_of, self._request.reviewed), PlanCause(Reason.REVIEWED))
+        self._add_unexamined()
         self._probe_if_worthwhile()
 
         # Most data sources return the same values again, for which their dependents have receipts.
@@ -58,10 +59,19 @@ class Selection:
             node
             for node in scope.causes
             if node in missing or node.kind != "data" or node.key.startswith(_READ_CODE)
-            if scope.causes[node].reason is not Reason.REVIEWED
+            if scope.causes[node].reason not in (Reason.REVIEWED, Reason.UNEXAMINED)
         ]
         self._add_precautions(self._cheap_dependents(likely_to_change))
         return True
+
+    def _add_unexamined(self) -> None:
+        """Add the blocks of unexamined providers, which a plan with a refresh only probes."""
+        scope, sources = self.scope, self._receipts.unexamined
+        blocks = scope.locked.without_waiting(sources.keys() - scope.causes.keys())
+        scope.unexamined = {node: PlanCause(Reason.UNEXAMINED, sources[node]) for node in blocks}
+        scope.causes.add(scope.unexamined)
+        if blocks:
+            scope.probing.start()
 
     def _probe_if_worthwhile(self) -> None:
         """Find the changes first, if a refresh of the scope would be costly or meet a lock."""
@@ -139,7 +149,8 @@ class Selection:
         scope = self.scope
         scope.causes.remove_precautions()
         changing = {change.node for change in probe.plan.changes}
-        self._add(changing, PlanCause(Reason.NEEDED))
+        scope.causes.remove(scope.causes.with_reason(Reason.UNEXAMINED) - changing)
+        self._add(changing - scope.causes.keys(), PlanCause(Reason.NEEDED))
         readings = Readings(self.root, self._receipts, probe.plan.state)
         scope.locked.remove_unchanged(scope.causes, changing, readings)
         choice = InstanceChoice(
@@ -163,6 +174,25 @@ class Selection:
             self.scope.causes.add(self.scope.locked.filter(self._receipts, affected))
             return True
         return choice.revise(last)
+
+    def find_skipped(self, last: Round) -> set[Node]:
+        """Return the resources with objects that a cut's plan has not read, and no apply holds."""
+        assert last.cut is not None
+        is_partial = last.is_minimal or bool(last.options.targets)
+        blocks = self._receipts.digests.keys() - (set() if is_partial else last.cut.keep)
+        blocks -= set(map(node_of, self.scope.outline.applying))
+        return {node for node in blocks if node.kind == "resource"}
+
+    def add_providers_of(self, witnesses: Iterable[Node], skipped: set[Node]) -> bool:
+        """Refresh the skipped blocks of some blocks' providers. Return whether there are any."""
+        configuration = self.root.configuration
+        provider_of = configuration.providers.of
+        lost = {provider_of(node) for node in witnesses if node in configuration}
+        blocks = [node for node in skipped if provider_of(node) in lost] if lost else []
+        if blocks:
+            self.scope.probing.stop()
+            self._add(self.scope.locked.without_waiting(blocks), PlanCause(Reason.PLACE))
+        return bool(blocks)
 
     def _add_precautions(self, dependents: Iterable[Node]) -> None:
         if self.scope.takes_precautions:

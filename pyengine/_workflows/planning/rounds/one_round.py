@@ -73,6 +73,16 @@ class PlanFailedError(Exception):
 
 
 @dataclass(frozen=True)
+class PlaceCheck:
+    """Whether providers use the account, cluster or server of the state (guards/accounts.py)."""
+
+    # Why they probably do not, or None.
+    objection: str | None = None
+    # The blocks whose reads speak against the place.
+    witnesses: AbstractSet[Node] = frozenset()
+
+
+@dataclass(frozen=True)
 class Round:
     """A finished run of `terraform plan`."""
 
@@ -82,13 +92,15 @@ class Round:
     output: bytes
     has_changes: bool
     plan: Plan
-    # The resources whose stored provider configuration or lifecycle setting an apply replaces.
+    # The resources whose stored provider configuration, dependencies or lifecycle an apply changes.
     outdated: set[Node]
     # None if Terraform planned the real directory.
     cut: Cut | None = None
     options: RoundOptions = ORDINARY
     # With -minimal-refresh, no provider has read the objects that the plan keeps or removes.
     is_minimal: bool = False
+    # None unless the strategy has checked the place already.
+    place: PlaceCheck | None = None
 
     @property
     def lane(self) -> str:

@@ -1,8 +1,8 @@
 """Find the resources for which an apply stores new settings, even if the plan shows no change.
 
-The state records each resource's provider configuration, its `create_before_destroy` and OpenTofu's
-`destroy` setting. They decide what happens to the object once its block is deleted. So a plan with
-outdated settings needs an apply, although Terraform calls it empty.
+The state records each resource's provider configuration, its dependencies, `create_before_destroy`
+and OpenTofu's `destroy` setting. They decide what happens to the object once its block is deleted.
+So a plan with outdated settings needs an apply, although Terraform calls it empty.
 """
 
 from collections.abc import Sequence
@@ -17,14 +17,25 @@ from pyengine.errors import KilolockError
 
 
 def find_outdated(root: RootModule, plan: Plan, slice_name: str, flags: Sequence[str]) -> set[Node]:
-    """Return the resources whose stored provider or lifecycle setting an apply would replace."""
+    """Return the resources whose stored provider, dependencies or lifecycle an apply changes."""
     found = plan.state.with_other_destroy_setting()
     if found is None:  # an encrypted plan hides the new setting, so any may be outdated
         configuration = root.configuration
         protected = {node for node in configuration.objects if configuration.fact(node, "destroy")}
         found = plan.evaluated & (protected | plan.state.never_destroyed())
     found |= _with_other_create_order(root, plan, flags)
+    found |= _with_new_dependencies(root, plan)
     return found | _with_other_provider(root, plan, slice_name)
+
+
+def _with_new_dependencies(root: RootModule, plan: Plan) -> set[Node]:
+    """Return the blocks with an unchanged object that newly depends on a resource."""
+    gained = plan.state.gained_dependencies(change.address for change in plan.managed)
+    return {
+        node
+        for node, dependencies in gained.items()
+        if any(each.kind == "resource" and each in root.configuration for each in dependencies)
+    }
 
 
 def _with_other_create_order(root: RootModule, plan: Plan, flags: Sequence[str]) -> set[Node]:

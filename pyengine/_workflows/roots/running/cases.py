@@ -83,6 +83,11 @@ class PlannedRoot(Case):
         self.invocation, self.request, self.root = module.invocation, task.request, module
         self.last, self.plan, self.objection = last, last.plan, objection
         self.reverts, self.reverted_moves = reverts, reverted_moves
+        upstream = filter(None, map(task.outcomes.get, task.order.reaching(task.root)))
+        applied = (outcome for outcome in upstream if outcome.status is Status.APPLIED)
+        self.follows_destruction = any(
+            "delete" in change.actions for outcome in applied for change in outcome.changes
+        )
 
 
 class RootToApply(PlannedRoot):

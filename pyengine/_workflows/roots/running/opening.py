@@ -113,7 +113,8 @@ def open_root(root: DiscoveredRoot, repository: Repository, *, explain: bool = F
     """Change into a root and initialize it. The caller must call `runs.close()`."""
     settings = repository.servers.settings(root)
     # This must be the same binary that was hashed for the root's receipts.
-    binary = find_binary(root.directory, root.directory, settings)
+    is_tofu = repository.heads[root].is_tofu
+    binary = find_binary(root.directory, root.directory, settings, has_tofu_state=is_tofu)
     os.chdir(root.directory)
     os.environ.update(root.environment)
     if settings.token_withheld:

@@ -81,6 +81,8 @@ class Inputs:
     patterns: set[Path] = field(default_factory=set)
     # The types of the blocks that `find_lookups` returns.
     lookups: frozenset[str] = frozenset()
+    # Whether a skip relies on `assume_unchanged` for the resources of an unexamined provider.
+    has_assumed_resources: bool = False
 
     def find_reason(self, settings: Settings) -> str | None:
         """Return why the root cannot be skipped with these settings."""

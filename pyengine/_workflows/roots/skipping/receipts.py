@@ -14,6 +14,8 @@ from typing import Final
 from pyengine._workflows.configuration.addresses import show
 from pyengine._workflows.configuration.evaluation import UNKNOWN
 from pyengine._workflows.configuration.remote_state_urls import StateRead
+from pyengine._workflows.planning.caching.examined import find_unexamined, is_assumed
+from pyengine._workflows.planning.caching.reasons import PlanCause, Reason
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.records.planned_reads import planned_urls
 from pyengine._workflows.roots.discovering.repository import Repository, Upstream
@@ -43,6 +45,8 @@ class SkipRule(Enum):
     EXACT = (None, False)
     # The root has data sources, and .kl.toml lists all their types as unchanging.
     ASSUMED = ("assume_unchanged", True)
+    # The root has no data sources, and .kl.toml lists its resource types of unexamined providers.
+    ASSUMED_RESOURCES = ("assume_unchanged", False)
     # The user accepts inputs that kl cannot compare, such as the clock or an unpinned module.
     UNEDITED = ("skip_unedited", False)
     # The same, for a root that has data sources.
@@ -98,6 +102,7 @@ def digests_of(
     facts: dict[SkipRule, object] = {SkipRule.EXACT: None}
     if settings.assume_unchanged:
         facts[SkipRule.ASSUMED] = (versions, settings.assume_unchanged)
+        facts[SkipRule.ASSUMED_RESOURCES] = settings.assume_unchanged
     if settings.skip_unedited:
         facts |= {SkipRule.UNEDITED: None, SkipRule.UNEDITED_WITH_DATA: versions}
     if None in versions:  # a change of that state would go unnoticed
@@ -179,6 +184,7 @@ def receipts_for(
         raise NoReceiptError(reason)
     if planned_urls(module.configuration, plan) - {(read.node, read.url) for read in root.reads}:
         raise NoReceiptError(f"{module.binary.name} read a state that kl did not expect")
+    initialized = _with_unexamined(initialized, module)
     if reason := initialized.find_reason(module.settings):
         raise NoReceiptError(reason, needs_setting=True)
     head = _unchanged_head(root, repository, upstream)
@@ -197,6 +203,16 @@ def receipts_for(
             address = f"root:{module.state.slice_name}:{number}"
             receipts.append({"address": address, "digest": digest, "reads": []})
     return head.version_no, receipts
+
+
+def _with_unexamined(inputs: Inputs, module: RootModule) -> Inputs:
+    """Add what the resources of unexamined providers mean for a skip."""
+    unexamined = find_unexamined(module)
+    for node, source in unexamined.items():
+        if not is_assumed(module, node):
+            reason = f"{show(node)}: {PlanCause(Reason.UNEXAMINED, source)}"
+            return replace(inputs, unproven_reason=inputs.unproven_reason or reason)
+    return replace(inputs, has_assumed_resources=bool(unexamined))
 
 
 def _rules_by_lock_file(
@@ -235,4 +251,6 @@ def _rule_for(inputs: Inputs, *, is_unproven: bool) -> SkipRule:
     """Return the rule that a skip needs. `is_unproven` means that kl cannot compare some input."""
     if is_unproven:
         return SkipRule.UNEDITED_WITH_DATA if inputs.lookups else SkipRule.UNEDITED
-    return SkipRule.ASSUMED if inputs.lookups else SkipRule.EXACT
+    if inputs.lookups:
+        return SkipRule.ASSUMED
+    return SkipRule.ASSUMED_RESOURCES if inputs.has_assumed_resources else SkipRule.EXACT

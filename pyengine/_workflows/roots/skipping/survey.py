@@ -91,7 +91,8 @@ class ReceiptComparison:
 
     def _read_inputs(self, root: DiscoveredRoot, checkout: Checkout) -> Inputs:
         settings = self._repository.servers.settings(root)
-        binary = find_binary(root.directory, root.directory, settings)
+        is_tofu = self._repository.heads[root].is_tofu
+        binary = find_binary(root.directory, root.directory, settings, has_tofu_state=is_tofu)
         return read_inputs(root, checkout, checkout.variables, binary, settings)
 
     def _compare(self, roots: Sequence[DiscoveredRoot]) -> None:

@@ -1,0 +1,49 @@
+"""Keep Terraform from converting a state of OpenTofu, and the reverse.
+
+Each program stores a provider under the host of its own registry, unless the configuration names a
+host. So the state shows which one has written it. KL_IAC_BIN is the way to ask for a conversion.
+"""
+
+import os
+
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine.errors import KilolockError
+from pyengine.provider.address import REGISTRIES
+
+
+def require_same_program(root: RootModule) -> None:
+    """Raise `invalid_configuration` if kl has chosen a binary that would convert the state."""
+    if os.environ.get("KL_IAC_BIN"):
+        return
+    other_host = REGISTRIES[not root.binary.is_tofu]
+    sources = _stored_sources(root, other_host)
+    if not sources or sources <= _written_sources(root):
+        return
+
+    writer, command = ("Terraform", "terraform") if root.binary.is_tofu else ("OpenTofu", "tofu")
+    raise KilolockError(
+        "invalid_configuration",
+        f"{writer} has written the state {root.state.name}, but this directory is set up for"
+        f" {root.binary.name}, which would convert it; remove .terraform and .terraform.lock.hcl,"
+        f" and run: {command} init. To convert the state, set KL_IAC_BIN={root.binary.name}",
+    )
+
+
+def _stored_sources(root: RootModule, host: str) -> set[str]:
+    """Return the sources at a registry that the state's objects use."""
+    try:
+        rows = root.state.call("stored_providers", slice=root.state.slice_name)
+    except KilolockError as exc:
+        # Terraform itself reports a missing permission, and cannot read an encrypted state.
+        if exc.code not in ("state_not_found", "unsupported_capability", "forbidden"):
+            raise
+        return set()
+    addresses = (row["provider"].partition('provider["')[2] for row in rows)
+    return {address.partition('"')[0] for address in addresses if address.startswith(f"{host}/")}
+
+
+def _written_sources(root: RootModule) -> set[str]:
+    """Return the sources as `required_providers` spells them."""
+    configuration = root.configuration
+    facts = (configuration.fact(node, "source") for node in configuration.nodes("required"))
+    return {source.lower() for source in facts if source}
