@@ -127,6 +127,24 @@ def test_no_warning_without_a_comparison_of_hidden_words(server, query):
     assert "exempt_attribute" not in str(warnings_of(server, query))
 
 
+def test_a_word_that_only_a_past_version_has(server):
+    def document(serial, word):
+        return state(serial, block("acme_job", {"id": "j", "env": [{"SEED": word, "ZONE": "a"}]}))
+
+    def is_warned(source, condition):
+        query = f"select from {source} where type = 'acme_job' and {condition}"
+        return "past values of env.SEED in jobs" in str(warnings_of(server, query))
+
+    for serial, word in enumerate((OLD, "sunshine"), start=1):
+        server.backend("jobs").post(document(serial, word)).raise_for_status()
+    for _ in ("not indexed", "indexed"):
+        assert is_warned("resource_history", "attributes #>> '{env,0,SEED}' = 'x'")
+        assert is_warned("inventory_history", "properties::text like '%x%'")
+        assert not is_warned("resource_history", "attributes #>> '{env,0,ZONE}' = 'x'")
+        assert not is_warned("resources", "attributes #>> '{env,0,SEED}' = 'x'")
+        fill(server)
+
+
 def test_a_hidden_word_counts_in_the_size(server):
     rows = server.as_kl_server(Path("sql/queries/largest_resources.sql").read_text())
     assert [row[-1] for row in rows if row[0] == "app"] == [len(json.dumps(agent(NEW)))]
@@ -198,17 +216,22 @@ def test_an_exemption_unmasks_no_secret(database):
 
 @pytest.mark.slow
 def test_a_word_in_another_database(newest_cluster):
-    user = block("aws_instance", {"id": "i", "script": f"unseal {KEY}"})
+    user = block("aws_instance", {"id": "i", "script": f"unseal {KEY}", "role": ROLE})
+    role = block("aws_iam_role", {"id": ROLE, "name": ROLE})
+    earlier = block("aws_instance", {"id": "i", "seed": OLD})
     with newest_cluster.clone() as main, newest_cluster.empty_database() as away:
         with main.connect("postgres") as conn:
             conn.execute("select kl.create_workspace('acme')")
             (prefix,) = conn.execute("select kl.create_environment('acme', 'prod')").fetchone()
         put(main, "keys", state(1, block("aws_kms_key", {"id": KEY})), login="postgres")
-        put(main, f"{prefix}/user", state(1, user), login="postgres")
+        put(main, f"{prefix}/user", state(1, earlier), login="postgres")
+        put(main, f"{prefix}/user", state(2, user, role), login="postgres")
         move_environment(main, "acme/prod", away)
         with main.connect("kl_query") as analyst:
             query = "select attributes ->> 'script', hidden_words from resources where type = %s"
             rows = analyst.execute(query, ["aws_instance"]).fetchall()
-            assert rows == [(f"unseal {MASK}", ["script"])]
+            assert rows == [(f"unseal {MASK}", ["role", "script"])]
             links = analyst.execute("select state_name, identifier from resource_references")
-            assert links.fetchall() == [("user", KEY)]
+            assert sorted(links) == [("user", KEY), ("user", ROLE)]
+            past = analyst.execute("select state_name, attribute from past_hidden_words")
+            assert past.fetchall() == [("user", "seed")]

@@ -65,9 +65,7 @@ select
     kl_internal.properties_of(c.attributes) as properties,
     c.hidden_attributes,
     kl_internal.outline_of(c.mode, c.attributes, c.hidden_cause, c.hidden_attributes) as outline,
-    case when c.attributes <> c.with_words
-        then kl_internal.attributes_with_hidden_words(c.with_words, c.attributes)
-    end as hidden_words,
+    c.hidden_words,
     case when c.attributes <> c.with_words
         then kl_internal.hidden_identifiers(c.type, c.with_words, c.attributes)
     end as hidden_identifiers,

@@ -137,7 +137,7 @@ select
     version.state_id, version.version_no, version.created_at, computed.old_id, computed.new_id,
     version.state_name, computed.address, computed.deposed, computed.type, computed.change,
     computed.action, computed.is_inventory, computed.is_global, computed.hidden_cause,
-    computed.resource_id, computed.hidden_attributes
+    computed.resource_id, computed.hidden_attributes, computed.hidden_word_paths
 from (
     -- Sort before the comparison, so that a query for the latest changes stops at its limit.
     select version.* from kl_internal.unindexed_versions() as version
@@ -183,7 +183,8 @@ select
         is not distinct from 'global' as is_global,
     shown.hidden_cause,
     kl_internal.indexable(kl_internal.resource_id(changed.type, shown.attributes)) as resource_id,
-    shown.hidden_attributes
+    shown.hidden_attributes,
+    kl_internal.hidden_word_paths(shown.attributes, shown.hidden_words) as hidden_word_paths
 from kl_internal.state_versions as version
 left join kl_internal.states as state on state.id = version.state_id
 cross join lateral kl_internal.version_changes(version.state_id, version.version_no) as changed
@@ -200,13 +201,15 @@ create or replace view kl_internal.shown_objects as
 select
     object.state_id, object.id, coalesce(cached.attributes, computed.attributes) as attributes,
     coalesce(cached.hidden_cause, computed.hidden_cause) as hidden_cause,
-    coalesce(cached.hidden_attributes, computed.hidden_attributes) as hidden_attributes
+    coalesce(cached.hidden_attributes, computed.hidden_attributes) as hidden_attributes,
+    coalesce(cached.hidden_words, computed.hidden_words) as hidden_words
 from kl_internal.objects as object
 left join kl_internal.resource_cache as cached
     on cached.state_id = object.state_id and cached.id = object.id
     and cached.state_id not in (select backlog.state_id from kl_internal.cache_backlog as backlog)
 left join lateral (
-    select content.attributes, content.hidden_cause, content.hidden_attributes
+    select
+        content.attributes, content.hidden_cause, content.hidden_attributes, content.hidden_words
     from kl_internal.contents as content
     where cached.id is null and content.state_id = object.state_id and content.id = object.id
     offset 0

@@ -1,4 +1,14 @@
--- Return the references by name, for kl.resource_references. An argument refers to another object
+-- A name counts only within one state, so each database finds its own references, and can read
+-- their hidden words. connect_databases.sql adds those of the other databases to this view.
+create or replace view kl.name_references
+with (security_barrier)
+as
+select link.* from kl_internal.name_links() as link;
+
+comment on view kl.name_references is
+'The rows of kl.resource_references that match by a bare name, and not by a unique identifier.';
+
+-- Return the references by name that are in this database. An argument refers to another object
 -- of the same state and provider configuration if its value equals that object's id or name, and
 -- the argument's name contains the last word of that object's type:
 --
@@ -36,8 +46,8 @@ begin
         select
             object.state_id, object.provider, object.resource_id, object.address, object.type,
             object.attributes -> 'name' as name
-        from kl_internal.secured_resources as object
-        where object.mode = 'managed' and object.deposed_key is null
+        from kl_internal.current_resources as object
+        where object.mode = 'managed' and object.deposed is null
     ),
     -- Collect the strings by which each object can be named: its id, unless that is a constant or a
     -- globally unique ID, and its attribute "name".
@@ -91,11 +101,10 @@ begin
                     coalesce(case when stored.hidden_words is not null then (
                         select content.with_words
                         from kl_internal.contents as content
-                        where content.state_id = stored.state_id and content.path = stored.path
-                            and content.closed_no is null
+                        where content.state_id = stored.state_id and content.id = stored.id
                     ) end, stored.attributes) as attributes
-                from kl_internal.secured_resources as stored
-                where stored.deposed_key is null
+                from kl_internal.current_resources as stored
+                where stored.deposed is null
                 offset 0  -- computes the attributes once
             ) as object
         ) as object

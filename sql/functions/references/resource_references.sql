@@ -9,12 +9,8 @@ from (
     from kl_internal.object_links(null, p_with_defaults => true) as found
     where found.relation = 'uses'
     union all
-    select 'uses', named.* from kl_internal.name_links() as named
-) as link
--- This condition only makes the view depend on kl.states. That keeps it out of
--- kl_internal.state_views, the list of views that get the rows of other databases added. The links
--- already include those rows.
-where exists (select from kl.states as state);
+    select 'uses', named.* from kl.name_references as named
+) as link;
 
 comment on view kl.resource_references is
 'One row for each attribute that contains the identifier of another managed object, in any state.
