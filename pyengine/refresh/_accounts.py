@@ -16,6 +16,8 @@ from pyengine.provider.errors import ProviderError
 from pyengine.refresh.result import Message, Result
 
 WRONG_ACCOUNT: Final = "provider_wrong_account"
+# The code of a failure, by the reason for which kl.commit_refresh refuses a refresh.
+_REFUSALS: Final = {"wrong_place": WRONG_ACCOUNT, "no_evidence": "provider_unconfigured"}
 
 _IN_ARN: Final = re.compile(r'"arn:[^:]*:[^:]*:(?P<region>[^:]*):(?:(?P<account>[0-9]{12})|[^:]*):')
 # The plugin SDK and the plugin framework each print an identity in their own notation.
@@ -43,9 +45,10 @@ def require_same_identity_account(refusal: ProviderError) -> None:
 def as_wrong_place(refusal: KilolockError) -> Message | None:
     """Return the failure for an error of kl.commit_refresh, if that is about the wrong place."""
     details = refusal.details
-    if details.get("reason") != "wrong_place":
+    code = _REFUSALS.get(details.get("reason", ""))
+    if code is None:
         return None
-    return Message(details["provider"] or "", details["address"], WRONG_ACCOUNT, refusal.message)
+    return Message(details["provider"] or "", details["address"], code, refusal.message)
 
 
 def has_wrong_account(result: Result) -> bool:

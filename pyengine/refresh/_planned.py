@@ -42,6 +42,7 @@ def current_from_plan(stored: StoredObject, read: PlannedRead) -> CurrentObject:
         (),
         is_upgraded=is_upgraded and not has_changed,
         resource=Raw(msgspec.json.encode(resource)),
+        is_unsteady=has_changed,  # Terraform has read the object only once
     )
 
 

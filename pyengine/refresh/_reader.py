@@ -32,6 +32,7 @@ _PAGE: Final = 100
 # The failures that an empty provider configuration can explain.
 _CAUSED_BY_GUESS: Final = ("provider_failed", "provider_unconfigured", WRONG_ACCOUNT)
 
+_UNCONFIRMED: Final = "the provider may have read another region, so the deletion is unconfirmed"
 _RESTORED: Final = (
     "an earlier refresh removed this object, but it exists, so it returns to the state; if the"
     " configuration no longer has it, Terraform plans to destroy it"
@@ -89,6 +90,8 @@ class Reader:
         self.unconfirmed: list[int] = []
         self.skipped: list[int] = []
         self.upgraded: list[int] = []
+        self.unsteady: list[int] = []
+        self.configured: set[str] = set()  # the providers whose arguments are not a guess
         self.unread: set[int] = set()  # objects that failed, or were not reached yet
         self.returned: dict[int, Message] = {}  # each with the warning for its restoration
 
@@ -141,6 +144,8 @@ class Reader:
             async with self._providers.ready(required) as provider:
                 self.pending.discard(required.provider)
                 self._note_provider(required, provider.found, provider.notices)
+                if not provider.guess:
+                    self.configured.add(required.provider)
                 for warning in provider.warnings:
                     self._warn(required, None, warning)
                 await self._read_objects(required, provider, required.objects)
@@ -210,6 +215,7 @@ class Reader:
                 self._fail(required, stored, exc)
             return
         self._note_provider(required, found, notices)
+        self.configured.add(required.provider)
 
         async for stored in self._stored(row_ids):
             if stored.id in reads:
@@ -236,7 +242,10 @@ class Reader:
     ) -> None:
         if current.is_upgraded:
             self.upgraded.append(stored.id)
-        if current.resource is not None:
+        if current.is_unsteady:
+            self.unsteady.append(stored.id)
+        # An unsteady object returns with the values that it had.
+        if current.resource is not None and not (current.is_unsteady and stored.id in self._lost):
             self.changed.append(current.resource)
         if stored.id in self._lost and not current.is_gone:
             self.returned[stored.id] = Message(
@@ -257,6 +266,9 @@ class Reader:
         self.gone.append(stored.id)
         if is_elsewhere or provider.guess:
             self.unconfirmed.append(stored.id)
+        if provider.guess:
+            notice = Diagnostic("warning", f"{_UNCONFIRMED} ({provider.guess})")
+            self._warn(required, stored, notice, "provider_unconfigured")
 
     def _skip(self, required: RequiredProvider, stored: StoredObject, why: str, code: str) -> None:
         self.skipped.append(stored.id)

@@ -14,6 +14,7 @@ from pyengine.codec.schema import read_schema
 from pyengine.provider.client import Provider, ReadResponse
 from pyengine.provider.errors import Diagnostic, ProviderError
 from pyengine.refresh._accounts import require_same_account, require_same_identity_account
+from pyengine.refresh._second_read import changed_arguments
 
 _EMPTY: Final = (b"null", b'""', b"[]")
 # An attribute such as "filename" or "output_path", whose value has no root, drive or scheme.
@@ -43,6 +44,8 @@ class CurrentObject(Struct, frozen=True):
     is_upgraded: bool = False
     # This is None if nothing changed.
     resource: Raw | None = None
+    # Whether no second read has confirmed the changed arguments, so that they must not be stored.
+    is_unsteady: bool = False
 
 
 class ResourceType:
@@ -53,10 +56,10 @@ class ResourceType:
         identity = msgspec.json.decode(schema, type=dict[str, Raw]).get("identity")
         self.state = Codec(schema)
         self.identity = Codec(bytes(identity)) if identity else None
+        self.block = read_schema(schema).block
         # An `arn` that only the user sets refers to another object, such as an event's target.
         self.has_own_arn = any(
-            attribute.name == "arn" and attribute.computed
-            for attribute in read_schema(schema).block.attributes
+            attribute.name == "arn" and attribute.computed for attribute in self.block.attributes
         )
 
 
@@ -127,8 +130,35 @@ async def read_object(
         return CurrentObject(warnings)
     resource = stored.resource | {"instances": Raw(_encode([current]))}
     return CurrentObject(
-        warnings, is_upgraded=is_upgraded and after == before, resource=Raw(_encode(resource))
+        warnings,
+        is_upgraded=is_upgraded and after == before,
+        resource=Raw(_encode(resource)),
+        is_unsteady=not await _is_steady(provider, type_, name, current, before, after),
     )
+
+
+async def _is_steady(
+    provider: Provider,
+    type_: ResourceType,
+    name: str,
+    current: Mapping[str, Raw],
+    before: bytes,
+    after: bytes,
+) -> bool:
+    """Return whether a read from the new instance `current` agrees on all drifted arguments."""
+    drifted = changed_arguments(type_.block, before, after)
+    if not drifted:
+        return True
+    response = await provider.read_resource(
+        name,
+        type_.state.encode(after),
+        private=_private(current),
+        identity=await _identity(provider, type_, name, current),
+    )
+    if response.new_state is None:
+        return False
+    again = type_.state.decode(response.new_state)
+    return drifted.isdisjoint(changed_arguments(type_.block, after, again))
 
 
 def _require_same(before: bytes, after: bytes, names: Sequence[str] = ()) -> None:

@@ -47,6 +47,16 @@ resource "postgresql_grant_role" "admin" {
   grant_role = postgresql_role.all["admins"].name
 }
 """
+GRANT = """
+resource "postgresql_role" "reader" { name = "reader" }
+resource "postgresql_grant" "read" {
+  database    = "postgres"
+  schema      = "public"
+  role        = postgresql_role.reader.name
+  object_type = "table"
+  privileges  = ["SELECT"]
+}
+"""
 
 
 def drift(terraform, backend):
@@ -103,3 +113,19 @@ def test_only_a_role_that_was_granted_by_hand_is_drift(terraform, backend, postg
     terraform.apply(None, "-parallelism=1", '-var=admins=["ann"]')
     postgresql.api.execute("grant admins to eve")
     assert drift(terraform, backend) == {'postgresql_role.all["eve"]': 'roles[0] + "admins"'}
+
+
+@pytest.mark.costly
+def test_a_refresh_hides_no_grant_from_the_next_apply(terraform, backend, postgresql):
+    postgresql.configure(terraform)
+    postgresql.api.execute("create table orders (n int); create table payments (n int)")
+    terraform.write(GRANT)
+    terraform("init")
+    terraform.apply()
+    postgresql.api.execute("grant delete on payments to reader")
+    assert drift(terraform, backend).keys() == {"postgresql_grant.read"}
+
+    kl(terraform)("apply", "-auto-approve")
+    may_delete = "select has_table_privilege('reader', 'payments', 'delete')"
+    assert postgresql.api.execute(may_delete).fetchone() == (False,)
+    assert backend.server.call("list_findings", state=backend.name) == []

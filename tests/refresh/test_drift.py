@@ -62,8 +62,8 @@ class Drifting:
             changes = await db.fetch_value(
                 conn,
                 "select r.changes from kl.commit_refresh(%s, %s, %s, '{}', %s,"
-                " p_accept_deletions => %s) as r",
-                (self.name, run_id, gone, len(rows), accept_deletions),
+                " p_accept_deletions => %s, p_configured => %s) as r",
+                (self.name, run_id, gone, len(rows), accept_deletions, [PROVIDER]),
             )
         return {change["address"]: change["kind"] for change in changes}
 

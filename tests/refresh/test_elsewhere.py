@@ -9,6 +9,7 @@ from tests.support.refreshing import PROVIDER, Refreshing, changes, error, thing
 pytestmark = pytest.mark.slow
 
 GONE = {"new_state_json": None}
+ARN = "arn:aws:s3:::one"
 REGION = {"block": {"attributes": [{"name": "region", "type": "string", "optional": True}]}}
 
 
@@ -21,9 +22,29 @@ def _kept(result):
     return {change.address: change.is_kept for change in result.changes}
 
 
+def _unique(name, **more):
+    return {"id": name, "uid": f"{name}-in-prod"} | more
+
+
+@pytest.mark.quick
+def test_an_empty_configuration_needs_evidence_of_the_place(at: Refreshing) -> None:
+    changed = {"new_state_json": {"id": "a", "uid": "", "size": "2"}}
+    at.provider(provider_schema=REGION, schema=_schema("uid", "size"), reads_by_id={"a": changed})
+    plain = widget("a", instance({"id": "a", "uid": "", "size": "1"}))
+    at.put(plain)
+    [failure] = at.refresh(accept_deletions=True).failures
+    assert failure.code == "provider_unconfigured"
+    assert "kl provider configure -from ." in failure.message
+    assert (at.last_run()["status"], len(at.versions()), at.drift()) == ("failed", 1, {})
+
+    at.put(plain, widget("b", instance(_unique("b"))), serial=2)
+    result = at.refresh()
+    assert (changes(result), result.warnings) == ({"widget_thing.a": "changed"}, [])
+
+
 def test_an_empty_configuration_confirms_no_deletion(at: Refreshing) -> None:
-    at.provider(provider_schema=REGION, reads_by_id={"b": GONE})
-    at.put(widget("a"), widget("b"))
+    at.provider(provider_schema=REGION, schema=_schema("uid"), reads_by_id={"b": GONE})
+    at.put(*(widget(name, instance(_unique(name))) for name in "ab"))
     result = at.refresh()
     assert (_kept(result), at.instances().keys()) == ({"widget_thing.b": True}, {"a", "b"})
     [warning] = result.warnings
@@ -34,11 +55,11 @@ def test_an_empty_configuration_confirms_no_deletion(at: Refreshing) -> None:
 
 
 def test_an_empty_configuration_replaces_no_open_drift(at: Refreshing) -> None:
-    changed = {"new_state_json": {"id": "a", "size": "2"}}
-    at.provider(provider_schema=REGION, schema=_schema("size"), reads_by_id={"a": changed})
-    at.put(*(widget(name, instance({"id": name, "size": "1"})) for name in "ab"))
+    changed, schema = {"new_state_json": _unique("a", size="2")}, _schema("uid", "size")
+    at.provider(provider_schema=REGION, schema=schema, reads_by_id={"a": changed})
+    at.put(*(widget(name, instance(_unique(name, size="1"))) for name in "abc"))
     at.refresh()
-    at.provider(provider_schema=REGION, schema=_schema("size"), reads_by_id={"a": GONE, "b": GONE})
+    at.provider(provider_schema=REGION, schema=schema, reads_by_id={"a": GONE, "b": GONE})
     at.refresh()
     assert at.drift() == {"widget_thing.a": ["size"], "widget_thing.b": "deleted"}
     at.configure(PROVIDER, {})
@@ -49,10 +70,10 @@ def test_an_empty_configuration_replaces_no_open_drift(at: Refreshing) -> None:
 def test_an_empty_configuration_changes_no_identity(at: Refreshing) -> None:
     def answer(name, account="1", **changed):
         identity = msgpack.packb({"account": account}).hex()
-        values = {"id": name, "arn": "arn:1"} | changed
+        values = {"id": name, "arn": ARN} | changed
         return {"new_state_json": values, "identity_msgpack_hex": identity}
 
-    def stored(name, account="1", arn="arn:1"):
+    def stored(name, account="1", arn=ARN):
         identity = {"identity": {"account": account}, "identity_schema_version": 0}
         return widget(name, instance({"id": name, "arn": arn}, **identity))
 
@@ -69,7 +90,7 @@ def test_an_empty_configuration_changes_no_identity(at: Refreshing) -> None:
             "denied": error("access denied"),
         },
     )
-    at.put(*map(stored, ("id", "arn", "identity", "denied")), stored("filled", None, ""))
+    at.put(*map(stored, ("id", "arn", "identity", "denied", "same")), stored("filled", None, ""))
     failures = {each.address.partition(".")[2]: each.message for each in at.refresh().failures}
     assert failures.keys() == {"id", "arn", "identity", "denied"}
     for name, message in failures.items():
@@ -99,6 +120,7 @@ def test_relative_paths(at: Refreshing) -> None:
 def test_a_cloud_object_with_a_relative_path_can_be_deleted(at: Refreshing) -> None:
     at.provider(provider_schema=REGION, schema=_schema("filename"), reads_by_id={"f": GONE})
     at.put(widget("f", instance({"id": "f", "filename": "function.zip"})))
+    at.configure(PROVIDER, {})
     assert changes(at.refresh(skip_relative_paths=True)) == {"widget_thing.f": "deleted"}
 
 

@@ -83,6 +83,7 @@ def test_a_provider_block_is_not_replaced_by_the_environment(at: Refreshing, pla
     region = {"name": "region", "type": "string", "optional": True}
     at.provider(provider_schema={"version": 0, "block": {"attributes": [region]}})
     at.put(widget("a"), widget("b", provider=place))
+    at.configure(PROVIDER, {})
     [failure] = at.refresh().failures
     assert (failure.address, failure.code) == ("widget_thing.b", "provider_unconfigured")
     assert "kl provider configure" in failure.message

@@ -206,3 +206,25 @@ def test_drift_in_an_encrypted_plan_reaches_its_dependents(app):
     assert is_native(done.err)
     assert "terraform_data.unedited: Modifications complete" in done.out
     app.repository.plain("app", "plan", "-refresh=false", "-detailed-exitcode")
+
+
+def test_an_apply_that_recreates_a_kept_object_ends_its_finding(app):
+    app.create(item("only"))
+    (app.disk / "only.json").unlink()
+    app.kl("refresh")
+    assert app.drift() == {"only": ("deleted",)}
+    done = app.kl("apply -auto-approve")
+    assert "the apply stored" not in done.out + done.err
+    assert app.drift() == {}
+
+
+def test_a_refresh_finds_what_a_plain_apply_has_stored(app):
+    app.create(item("opened"), item("adopted"))
+    app.kl("refresh")
+    for name in ("opened", "adopted"):
+        app.change(name, policy="open")
+    app.repository.edit("app/main.tf", 'name = "adopted"', 'name = "adopted"\npolicy = "open"')
+    app.repository.terraform(f"-chdir={app.repository.top}/app", "apply", "-auto-approve")
+    app.kl("refresh")
+    assert app.drift() == {"opened": ("changed", "policy")}
+    assert app.left_by_plans() == {"opened"}

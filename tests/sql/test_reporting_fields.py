@@ -127,3 +127,31 @@ def test_the_upgrade_of_the_provider_is_no_drift(backend):
         assert team.findings() == []
     team.refresh(release(live="debug", revision=2))
     assert team.findings() == [UPGRADED]
+
+
+@pytest.mark.parametrize(
+    ("hidden", "findings"),
+    [
+        ({"set_wo_revision": 1}, ["metadata.revision 1 -> 2"]),
+        pytest.param(
+            {"set_sensitive": [{"name": "key"}]},
+            ["metadata.revision 1 -> 2"],
+            marks=pytest.mark.variant,
+        ),
+        pytest.param({"set_wo_revision": None, "set_sensitive": []}, [], marks=pytest.mark.variant),
+    ],
+)
+def test_a_revision_is_drift_unless_the_values_prove_it_harmless(backend, hidden, findings):
+    def revised(revision, configured="v1"):
+        block = release(configured, revision=revision)
+        block["instances"][0]["attributes"] |= hidden
+        return block
+
+    team = Team(backend)
+    team.apply(revised(1))
+    describe(team, "helm_release", nested_type={"nesting": "SINGLE", "attributes": _NESTED})
+    team.refresh(revised(2))
+    assert team.findings() == findings
+    team.apply(revised(3, "v2"))
+    team.refresh()
+    assert team.findings() == []

@@ -35,6 +35,14 @@ def test_a_namesake_and_a_deletion_need_to_be_accepted(team):
     assert changes["widget_thing.b"] == "deleted"
 
 
+def test_an_object_without_an_id_proves_nothing_if_two_with_one_are_gone(team):
+    gone = ["widget_thing.a", "widget_thing.b"]
+    with pytest.raises(AssertionError, match=r"by their names, but not widget_thing\.a.*-accept"):
+        team.refresh(gone=gone)
+    assert team.findings() == []
+    assert team.refresh(gone=gone, accept_deletions=True) == dict.fromkeys(gone, "deleted")
+
+
 @pytest.mark.variant
 def test_two_namesakes_are_refused(team):
     with pytest.raises(AssertionError, match=REFUSED):
@@ -115,6 +123,7 @@ def role(account, unique_id):
         ("aws_iam_role", role("1" * 12, "A"), role("1" * 12, "B"), "same"),
         ("aws_iam_role", role("1" * 12, "A"), role("2" * 12, "B"), "other"),
         ("aws_iam_role", role("1" * 12, "A"), None, "gone"),
+        ("vault_policy", {"policy": "# text"}, None, "missing"),
     ],
 )
 def test_the_evidence_of_a_read(team, type_, stored, live, evidence):

@@ -50,7 +50,10 @@ class Team:
     def refresh(self, *found, gone=(), unread=(), in_root=True, **more):
         """Find the resources `found`, and the others as they are stored. Return the changes."""
         run_id = self.call("begin_refresh")["run_id"]
-        numbers = [number for row in self.call("required_providers") for number in row["objects"]]
+        required = self.call("required_providers")
+        numbers = [number for row in required for number in row["objects"]]
+        if not in_root:
+            more = {"configured": [row["provider"] for row in required]} | more
         ids = {row["address"]: row["id"] for row in self.call("refresh_page", objects=numbers)}
         (result,) = self.call(
             "commit_refresh",

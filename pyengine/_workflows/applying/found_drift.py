@@ -6,7 +6,8 @@ no later refresh would find that drift. apply.py therefore calls this module twi
 1. Before the apply, `announce` compares the two states in the plan file, the stored one and the
    refreshed one. It names the differing objects to the server, with digests instead of values. The
    server lists those that the apply really stores (see sql/functions/drift/announce_drift.sql).
-2. After the apply, `report` tells the user about the listed objects.
+2. After the apply, `report` has the server end the findings that the apply has repaired without a
+   trace in the state (finish_drift.sql), and tells the user about the drift that it has stored.
 
 Neither step fails the apply: `bookkeeping` suppresses a KilolockError.
 """
@@ -83,6 +84,14 @@ class FoundObject:
         return described
 
 
+@dataclass(frozen=True)
+class Announcement:
+    """The objects that `announce` has named to the server for an apply run."""
+
+    apply_id: str
+    objects: Sequence[FoundObject] = ()
+
+
 def _digest(text: bytes) -> str:
     return sha256(text).hexdigest()[:32]
 
@@ -91,10 +100,8 @@ def _by_name(attributes: bytes) -> dict[str, Raw]:
     return msgspec.json.decode(attributes, type=dict[str, Raw] | None) or {}
 
 
-def announce(
-    root: RootModule, apply_id: str, plan: Path, flags: Sequence[str]
-) -> list[FoundObject]:
-    """Tell the server which objects the plan has found changed, and return them."""
+def announce(root: RootModule, apply_id: str, plan: Path, flags: Sequence[str]) -> Announcement:
+    """Tell the server which objects the plan has found changed."""
     with bookkeeping(root.reporter, "record the drift that the plan found"):
         found = _find_drifted(root, plan, flags)
         if found:
@@ -106,19 +113,19 @@ def announce(
                 blocks=_of_blocks(root, found, find_block_arguments),
                 slice=root.state.slice_name,
             )
-        return found
-    return []  # after a suppressed error
+        return Announcement(apply_id, found)
+    return Announcement(apply_id)  # after a suppressed error
 
 
-def report(root: RootModule, found: Sequence[FoundObject]) -> None:
-    """After the apply, name the announced objects that `kl drift` now lists."""
+def report(root: RootModule, announced: Announcement) -> None:
+    """After the apply, name the announced objects whose drift it has stored."""
     with bookkeeping(root.reporter, "classify the drift that the apply stored"):
-        still_open = _with_open_drift(root, found)
+        still_open = _with_stored_drift(root, announced)
         # Without a provider's schema, the server takes a computed value for an argument.
         if changed := [drifted for drifted in still_open if not drifted.is_gone]:
             with bookkeeping(root.reporter, "tell computed values from drift"):
                 _cache_schemas(root, changed)
-            still_open = _with_open_drift(root, found)
+            still_open = _with_stored_drift(root, announced)
         if still_open:
             names = listed([drifted.address for drifted in still_open])
             root.reporter.notice(
@@ -223,19 +230,19 @@ def _of_blocks(
     return {show(node): names.get(show(node), []) for node in nodes if node in root.configuration}
 
 
-def _with_open_drift(root: RootModule, found: Sequence[FoundObject]) -> list[FoundObject]:
-    """Return those of the objects that `kl drift` counts as drift."""
+def _with_stored_drift(root: RootModule, announced: Announcement) -> list[FoundObject]:
+    """End the findings that the apply has repaired. Return the objects whose drift it stored."""
+    found = announced.objects
     if not found:
         return []
-    rows = root.state.call("open_drift", slice=root.state.slice_name)
-    # The drift of an object that is gone stays at its stored address.
-    open_objects = {(row["address"], row["deposed"]) for row in rows if row["kind"] != "tolerated"}
-    return [
-        drifted
-        for drifted in found
-        if (drifted.address, drifted.deposed) in open_objects
-        or (drifted.moved_from, drifted.deposed) in open_objects
-    ]
+    rows = root.state.call(
+        "finish_drift",
+        apply_id=announced.apply_id,
+        objects=[drifted.without_values() for drifted in found],
+        slice=root.state.slice_name,
+    )
+    stored = {(row["address"], row["deposed"]) for row in rows}
+    return [drifted for drifted in found if (drifted.address, drifted.deposed) in stored]
 
 
 def _cache_schemas(root: RootModule, changed: Sequence[FoundObject]) -> None:

@@ -29,7 +29,7 @@ from pyengine._workflows.reporter import Reporter
 from pyengine._workflows.roots.discovering.mirrored import doubtful_variables
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.prior_state import PriorState
-from pyengine.refresh.result import Result
+from pyengine.refresh.result import Change, Result
 from pyengine.wording import listed
 
 
@@ -76,13 +76,18 @@ def sort_findings(
         reporter.notice(f"cannot plan the drift of {target.state}: {exc}")
         return
     result.changes = [
-        replace(change, kind=kinds[change.address])
-        if change.address in kinds
-        and change.kind in ("changed", "tolerated")
-        and not change.deposed
-        else change
+        replace(change, kind=kinds[change.address]) if _is_sorted(change, kinds) else change
         for change in result.changes
     ]
+
+
+def _is_sorted(change: Change, kinds: Mapping[str, str]) -> bool:
+    """Return whether the plans have decided on the kind of a change."""
+    if change.deposed or change.address not in kinds:
+        return False
+    return change.kind in ("changed", "tolerated") or (
+        change.kind == "computed" and kinds[change.address] == "changed"
+    )
 
 
 class _Sorting:
@@ -119,9 +124,12 @@ class _Sorting:
         )
         second = self._send(sorted(left))
 
+        kinds = {row.address: row.kind for row in (*first, *second)}
         for message, addresses in self._unplanned.items():
-            self._reporter.notice(f"cannot plan the drift of {listed(addresses)}: {message}")
-        return {row.address: row.kind for row in (*first, *second)}
+            # An object with only computed changes has no drift that the notice could refer to.
+            if drifted := [address for address in addresses if kinds.get(address) != "settled"]:
+                self._reporter.notice(f"cannot plan the drift of {listed(drifted)}: {message}")
+        return kinds
 
     def _choose(self, rows: Sequence[_ToPlan]) -> list[_ToPlan]:
         """Return the objects whose last plan no longer holds, and begin their entries."""
@@ -209,6 +217,7 @@ class _Sorting:
             for address, change in planned.items():
                 is_lost = name == "from_live" and change.is_replaced
                 self._plans[address][name] = None if is_lost else change.values
+                self._plans[address][f"changes_{name}"] = change.has_change
 
     def _divide(self, together: Overrides, error: NoPlanError) -> list[Overrides]:
         """Give up the objects that a failure is about, and return the plans for the others."""

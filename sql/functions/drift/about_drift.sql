@@ -19,6 +19,7 @@
 --
 -- 1. Only a reading opens a finding (judge_readings.sql). Readings come from a refresh, even a
 --    failed one, from kl apply (announce_drift.sql), or from a state that is pushed as a refresh.
+--    A refresh also derives them from the writes of plain Terraform (stored_by_terraform.sql).
 --    A refresh that has read another account gives none (refresh/refuse_other_account.sql).
 -- 2. A reading ends a finding if it shows the intended value. Storing the drifted value repairs
 --    nothing, so a write ends an open finding only by giving its part a new value, or by removing
@@ -61,4 +62,5 @@
 -- (compare_values.sql), normalized (only the representation changed) and ignored
 -- (ignored_values.sql). The view kl.findings shows each open row, and kl.drift summarizes them in
 -- one row for each object. A computed field that reports live configuration counts as an argument
--- (reporting_fields.sql).
+-- (reporting_fields.sql), and a computed change that a plan would undo is drift
+-- (computed_verdicts.sql).

@@ -70,7 +70,10 @@ as $$
             kl_internal.arguments_set_for(p_state_id, finding.address) as names
         from kl_internal.drift as finding
         where finding.open_state = p_state_id and finding.deposed is null
-            and finding.kind in ('changed', 'tolerated', 'deleted')
+            and (
+                finding.kind in ('changed', 'tolerated', 'deleted')
+                or finding.kind = 'computed' and kl_internal.awaits_verdict(finding)
+            )
             and (select kl_internal.configured_paths(p_state_id, p_slice)) @> finding.path
         group by finding.address
     )
@@ -94,6 +97,7 @@ as $$
     --   then can the block have dropped the instance.
     -- - A shared argument must be set by the block.
     where judged.is_sorted or judged.is_applied and object.names is not null and case
+        when finding.kind = 'computed' then false
         when finding.kind = 'deleted'
             then strpos(finding.address, '[') > 0 or object.names && '{count,for_each}'
         else not kl_internal.is_unset(object.names, finding.argument, object.shared)

@@ -56,9 +56,12 @@ declare
     end;
     v_kind     text := kl_internal.part_change(v_intended, p_part.live, v_schema, p_ignored);
     -- All of the part's findings end if it is another resource's concern (is_delegated), if it has
-    -- its intended value, or if its drift has shrunk to a difference in computed values.
+    -- its intended value, or if its drift has shrunk to a difference in computed values. They
+    -- also end if the part is a revision that has changed nothing (reporting_fields.sql).
     v_is_over  constant boolean := p_part.is_delegated or v_kind is null
-        or v_kind = 'computed' and v_last.kind <> 'computed';
+        or v_kind = 'computed' and v_last.kind <> 'computed'
+            and not kl_internal.is_computed_change(v_last, p_values, v_schema)
+        or v_type = 'helm_release' and kl_internal.is_harmless_revision(p_object, p_part);
 begin
     if v_schema <> p_schema and kl_internal.is_reshaped_report(v_type, p_part) then
         return v_last.id is not null;
@@ -254,7 +257,8 @@ begin
         set kind = v_sorted, after_id = p_reading.live_id, found_no = p_origin.version_no,
             found_at = p_origin.judged_at, run_id = p_origin.run_id, left_no = null,
             is_stored = p_origin.is_stored and p_reading.arguments is null, is_inherited = false,
-            plan_problem = null, plan_inputs = null, is_announced = false, is_expected = v_expected
+            plan_problem = case when v_sorted = 'computed' then finding.plan_problem end,
+            plan_inputs = null, is_announced = false, is_expected = v_expected
         where finding.state_id = p_finding.state_id and finding.id = p_finding.id;
     elsif (v_sorted, p_reading.live_id) <> (p_finding.kind, p_finding.after_id) then
         update kl_internal.drift as finding

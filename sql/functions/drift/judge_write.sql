@@ -16,7 +16,9 @@
 --
 -- A value from a state edit or a rollback ends no finding, because the real object has not changed.
 -- The remaining findings in an apply's scopes stay open, because the apply may have used -target.
--- They are marked as older (left_no).
+-- They are marked as older (left_no), unless the state lacks their drift: a repair then leaves the
+-- state as it was. kl apply reports such a repair (finish_drift.sql). After any other apply, only
+-- the next refresh can tell.
 --
 -- Example, on a mirror whose old backend has "small", and whose finding is small -> large:
 --
@@ -214,7 +216,10 @@ declare
     v_drifted constant jsonb := kl_internal.finding_value(p_finding, p_finding.after_id, p_values);
     -- The kinds of difference that count. For example, a write that changes only computed or
     -- ignored values does not end a finding of the kind "changed".
-    v_counts  constant text[] := array['changed', p_finding.kind];
+    v_counts  constant text[] := array[
+        'changed', p_finding.kind,
+        case when kl_internal.is_computed_change(p_finding, p_values, p_schema) then 'computed' end
+    ];
     v_keeps_drift boolean;
 begin
     if p_finding.is_added and p_finding.element is not null then
@@ -293,6 +298,9 @@ returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
+declare
+    v_hides_repairs constant boolean := p_version.operation is distinct from 'migrate'
+        and not kl_internal.is_by_kl_apply(p_version);
 begin
     update kl_internal.drift as aged
     set left_no = p_version.version_no
@@ -305,8 +313,37 @@ begin
             where finding.open_state = p_version.state_id and finding.left_no is null
                 and finding.path >= coalesce(lower(scope.range), '')
                 and finding.path < coalesce(upper(scope.range), kl_internal.after_all_paths())
+                and not (v_hides_repairs and kl_internal.is_missing_from_state(finding))
             offset 0
         ) as left_alone
     ));
 end;
+$$;
+
+-- Whether kl apply has written a version.
+create or replace function kl_internal.is_by_kl_apply(p_version kl_internal.state_versions)
+returns boolean
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select exists (
+        select
+        from kl_internal.apply_runs as run
+        where run.state_id = p_version.state_id
+            and run.id = kl_internal.uuid_or_null(p_version.run_id)
+    );
+$$;
+
+-- Whether the state still has a finding's object as it was before the drift. That is so after an
+-- unconfirmed deletion, a failed refresh, or for an unsteady object (refresh/second_reads.sql).
+create or replace function kl_internal.is_missing_from_state(p_finding kl_internal.drift)
+returns boolean
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select not p_finding.is_added and exists (
+        select
+        from kl_internal.open_object(p_finding.state_id, p_finding.path) as stored
+        where stored.id = p_finding.before_id
+    );
 $$;

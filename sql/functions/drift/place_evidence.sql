@@ -5,11 +5,13 @@
 --
 -- The rule: a refresh stores nothing if a provider configuration returns a namesake, a second of
 -- its objects is gone or a namesake, and none keeps its identifier. One namesake alone was probably
--- created again by hand.
+-- created again by hand. An object without an identifier may be a namesake, too, so it proves
+-- nothing if two objects with an identifier are gone, and none keeps its own.
 --
 --     object a     object b     object c     result
 --     other        gone         unchanged    refused, unless the user accepts deletions
 --     other        other        changed      refused, unless the user accepts deletions
+--     gone         gone         unchanged    refused, unless the user accepts deletions
 --     other        gone         same         stored: c proves the place
 --     other        unchanged    changed      stored
 --     gone         gone         gone         stored, but see refresh/unconfirmed_deletions.sql
@@ -49,10 +51,10 @@ comment on function kl.place_evidence(text, jsonb, text) is
 
 p_reads: [{"type", "stored", "live", "arguments"}], with the attributes before and after each read
 as strings of JSON. live is null if the object is gone. arguments: the names that its resource block
-sets, or null for all. evidence: "same" or "other" for an object with an identifier, which is the
-region and account of its ARN, or else its unique ID; "unchanged" or "changed", by those arguments,
-for an object without one; or "gone". Instead of "other", an object whose own ARN names another
-region or account is "elsewhere", which outweighs all other evidence.
+sets, or null for all. evidence: "same", "other" or "gone" for an object with an identifier, which
+is the region and account of its ARN, or else its unique ID; "unchanged" or "changed", by those
+arguments, or "missing" for an object without one. Instead of "other", an object whose own ARN names
+another region or account is "elsewhere", which outweighs all other evidence.
 p_slice: the slice that the caller''s token covers. Nothing is stored.
 Raises: KL001, KL101, KL102, KL201, KL206.
 Tags: private.';
@@ -70,6 +72,7 @@ language sql immutable
 set search_path = pg_catalog, pg_temp
 as $$
     select case
+        when p_live is null and identifier.differs is null then 'missing'
         when p_live is null then 'gone'
         when identifier.differs then 'other'
         when not identifier.differs then 'same'
@@ -85,7 +88,9 @@ as $$
         ) then 'changed'
         else 'unchanged'
     end
-    from (select kl_internal.identifiers_differ(p_type, p_stored, p_live)) as identifier (differs);
+    from (
+        select kl_internal.identifiers_differ(p_type, p_stored, coalesce(p_live, p_stored))
+    ) as identifier (differs);
 $$;
 
 -- Whether two sets of attributes have different identifiers. Null if either has none. Inlined.
@@ -114,13 +119,59 @@ set enable_seqscan = off  -- the table grows
 set jit = off
 as $$
 declare
-    v_address  text;
-    v_provider text;
+    v_place record;
 begin
-    -- Parse the unchanged objects only if there is a namesake, which is rare.
-    if not exists (select from kl_internal.staged_namesakes(p_run.state_id)) then
+    -- Parse the unchanged objects only if two are gone or one is a namesake, which is rare.
+    if cardinality(p_gone) < 2
+        and not exists (select from kl_internal.staged_namesakes(p_run.state_id))
+    then
         return;
     end if;
+    select
+        coalesce(
+            min(read.address) filter (where read.evidence = 'other'),
+            min(read.address) filter (where read.evidence = 'gone')
+        ) as address,
+        read.provider, bool_or(read.evidence = 'other') as has_namesake
+    into v_place
+    from kl_internal.place_reads(p_run, p_paths, p_gone, p_unread) as read
+    group by read.provider, read.slice
+    having not bool_or(read.evidence = 'same') and case
+        when bool_or(read.evidence = 'other')
+            then count(*) filter (where read.evidence in ('other', 'gone', 'missing')) > 1
+        else count(*) filter (where read.evidence = 'gone') > 1
+            and bool_or(read.evidence in ('changed', 'unchanged'))
+    end
+    order by read.provider;
+    if found then
+        perform kl_internal.raise_wrong_place(v_place.address, v_place.provider, format(
+            'the provider has %s %s, and no object with its stored unique ID, so the refresh stored'
+            ' nothing and recorded no drift; check the cluster, context or server address. If the'
+            ' objects were really deleted or created again, add -accept-deletions',
+            case
+                when v_place.has_namesake then 'returned another object of the same name for'
+                else 'found other objects by their names, but not'
+            end,
+            v_place.address
+        ));
+    end if;
+end;
+$$;
+
+-- The evidence of each object that a refresh has read, with its provider address and its permanent
+-- slice. p_paths: the refreshed addresses. p_unread: the objects without a result. p_returned:
+-- removed objects that the refresh restores.
+create or replace function kl_internal.place_reads(
+    p_run      kl_internal.refresh_runs,
+    p_paths    kl_internal.paths,
+    p_gone     bigint[],
+    p_unread   bigint[],
+    p_returned bigint[] default '{}'
+)
+returns table (address text, provider text, slice text, evidence text)
+language sql volatile
+set search_path = pg_catalog, pg_temp
+as $$
     with slices as materialized (
         select slice.paths, slice.name from kl_internal.permanent_slices(p_run.state_id) as slice
     ),
@@ -128,43 +179,42 @@ begin
         select kl_internal.object_path(staged.address, staged.deposed) as path, staged.body
         from kl_internal.staged_objects as staged
         where staged.xact = pg_current_xact_id()
-    ),
-    read as materialized (
-        select
-            object.address, coalesce(object.provider, block.provider) as provider,
-            (select min(slice.name) from slices as slice where slice.paths @> object.path) as slice,
-            kl_internal.evidence_of(
-                block.type, kl_internal.projected(object.body) -> 'attributes',
-                case when object.id not in (select unnest(p_gone)) then
-                    coalesce(
-                        kl_internal.projected(coalesce(staged.body, object.body)) -> 'attributes',
-                        '{}'  -- the object has attributes_flat, and is not gone
-                    )
-                end
-            ) as evidence
-        from kl_internal.objects_at(p_run.state_id, p_run.from_no, p_paths) as object
-        cross join lateral kl_internal.block_of(p_run.state_id, object.block) as block
-        left join staged on staged.path = object.path
-        where block.mode = 'managed' and object.id not in (select unnest(p_unread))
-            and object.closed_no is null  -- or else another client has written it since
     )
-    select min(read.address) filter (where read.evidence = 'other'), read.provider
-    into v_address, v_provider
-    from read
-    group by read.provider, read.slice
-    having bool_or(read.evidence = 'other') and not bool_or(read.evidence = 'same')
-        and count(*) filter (where read.evidence in ('other', 'gone')) > 1
-    order by read.provider;
-    if found then
-        perform kl_internal.raise_wrong_place(v_address, v_provider, format(
-            'the provider has returned another object of the same name for %s, and no object with'
-            ' its stored unique ID, so the refresh stored nothing and recorded no drift; check the'
-            ' cluster, context or server address. If the objects were really deleted or created'
-            ' again, add -accept-deletions',
-            v_address
-        ));
-    end if;
-end;
+    select
+        object.address, coalesce(object.provider, block.provider),
+        (select min(slice.name) from slices as slice where slice.paths @> object.path),
+        kl_internal.evidence_of(block.type, parsed.stored, case
+            when object.id in (select unnest(p_gone)) then null
+            when staged.body is null then parsed.stored
+            else kl_internal.projected(staged.body) -> 'attributes'
+        end)
+    from kl_internal.objects_of_refresh(p_run, p_paths, p_returned) as object
+    cross join lateral kl_internal.block_of(p_run.state_id, object.block) as block
+    cross join lateral (
+        select coalesce(document -> 'attributes', document -> 'attributes_flat', '{}')
+        from kl_internal.projected(object.body) as document
+        offset 0  -- parsed once
+    ) as parsed (stored)
+    left join staged on staged.path = object.path
+    where block.mode = 'managed' and object.id not in (select unnest(p_unread));
+$$;
+
+-- The objects that a refresh began with, and those that it restores (p_returned). Inlined.
+create or replace function kl_internal.objects_of_refresh(
+    p_run      kl_internal.refresh_runs,
+    p_paths    kl_internal.paths,
+    p_returned bigint[]
+)
+returns setof kl_internal.objects
+language sql stable
+as $$
+    select stored.*
+    from kl_internal.objects_at(p_run.state_id, p_run.from_no, p_paths) as stored
+    where stored.closed_no is null  -- or else another client has written it since
+    union all
+    select removed.*
+    from unnest(p_returned) as given (id)
+    cross join lateral kl_internal.object_of(p_run.state_id, given.id) as removed;
 $$;
 
 -- The current objects whose staged object has another identifier. Inlined.
@@ -193,7 +243,8 @@ $$;
 create or replace function kl_internal.raise_wrong_place(
     p_address  text,
     p_provider text,
-    p_message  text
+    p_message  text,
+    p_reason   text default 'wrong_place'
 )
 returns void
 language plpgsql volatile
@@ -203,7 +254,7 @@ begin
     raise exception using
         errcode = 'KL001', message = p_message,
         detail = json_build_object(
-            'address', p_address, 'provider', p_provider, 'reason', 'wrong_place'
+            'address', p_address, 'provider', p_provider, 'reason', p_reason
         );
 end;
 $$;

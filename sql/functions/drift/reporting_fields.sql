@@ -17,6 +17,8 @@ from (values
     ('helm_release', 'metadata', 'values', 'values set set_list set_sensitive set_wo_revision',
         'it has the values of the deployed release'),
     ('helm_release', 'metadata', 'chart', 'chart', 'it names the deployed chart'),
+    ('helm_release', 'metadata', 'revision', 'values set set_list set_sensitive set_wo_revision',
+        'it is the only sign of an upgrade, if the provider does not report all values'),
     ('vault_kv_secret_v2', 'metadata', 'version', 'data_json data_json_wo_version',
         'each write of the secret raises it'),
     ('vault_kv_secret_v2', 'metadata', 'created_time', 'data_json data_json_wo_version',
@@ -85,6 +87,24 @@ as $$
             from kl.reporting_fields as known
             where known.type = p_type and known.attribute = p_part.argument
         );
+$$;
+
+-- Whether a part of a Helm release is only its revision, and the other reporting fields would show
+-- whatever that revision has changed. They would not with set_wo, where the provider reports no
+-- values, or with set_sensitive, whose values it hides.
+create or replace function kl_internal.is_harmless_revision(
+    p_release kl_internal.objects,
+    p_part    kl_internal.part
+)
+returns boolean
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select p_part.argument = 'metadata' and p_part.field <> '{}'
+        and p_part.live @? '$.metadata.revision'
+        and not release.attributes @? '$.set_wo_revision ? (@ > 0)'
+        and kl_internal.is_empty(release.attributes -> 'set_sensitive')
+    from kl_internal.real_attributes(p_release.state_id, p_release.id) as release (attributes);
 $$;
 
 -- Return p_pattern, a regular expression for the ignored paths of the object at p_address, extended

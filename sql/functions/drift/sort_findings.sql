@@ -15,7 +15,8 @@
 --
 -- A finding with the verdict "left" can be tolerated (tolerated_fields.sql). A deletion and a
 -- shared argument (one that other resources can manage, see shared_arguments.sql) are never
--- tolerated, so they get only the second plan.
+-- tolerated, so they get only the second plan. computed_verdicts.sql has the rule for computed
+-- values.
 
 create or replace function kl.sort_findings(p_state text, p_plans jsonb, p_slice text default '')
 returns table (address text, kind text, needs_second_plan boolean)
@@ -57,6 +58,7 @@ p_plans maps addresses from kl.findings_to_plan to objects with the following fi
 value from that row. "from_live", "from_earlier": the attributes that Terraform plans when it starts
 from the row''s live or earlier values, with {"(unknown)": true} for an unknown value. Either is
 null if its plan removes the object, and "from_live" also if its plan replaces the object.
+"changes_from_live", "changes_from_earlier": whether that plan changes the object at all.
 "problem": why a plan cannot be made. "inputs": a digest of the plans'' inputs, or null.
 "reads_data": whether the plans also depend on data sources. The planned values are not stored.
 
@@ -93,9 +95,15 @@ declare
     ) || kl_internal.judged_plans(p_findings, p_plans, v_with.shared);
     v_finding     kl_internal.drift;
     v_verdict     text;
+    v_computed    kl_internal.drift[] := '{}';
+    v_is_undone   boolean := false;
     v_is_complete boolean := true;
 begin
     foreach v_finding in array p_findings loop
+        if kl_internal.is_computed_change(v_finding, v_values, v_with.schema) then
+            v_computed := v_computed || v_finding;
+            continue;
+        end if;
         v_verdict := case
             when v_finding.kind = 'deleted' then kl_internal.deletion_verdict(v_finding, p_plans)
             else kl_internal.plan_verdict(v_finding, v_values, v_with.schema, v_with.shared)
@@ -111,8 +119,13 @@ begin
         else
             perform kl_internal.record_verdict(v_finding, v_verdict, p_plans);
         end if;
+        v_is_undone := v_is_undone or v_verdict is not distinct from 'undone';
         v_is_complete := v_is_complete and coalesce(v_verdict, p_plans ->> 'problem') is not null;
     end loop;
+    -- If the plan changes the object for another reason, it says nothing about computed values.
+    if v_computed <> '{}' and not v_is_undone then
+        v_is_complete := kl_internal.sort_computed(v_computed, v_values, p_plans) and v_is_complete;
+    end if;
 
     -- Check a shared collection again if the second plan shows that the block sets no element of
     -- it, as with an empty dynamic block. Each element that no other resource manages is then
@@ -243,11 +256,12 @@ as $$
 $$;
 
 -- Store a finding's verdict. If p_verdict is null, the finding keeps its kind. A null plan_inputs
--- makes the next refresh plan the finding again.
+-- makes the next refresh plan the finding again. p_kind: its kind without a verdict.
 create or replace function kl_internal.record_verdict(
     p_finding kl_internal.drift,
     p_verdict text,
-    p_plans   jsonb
+    p_plans   jsonb,
+    p_kind    text default 'changed'
 )
 returns void
 language sql volatile
@@ -257,7 +271,7 @@ as $$
     set plan_verdict = coalesce(p_verdict, finding.plan_verdict),
         kind = case
             when finding.kind = 'deleted' or p_verdict is null then finding.kind
-            else kl_internal.sorted_kind('changed', p_verdict, finding.is_expected)
+            else kl_internal.sorted_kind(p_kind, p_verdict, finding.is_expected)
         end,
         plan_problem = case when p_verdict is null then p_plans ->> 'problem' end,
         plan_inputs = case
@@ -276,7 +290,8 @@ as $$
 $$;
 
 -- Return p_kind, except that "changed" becomes "tolerated" if the verdict is "left" and only fields
--- of kl.tolerated_fields or ignored fields differ (p_is_expected). Inlined.
+-- of kl.tolerated_fields or ignored fields differ (p_is_expected), and that "computed" becomes
+-- "changed" if the verdict is "undone". Inlined.
 create or replace function kl_internal.sorted_kind(
     p_kind        text,
     p_verdict     text,
@@ -287,6 +302,7 @@ language sql immutable
 as $$
     select case
         when p_kind = 'changed' and p_verdict = 'left' and p_is_expected then 'tolerated'
+        when p_kind = 'computed' and p_verdict = 'undone' then 'changed'
         else p_kind
     end;
 $$;

@@ -1,12 +1,17 @@
 -- A finding refers to rows of kl_internal.objects, but a failed refresh writes no version that
--- could contain the providers' results. So those results are kept as "unstored" objects, whose
+-- could contain the providers' results, and no version has those of unsteady objects
+-- (refresh/second_reads.sql). So those results are kept as "unstored" objects, whose
 -- opened_no and closed_no are 0. An unstored object belongs to no version and to no history, but
 -- masking, the removal of secrets and pruning treat it like any other. No Terraform release is
 -- recorded for it, so masking assumes that it does not say which of its values are sensitive.
 
 -- Move this transaction's rows of kl_internal.staged_objects, which hold what the providers
 -- returned, to kl_internal.objects as unstored objects. Returns their IDs.
-create or replace function kl_internal.keep_staged_unstored(p_state_id uuid)
+-- p_of: move only the results for these stored objects.
+create or replace function kl_internal.keep_staged_unstored(
+    p_state_id uuid,
+    p_of       bigint[] default null
+)
 returns bigint[]
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
@@ -18,7 +23,13 @@ begin
     perform kl_internal.keep_shared(p_state_id);
     with staged as (
         delete from kl_internal.staged_objects as staged
-        where staged.xact = pg_current_xact_id()
+        where staged.xact = pg_current_xact_id() and (
+            p_of is null or kl_internal.object_path(staged.address, staged.deposed) in (
+                select stored.path
+                from unnest(p_of) as given (id)
+                cross join lateral kl_internal.object_of(p_state_id, given.id) as stored
+            )
+        )
         returning staged.*, kl_internal.object_path(staged.address, staged.deposed) as path
     ),
     kept as (

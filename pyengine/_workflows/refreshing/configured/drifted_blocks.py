@@ -40,6 +40,7 @@ class PlannedObject(Struct, frozen=True):
     # The planned values of the given attributes, or None if no block has that instance.
     values: dict[str, Any] | None = None
     is_replaced: bool = False
+    has_change: bool = False
 
 
 class NoPlanError(KilolockError):
@@ -152,4 +153,6 @@ def _read_object(
         return PlannedObject()
     planned = planned_values(change)
     values = {name: as_plain_json(planned[name]) for name in planned.keys() & {*start, "id"}}
-    return PlannedObject(values, is_replaced="create" in change.actions)
+    return PlannedObject(
+        values, is_replaced="create" in change.actions, has_change=change.actions != ("no-op",)
+    )

@@ -1,0 +1,145 @@
+-- The rule: a plain terraform apply hides no drift by storing it. Terraform saves what it has read,
+-- and keeps a drifted value if the block does not set the argument. A later refresh then finds no
+-- difference. So a refresh in the root module also examines the writes since the previous one.
+--
+-- If a write has changed only arguments that the block set neither then nor now, the edit did not
+-- come from the block. The write counts as a reading, and its findings are older from the start. If
+-- the provider has derived the value from something else, the plans of sort_findings.sql show that,
+-- and end the finding as adopted.
+--
+--     the block sets  an apply stores                          finding
+--     size            policy: closed -> open                   policy
+--     size, policy    policy: closed -> open                   none: the block was edited
+--     size            size: 1 -> 2, and version: 7 -> 8        none: an update has side effects
+
+-- Open the findings for those writes. It must run before p_blocks is recorded, which has the
+-- arguments that each block sets today.
+create or replace function kl_internal.judge_stored_by_terraform(
+    p_origin kl_internal.reading_origin,
+    p_run    kl_internal.refresh_runs,
+    p_blocks jsonb
+)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- the table grows
+set jit = off
+as $$
+declare
+    v_state_id constant uuid := p_run.state_id;
+    v_paths    constant kl_internal.paths := kl_internal.configured_paths(v_state_id, p_run.slice);
+    v_since_no constant bigint := (
+        select earlier.from_no
+        from kl_internal.refresh_runs as earlier
+        where earlier.state_id = v_state_id and earlier.slice = p_run.slice
+            and earlier.had_configuration and earlier.to_no is not null
+        order by earlier.finished_at desc
+        limit 1
+    );
+    v_write    record;
+    v_names    text[];
+begin
+    for v_write in
+        select written.id, written.opened_no, written.path, link.previous_id,
+            recorded.names || array(select jsonb_array_elements_text(given.names)) as set_names
+        from kl_internal.state_versions as version
+        cross join lateral unnest(kl_internal.opened_ids(version)) as opened (id)
+        cross join lateral kl_internal.object_of(v_state_id, opened.id) as written
+        cross join lateral kl_internal.link_to(v_state_id, written.id) as link
+        cross join kl_internal.arguments_set_for(v_state_id, written.address) as recorded (names)
+        cross join lateral (select p_blocks -> kl_internal.without_keys(written.address))
+            as given (names)
+        where version.state_id = v_state_id and version.version_no > v_since_no
+            and version.version_no <= p_run.from_no
+            and (version.source in ('apply', 'http_backend') or version.operation = 'migrate')
+            and not kl_internal.is_by_kl_apply(version)
+            and link.relation in ('updated', 'bookkeeping') and v_paths @> written.path
+            and recorded.names is not null and given.names is not null
+            -- A mirror's import also takes back what refreshes have stored.
+            and not exists (
+                select
+                from kl_internal.object_of(v_state_id, link.previous_id) as previous
+                cross join lateral kl_internal.version_of(v_state_id, previous.opened_no) as earlier
+                where version.operation = 'migrate' and earlier.source = 'refresh'
+            )
+        order by written.opened_no
+    loop
+        v_names := kl_internal.only_read_arguments(
+            p_run, v_write.previous_id, v_write.id, v_write.set_names
+        );
+        continue when v_names = '{}';
+        perform kl_internal.judge_readings(p_origin, array[kl_internal.new_reading(
+            p_stored_id => v_write.previous_id, p_live_id => v_write.id, p_arguments => v_names
+        )]);
+        update kl_internal.drift as finding
+        set left_no = v_write.opened_no
+        where finding.open_state = v_state_id and finding.path = v_write.path
+            and finding.after_id = v_write.id and finding.argument = any (v_names);
+    end loop;
+end;
+$$;
+
+-- The arguments whose values a write has only read from the cloud, that the state still has, and
+-- that have no finding. p_set_names: the arguments that the object's block sets, or has set.
+create or replace function kl_internal.only_read_arguments(
+    p_run         kl_internal.refresh_runs,
+    p_previous_id bigint,
+    p_written_id  bigint,
+    p_set_names   text[]
+)
+returns text[]
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- plan once
+as $$
+declare
+    v_state_id constant uuid := p_run.state_id;
+    v_object   constant kl_internal.objects := (
+        select object from kl_internal.object_of(v_state_id, p_written_id) as object
+    );
+    v_previous constant jsonb := kl_internal.real_attributes(v_state_id, p_previous_id);
+    v_written  constant jsonb := kl_internal.real_attributes(v_state_id, p_written_id);
+    v_with     constant record := kl_internal.comparison_for(
+        v_state_id, p_written_id, v_object.address
+    );
+    v_changed  constant text[] := array(
+        select member.name
+        from kl_internal.member_names(v_previous, v_written) as member (name)
+        where v_previous -> member.name <> v_written -> member.name and kl_internal.part_change(
+            jsonb_build_object(member.name, v_previous -> member.name),
+            jsonb_build_object(member.name, v_written -> member.name), v_with.schema, v_with.ignored
+        ) = 'changed'
+    );
+    v_reports  constant text[] := array(
+        select known.attribute
+        from kl.reporting_fields as known
+        where known.type = kl_internal.type_of(v_state_id, p_written_id)
+    );
+begin
+    if v_changed = '{}' or v_changed && p_set_names or v_with.schema is null then
+        return '{}';
+    end if;
+    return array(
+        select name
+        from unnest(v_changed) as name
+        cross join kl_internal.member_schema(v_with.schema, name) as described (schema)
+        where case
+                -- Any update changes a reporting field.
+                when name = any (v_reports) then v_changed <@ v_reports
+                -- Terraform resets an unset attribute, unless the provider may compute it.
+                else described.schema @> '{"computed": true}' or described.schema ? 'block'
+            end
+            -- These follow the provider block, and shared arguments have their own rule.
+            and name not in ('tags', 'tags_all', 'effective_labels', 'effective_annotations')
+            and (v_with.shared ? name) is not true
+            and v_written -> name = kl_internal.real_attributes(
+                v_state_id, (kl_internal.object_to_refresh(p_run, v_object.path)).id
+            ) -> name
+            and not exists (
+                select
+                from kl_internal.watched_findings(v_state_id, v_object.path) as finding
+                where finding.argument = name and finding.kind <> 'computed'
+            )
+    );
+end;
+$$;

@@ -1,0 +1,119 @@
+"""Drift that hides in a computed attribute, or in what a plain apply has stored."""
+
+import pytest
+
+from tests.support.findings import Team, aws
+
+THING = "x_thing.a"
+UNKNOWN = {"(unknown)": True}
+
+
+def thing(**changed):
+    return aws(THING, **{"size": 1, "access": "closed", "status": "ok", "etag": "1"} | changed)
+
+
+@pytest.fixture
+def team(backend):
+    team = Team(backend)
+    team.blocks[THING] = ["size"]
+    team.apply(thing())
+    team.describe(
+        attributes=[
+            {"name": "size", "type": "number", "optional": True},
+            {"name": "access", "type": "string", "optional": True, "computed": True},
+            {"name": "status", "type": "string", "computed": True},
+            {"name": "etag", "type": "string", "computed": True},
+        ]
+    )
+    team.refresh()
+    return team
+
+
+def repair(start):
+    """Plan as a provider that updates a failed object."""
+    return start | {"status": "ok", "etag": UNKNOWN} if start.get("status") == "failed" else start
+
+
+@pytest.mark.parametrize("ended_by", ["apply", pytest.param("hand", marks=pytest.mark.variant)])
+def test_a_computed_value_that_a_plan_would_undo_is_drift(team, ended_by):
+    team.refresh(thing(status="failed", etag="2"))
+    team.sort(repair, changes_from_live=True, changes_from_earlier=False)
+    assert team.news() == ["status"]
+    team.refresh(thing(status="failed", etag="3"))
+    assert team.kinds() == {'status "ok" -> "failed"': "changed"}
+
+    (team.apply if ended_by == "apply" else team.refresh)(thing(etag="4"))
+    assert team.findings() == []
+
+
+@pytest.mark.variant
+def test_noise_is_planned_once(team):
+    team.refresh(thing(etag="2"))
+    assert team.sort(lambda start: start, changes_from_live=False) == {THING: "settled"}
+    team.refresh(thing(etag="3"))
+    assert team.call("findings_to_plan") == []
+
+
+@pytest.mark.variant
+def test_a_failed_plan_is_repeated_only_for_a_value_that_stays(team):
+    team.refresh(thing(etag="2"))
+    [row] = team.call("findings_to_plan")
+    team.call("sort_findings", plans={THING: {"reading": row["reading"], "problem": "it failed"}})
+    team.refresh(thing(etag="3"))
+    assert team.call("findings_to_plan") == []
+    team.refresh()
+    assert len(team.call("findings_to_plan")) == 1
+
+
+@pytest.mark.variant
+def test_a_pending_edit_makes_no_computed_value_drift(team):
+    team.refresh(thing(etag="2"))
+    team.sort(lambda _start: {"etag": UNKNOWN}, changes_from_live=True, changes_from_earlier=True)
+    assert team.findings() == []
+
+
+@pytest.mark.variant
+def test_other_drift_makes_no_computed_value_drift(team):
+    team.refresh(thing(size=2, etag="2"))
+    planned = {"size": 1, "etag": UNKNOWN}
+    team.sort(lambda _start: planned, changes_from_live=True, changes_from_earlier=False)
+    assert team.findings() == ["size 1 -> 2"]
+
+
+def test_a_plain_apply_hides_no_drift_of_an_unset_argument(team):
+    team.apply(thing(access="open", etag="2"))
+    team.apply(thing(access="open", etag="3"))
+    for _ in range(2):
+        team.refresh()
+        [finding] = team.call("list_findings")
+        assert (finding["summary"], finding["is_older"]) == ('access "closed" -> "open"', True)
+    team.refresh(thing())
+    assert team.findings() == []
+
+
+@pytest.mark.variant
+@pytest.mark.parametrize(
+    ("arguments", "written"),
+    [(["size", "access"], thing(access="open")), (["size"], thing(size=2, access="open"))],
+    ids=["the block sets it", "a side effect"],
+)
+def test_an_edit_of_the_block_is_no_drift(team, arguments, written):
+    team.blocks[THING] = arguments
+    team.apply(written)
+    team.refresh()
+    assert team.findings() == []
+
+
+@pytest.mark.variant
+def test_a_value_that_the_provider_derives_is_adopted(team):
+    team.apply(thing(access="open"))
+    team.refresh()
+    team.sort(lambda _start: {"access": "open"})
+    assert team.findings() == []
+
+
+@pytest.mark.variant
+def test_a_plain_apply_is_not_said_to_have_left_a_kept_deletion(team):
+    team.refresh(gone=[THING])
+    team.apply(thing(), aws("x_other.b"))
+    assert [row["is_older"] for row in team.call("list_findings")] == [False]
