@@ -9,7 +9,7 @@ from uuid import uuid4
 import pytest
 
 from tests.support.documents import lock_info
-from tests.support.findings import ANYWHERE, Team, aws, port
+from tests.support.findings import ANYWHERE, AWS, Team, aws, port
 
 pytestmark = pytest.mark.slow
 
@@ -28,7 +28,7 @@ def refresh(team, slice_name="", *, dry_run=False):
     run_id = team.call("begin_refresh", slice=slice_name, dry_run=dry_run)["run_id"]
     team.call(
         "commit_refresh", run_id=run_id, resources=[], gone=[], upgraded=[], checked=1,
-        dry_run=dry_run,
+        dry_run=dry_run, configured=[AWS],
     )  # fmt: skip
     return run_id
 
