@@ -19,7 +19,7 @@ SECRET, THEIRS = "planted-secret", "theirs"
 # They describe the caller or their own arguments.
 HARMLESS = {
     "address_path", "capabilities", "check_health", "checked_caller", "touch_token",
-    "like_patterns", "unqualified_name", "sign_out",
+    "like_patterns", "unqualified_name", "sign_out", "describe_caller",
 }  # fmt: skip
 # They read through views, which check the caller only once there is a row.
 FILTERED = {

@@ -5,17 +5,17 @@ with (security_barrier)
 as
 select
     r.id as apply_id, r.state_id, s.name as state_name, r.from_version_id, r.to_version_id, r.actor,
-    r.principal, r.status, r.source_serial, r.last_serial as committed_serial, r.info,
+    r.principal, shown.status, r.source_serial, r.last_serial as committed_serial, r.info,
     r.resources_planned, r.resources_applied,
     kl_internal.shown_reason(r.error_summary, r.status) as error_summary,
-    r.started_at, r.finished_at,
+    r.started_at, coalesce(r.finished_at, overdue.expired_at) as finished_at,
     r.lane, r.git_commit,
     coalesce(nullif(r.info ->> 'invocation', ''), r.id::text) as invocation_id,
     r.info ->> 'root' as root,
     case
         when r.info ->> 'result' in ('failed', 'stopped', 'not run', 'incomplete')
             then r.info ->> 'result'
-        when r.status <> 'committed' then r.status
+        when r.status <> 'committed' then shown.status
         when r.info ->> 'empty_plan' = 'true' then 'unchanged'
         else 'applied'
     end as result,
@@ -33,6 +33,16 @@ select
     r.person
 from kl_internal.run_results as r
 join kl_internal.permitted_states as s on s.id = r.state_id
+cross join lateral (
+    select case when r.status = 'running' then (
+        select run.expired_at
+        from kl_internal.overdue_runs as run
+        where run.state_id = r.state_id and run.id = r.id
+    ) end
+) as overdue (expired_at)
+cross join lateral (
+    select case when overdue.expired_at is null then r.status else 'expired' end
+) as shown (status)
 where not r.is_edit and case
     when s.deleted_at is null then true
     when not kl_internal.is_purged(s.pruned_versions, s.version_no) then true
@@ -45,6 +55,9 @@ committing single resources), finished or not.
 kl apply -recursive has a row for each root module that it did not skip. If kl planned a root module
 more than once, the latest row has its result. The values of lane and all later columns, except
 person, are reported by the client. kl state edit does not count as an apply, and has no row.';
+comment on column kl.apply_runs.status is
+'running, committed, failed, aborted or expired. expired: the client has reported no result, and was
+probably killed. Its lease has ended, or its lock was released: by force, or over a minute ago.';
 comment on column kl.apply_runs.lane is
 'How kl apply ran Terraform: native-slice (on a slice of the state) or full-trunk-fallback (on the
 whole state, in the root module''s own directory, with the backend''s ordinary lock). Null unless kl

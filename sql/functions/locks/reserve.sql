@@ -87,19 +87,20 @@ begin
     -- already has.
     insert into kl_internal.reservations as own (
         state_id, holder, slice, info, principal, writes, reads, turns, waits, waits_for_turn,
-        expires_at
+        expires_at, person
     )
     values (
         p_state_id, p_holder, p_slice, p_info, (kl_internal.caller()).principal, p_writes, p_reads,
         p_turns, v_waits, (v_conflicts[1]).mode is not distinct from 'turn',  -- turns come last
-        clock_timestamp() + case when v_waits then p_patience else p_lease end
+        clock_timestamp() + case when v_waits then p_patience else p_lease end,
+        kl_internal.shown_person((kl_internal.caller()).identity)
     )
     on conflict (state_id, holder) do update
     set writes = case when own.waits then excluded.writes else own.writes + excluded.writes end,
         reads = case when own.waits then excluded.reads else own.reads + excluded.reads end,
         turns = case when own.waits then excluded.turns else own.turns + excluded.turns end,
         waits = excluded.waits, waits_for_turn = excluded.waits_for_turn,
-        slice = excluded.slice, principal = excluded.principal,
+        slice = excluded.slice, principal = excluded.principal, person = excluded.person,
         expires_at = greatest(excluded.expires_at, case when not own.waits then own.expires_at end)
     where own.waits or not excluded.waits;  -- a rejected request leaves the active lock alone
 end;

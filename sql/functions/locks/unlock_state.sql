@@ -32,7 +32,9 @@ begin
     perform kl_internal.require_own_lock(v_state.id, p_lock_id);
     if p_lock_id is null then
         perform kl_internal.release_refusing_lock(v_state.id, p_state, p_slice, p_username);
-    elsif not kl_internal.release_locks(v_state.id, p_state, p_slice, p_lock_id, 'unlock') then
+    elsif not kl_internal.release_locks(
+        v_state.id, p_state, p_slice, p_lock_id, 'unlock', p_is_forced => false
+    ) then
         perform kl_internal.require_no_lock_elsewhere(v_state.id, p_state, p_lock_id);
         if exists (
             select from kl_internal.reservations as held
@@ -58,13 +60,15 @@ Tags: private, repeatable.';
 
 -- Delete one Terraform lock of a state or slice, or all if p_lock_id is null, whether active or
 -- queued. Returns whether an active lock was among them, and then records an event of p_kind.
--- p_state: the state's name in the request. The caller holds the row lock of the state.
+-- p_state: the state's name in the request. p_is_forced: false if the request may be the holder's
+-- own. The caller holds the row lock of the state.
 create or replace function kl_internal.release_locks(
-    p_state_id uuid,
-    p_state    text,
-    p_slice    text,
-    p_lock_id  text,
-    p_kind     text
+    p_state_id  uuid,
+    p_state     text,
+    p_slice     text,
+    p_lock_id   text,
+    p_kind      text,
+    p_is_forced boolean default true
 )
 returns boolean
 language plpgsql volatile
@@ -72,18 +76,21 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
     v_released json;
+    v_lock_ids text[];
 begin
     with released as (
         delete from kl_internal.reservations as held
         where held.state_id = p_state_id and held.slice = p_slice
             and held.holder = coalesce(p_lock_id, held.holder)
-        returning held.info, held.waits
+        returning held.holder, held.info, held.waits
     )
-    select json_agg(released.info) filter (where not released.waits) into v_released
-    from released;
+    select json_agg(released.info), array_agg(released.holder) into v_released, v_lock_ids
+    from released
+    where not released.waits;
     if v_released is null then
         return false;
     end if;
+    perform kl_internal.expect_results(p_state_id, v_lock_ids, p_is_forced);
     perform kl_internal.record_event(
         p_state_id, p_kind,
         json_build_object('locks', v_released, 'slice', p_slice, 'state', p_state)

@@ -6,12 +6,29 @@ select
     kl_internal.shown_reason(a.error_summary, a.status) as error_summary, a.finished_at, a.person
 from kl_internal.visible_states as s
 cross join lateral (
+    (
+        select
+            r.id, r.status, r.actor, r.git_commit, r.error_summary, r.finished_at, r.person,
+            r.from_no
+        from kl_internal.run_results as r
+        where r.state_id = s.id and r.finished_at is not null and not r.is_edit
+            and (r.status in ('committed', 'failed') or r.to_version_id is not null)
+        order by r.finished_at desc
+        limit 1
+    )
+    union all
     select
-        r.id, r.status, r.actor, r.git_commit, r.error_summary, r.finished_at, r.person, r.from_no
-    from kl_internal.run_results as r
-    where r.state_id = s.id and r.finished_at is not null and not r.is_edit
-        and (r.status in ('committed', 'failed') or r.to_version_id is not null)
-    order by r.finished_at desc
+        r.id, 'expired', r.actor, r.git_commit, r.error_summary, overdue.expired_at, r.person,
+        r.from_no
+    from kl_internal.overdue_runs as overdue
+    cross join lateral (
+        select r.*
+        from kl_internal.run_results as r
+        where r.state_id = overdue.state_id and r.id = overdue.id
+        offset 0  -- reads only the overdue runs
+    ) as r
+    where overdue.state_id = s.id and r.to_version_id is not null and not r.is_edit
+    order by finished_at desc
     limit 1
 ) as a
 where a.status <> 'committed' and not exists (
