@@ -7,6 +7,7 @@ from sanic import Blueprint
 from server.web import (
     activity,
     changes,
+    downstream,
     drift,
     impact,
     inventory,
@@ -35,7 +36,7 @@ _VIEWS: Final = {
     "/ui/find": search.show_search,
     "/ui/resource": resource.show_resource,
     "/ui/impact": impact.show_impact,
-    "/ui/downstream": impact.show_downstream,
+    "/ui/downstream": downstream.show_downstream,
     "/ui/activity": activity.show_activity,
     "/ui/runs": runs.show_runs,
     "/ui/drift": drift.show_drift,

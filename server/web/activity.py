@@ -38,14 +38,25 @@ async def show_activity(reader: Reader, arguments: Arguments) -> Page:
     """Show one page of the changes that match the filters, newest first."""
     filters = {name: arguments.get(name, "").strip() for name in _FILTERS}
     now = datetime.now(UTC)
-    position = _Position(_read_time("until", filters["until"], now))
-    if "before" in arguments:
-        position = _read_position(arguments["before"])
+    try:
+        position = _Position(_read_time("until", filters["until"], now))
+        if "before" in arguments:
+            position = _read_position(arguments["before"])
+        since = _read_time("since", filters["since"], position.as_of or now)
+    except KilolockError as exc:
+        return "activity.html", {
+            "status": exc.http_status,
+            "invalid": exc.message,
+            "changes": [],
+            "filters": filters,
+            "is_first": "before" not in arguments,
+            "next": None,
+        }
     changes = await reader.rows(
         _CHANGES,
         prefix=filters["prefix"],
         author=filters["author"] or None,
-        since=_read_time("since", filters["since"], position.as_of or now),
+        since=since,
         most=_PAGE_CHANGES + 1,
         **position._asdict(),
     )

@@ -1,19 +1,38 @@
 """The diff between two versions of a state."""
 
-from typing import Final
+from typing import Any, Final
 
 from server.web.differences import fold
 from server.web.hidden_values import label_hidden
 from server.web.reader import Reader
+from server.web.replacements import replaced_paths
 from server.web.routing import Arguments, Page
 from server.web.text import natural_key
 
 _MOST_OBJECTS: Final = 500
 _LISTED_VERSIONS: Final = 200
+_VERSION: Final = """
+    select v.*, a.*
+    from kl.state_versions as v
+    cross join kl.version_author(%(name)s, %(to)s) as a
+    where v.state_id = kl.state_id(%(name)s) and v.version_no = kl.version_no(%(name)s, %(to)s)
+"""
 _IS_PRUNED: Final = """
     select
     from kl.state_versions as v
     where v.state_id = kl.state_id(%(name)s) and v.version_no = %(before)s and v.pruned
+"""
+_FROM_NO: Final = "select kl.version_no(%(name)s, %(from)s) as no"
+_AUTHORS: Final = """
+    select
+        change.author as person, count(*) as changes,
+        case when bool_and('person' = any (change.proven)) then '{person}' else '{}'::text[] end
+            as proven
+    from kl.activity as change
+    where change.state_id = %(state_id)s
+        and change.version_no > %(low)s and change.version_no <= %(high)s
+    group by change.author
+    order by min(change.version_no)
 """
 
 
@@ -23,24 +42,7 @@ async def show_changes(reader: Reader, arguments: Arguments) -> Page:
     history = await reader.rows(
         "select * from kl.state_history(%(name)s, %(most)s)", name=state.name, most=_LISTED_VERSIONS
     )
-    last = next(  # a refresh that found nothing is not the last change
-        (
-            f"v{change.version_no}"
-            for change in history
-            if change.source != "refresh" or change.added or change.changed or change.removed
-        ),
-        "current",
-    )
-    given = {"name": state.name, "to": arguments.get("to", last)}
-    version = await reader.row(
-        """
-        select v.*, a.*
-        from kl.state_versions as v
-        cross join kl.version_author(%(name)s, %(to)s) as a
-        where v.state_id = kl.state_id(%(name)s) and v.version_no = kl.version_no(%(name)s, %(to)s)
-        """,
-        **given,
-    )
+    version = await reader.row(_VERSION, name=state.name, to=arguments.get("to", _last(history)))
     to = version.version_no
     place = next((i for i, change in enumerate(history) if change.version_no <= to), None)
     before, interleaved, pruned = to - 1, False, False
@@ -69,12 +71,29 @@ async def show_changes(reader: Reader, arguments: Arguments) -> Page:
             "select * from kl.diff_versions(%(name)s, %(from)s, %(to)s)", **given
         )
     await label_hidden(reader, state.state_id, rows)
-    repeated, groups = fold(rows)
+
+    is_one_run = given["from"] in ("@run", "previous")
+    from_no = before
+    if given["from"] == "v0":
+        from_no = 0
+    elif given["from"] != own and not is_one_run:
+        from_no = (await reader.row(_FROM_NO, **given)).no
+    low, high = sorted((from_no, to))
+    replaced: set[str] = set()
+    if any(row.change == "changed" for row in rows):
+        run_id = version.run_id if is_one_run else None
+        replaced = await replaced_paths(reader, state.state_id, low, high, run_id)
+    authors = []
+    if from_no != before:
+        authors = await reader.rows(_AUTHORS, state_id=state.state_id, low=low, high=high)
+
+    repeated, groups = fold(rows, replaced)
     return "changes.html", {
         "state": state,
         "version": version,
+        "authors": authors,
         "from": given["from"],
-        "base": f"v{before}" if given["from"] == "@run" else given["from"],
+        "base": f"v{from_no}",
         "history": history,
         "older": history[place + 1] if place is not None and place + 1 < len(history) else None,
         "newer": history[place - 1] if place else None,
@@ -86,3 +105,11 @@ async def show_changes(reader: Reader, arguments: Arguments) -> Page:
         "repeated": repeated,
         "groups": groups,
     }
+
+
+def _last(history: list[Any]) -> str:
+    """Return the version of the last change. A refresh that found nothing is not a change."""
+    for change in history:
+        if change.source != "refresh" or change.added or change.changed or change.removed:
+            return f"v{change.version_no}"
+    return "current"

@@ -1,40 +1,27 @@
 """Condense a diff, so that a change which many objects share is shown once."""
 
-import re
-from collections.abc import Callable
+from collections.abc import Container
 from typing import Any, Final, NamedTuple
 
-from server.web import text
-from server.web.hidden_values import LABELS
+from pyengine.instance_keys import without_keys
+from server.web.changed_values import Change, difference
+from server.web.text import split_address
 
 _OFTEN: Final = 3  # objects
 _MOST_COLUMNS: Final = 3
 
-Change = dict[str, Any]
-
-
-class ValueDifference(NamedTuple):
-    """One changed value. `before` and `after` are the common prefix and suffix of two strings."""
-
-    kind: str  # masked, added, removed, changed, other
-    old: Any = None
-    new: Any = None
-    before: str = ""
-    after: str = ""
-
 
 class Repeated(NamedTuple):
-    """The same change in many objects."""
+    """The same old and new value in many objects."""
 
-    path: str
-    olds: list[Any]
-    new: ValueDifference
+    change: Change
     objects: list[Any]
 
 
 class ChangeGroup(NamedTuple):
-    """Objects with the same name and the same changed attributes, in different modules."""
+    """Instances of one resource with the same changed attributes, or a single object."""
 
+    kind: str  # added, removed, changed or replaced
     rows: list[tuple[Any, list[Change]]]
 
     @property
@@ -43,92 +30,43 @@ class ChangeGroup(NamedTuple):
         return len(self.rows) >= _OFTEN
 
 
-def fold(rows: list[Any]) -> tuple[list[Repeated], list[ChangeGroup]]:
-    """Return the changes that many objects share, and the objects with their other changes."""
-    places: dict[object, list[tuple[Any, Change]]] = {}
+def fold(rows: list[Any], replaced: Container[str]) -> tuple[list[Repeated], list[ChangeGroup]]:
+    """Return the changes that many objects share, and the objects with their other changes.
+
+    `replaced` has the paths of replaced objects. Those are always listed, with all their changes.
+    """
+    places: dict[str, Repeated] = {}
     for row in rows:
         for change in _changes(row):
-            if key := _key(change):
-                places.setdefault(key, []).append((row, change))
-    often = {key: found for key, found in places.items() if len(found) >= _OFTEN}
-    repeated = [
-        Repeated(
-            found[0][1]["path"],
-            _unique(difference(change).old for _, change in found if "old" in change),
-            difference(found[0][1]),
-            [row for row, _ in found],
-        )
-        for found in sorted(often.values(), key=len, reverse=True)
-    ]
+            # Two masked values look the same, but may differ.
+            if row.path not in replaced and difference(change).kind != "masked":
+                places.setdefault(repr(change), Repeated(change, [])).objects.append(row)
+    often = {key: found for key, found in places.items() if len(found.objects) >= _OFTEN}
+
     groups: dict[object, ChangeGroup] = {}
     for row in rows:
-        rest = [change for change in _changes(row) if _key(change) not in often]
-        if row.change == "encrypted" or (row.change == "changed" and not rest):
+        kind, rest = row.change, _changes(row)
+        if kind == "changed" and row.path in replaced:
+            kind = "replaced"
+        else:
+            rest = [change for change in rest if repr(change) not in often]
+        if kind == "encrypted" or (kind == "changed" and not rest):
             continue
         shape: object = row.path
-        if row.change == "changed" and len(rest) <= _MOST_COLUMNS:
-            address = text.split_address(row.address)
-            shape = (address.type, address.name, *(change["path"] for change in rest))
-        groups.setdefault(shape, ChangeGroup([])).rows.append((row, rest))
+        if rest and len(rest) <= _MOST_COLUMNS and not row.deposed_key:
+            address = split_address(without_keys(row.address))
+            shape = (kind, address.type, address.name, *(change["path"] for change in rest))
+        groups.setdefault(shape, ChangeGroup(kind, [])).rows.append((row, rest))
+    repeated = sorted(often.values(), key=lambda found: -len(found.objects))
     return repeated, list(groups.values())
 
 
 def _changes(row: Any) -> list[Change]:  # noqa: ANN401 - a row of kl.diff_versions
-    """Return the changed attributes, or else the other fields that differ."""
+    """Return the changed attributes, and the other fields that differ, such as status."""
     if row.change != "changed":
         return []
-    return row.changes or [{"path": part, "other": True} for part in row.changed_parts]
-
-
-def _key(change: Change) -> object:
-    """Return a key that equal changes share, or None if the values are masked."""
-    found = difference(change)
-    return None if found.kind == "masked" else (change["path"], found.kind, repr(found.new))
-
-
-def _unique(values: Any) -> list[Any]:  # noqa: ANN401 - any JSON
-    return list({repr(value): value for value in values}.values())
-
-
-def difference(change: Change, keep: int = 34) -> ValueDifference:
-    """Return the part of a value that changed, with up to `keep` characters before it."""
-    old, new = change.get("old"), change.get("new")
-    if "other" in change:
-        return ValueDifference("other")
-    for mask in LABELS:
-        if mask in (old, new):
-            return ValueDifference("masked", new=mask)
-    if isinstance(new, str) and old == new.replace("(new sensitive value)", "(sensitive value)"):
-        # Only a masked field or a hidden word of the string has changed.
-        return ValueDifference("masked", new=next(iter(LABELS)))
-    if "old" not in change:
-        return ValueDifference("added", new=new)
-    if "new" not in change:
-        return ValueDifference("removed", old=old)
-    if not (isinstance(old, str) and isinstance(new, str) and old and new):
-        return ValueDifference("changed", old, new)
-    start, end = _shared(old, new)
-    before, after = old[:start], old[len(old) - end :]
-    return ValueDifference(
-        "changed",
-        old[start : len(old) - end],
-        new[start : len(new) - end],
-        before if len(before) <= keep else f"…{before[len(before) - keep + 1 :]}" if keep else "",
-        after if len(after) <= 14 else f"{after[:13]}…" if keep else "",
-    )
-
-
-def _shared(old: str, new: str) -> tuple[int, int]:
-    """Return the lengths of the common prefix and suffix of two strings, in whole words."""
-    shortest = min(len(old), len(new))
-    start = next((i for i in range(shortest) if old[i] != new[i]), shortest)
-    while start and re.match(r"[\w.]", old[start - 1]):
-        start -= 1
-    rest = shortest - start
-    end = next((i for i in range(rest) if old[-1 - i] != new[-1 - i]), rest)
-    while end and re.match(r"[\w.]", old[-end]):
-        end -= 1
-    return start, end
-
-
-FILTERS: Final[dict[str, Callable[..., Any]]] = {"difference": difference}
+    others: list[Change] = row.other_changes or []
+    if not row.changes:
+        return others
+    # A field whose values are not shown, such as "private", adds nothing to changed attributes.
+    return [*row.changes, *(change for change in others if difference(change).kind != "other")]

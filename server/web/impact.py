@@ -1,7 +1,8 @@
-"""The dependents of a resource, drawn with one column for each depth."""
+"""The dependents of a resource, drawn with one column for each depth, and listed by name."""
 
 from collections import Counter
 from typing import Any, Final, NamedTuple
+from uuid import UUID
 
 from pyengine.instance_keys import without_keys
 from pyengine.wording import count
@@ -13,22 +14,17 @@ from server.web.text import natural_key, read_number, short_module, split_addres
 _MOST_BOXES: Final = 200
 _ROW: Final = 22  # px
 _NAMED_TYPES: Final = 5
-_PAGE_STATES: Final = 50
+_PAGE_DEPENDENTS: Final = 200
 
 _GRAPH: Final = "select * from kl.dependency_graph(%(state)s, %(address)s, true)"
 _HOLDERS: Final = """
     select h.* from kl.holders_of(%(state)s, %(addresses)s) as h where h.writes
 """
-_DOWNSTREAM: Final = """
-    select
-        b.dependent_state as name, min(b.hops) as hops, count(*) as resources,
-        array_agg(distinct b.address) filter (where b.type = 'terraform_remote_state') as sources,
-        count(*) over () as total, sum(count(*)) over ()::bigint as all_resources
-    from kl.blast_radius(%(state)s, %(address)s, p_across_states => true) as b
-    where b.hops > 0
-    group by b.dependent_state
-    order by 2, b.dependent_state collate "C"
-    limit %(rows)s offset %(skip)s
+_INSTANCES: Final = """
+    select resource.address, resource.config_address
+    from kl.resources as resource
+    where resource.state_id = %(state_id)s and resource.config_address = any (%(addresses)s)
+        and resource.deposed_key is null
 """
 
 
@@ -51,6 +47,17 @@ class DiagramBox(NamedTuple):
     marks: str
 
 
+class Dependent(NamedTuple):
+    """An instance in the list below the diagram."""
+
+    address: str
+    config_address: str
+    depth: int
+
+
+Column = list[tuple[str, list[DiagramBox]]]  # modules with their boxes
+
+
 async def show_impact(reader: Reader, arguments: Arguments) -> Page:
     """Show everything that depends on a resource."""
     state = await reader.state(arguments.get("state"))
@@ -70,7 +77,19 @@ async def show_impact(reader: Reader, arguments: Arguments) -> Page:
     by_module = len(nodes) > _MOST_BOXES
     followers = [node for node in nodes if node.depth]
     columns, lines = _draw(nodes, marks, by_module=by_module)
+
+    dependents = await _list_dependents(reader, state.state_id, followers)
+    chosen = _find_box(columns, arguments)
+    listed = [each for each in dependents if not chosen or each.config_address in chosen.addresses]
+    skipped = read_number(arguments.get("skip"))
+    if skipped >= len(listed):
+        skipped = 0
     return "impact.html", {
+        "chosen": chosen,
+        "dependents": listed,
+        "instance_of": {each.config_address: each.address for each in dependents},
+        "skipped": skipped,
+        "page_size": _PAGE_DEPENDENTS,
         "state": state,
         "address": address,
         "by_module": by_module,
@@ -87,31 +106,27 @@ async def show_impact(reader: Reader, arguments: Arguments) -> Page:
     }
 
 
-async def show_downstream(reader: Reader, arguments: Arguments) -> Page:
-    """Show one page of the states that a change of a resource can reach."""
-    state = await reader.state(arguments.get("state"))
-    address, skipped = arguments.get("address", ""), read_number(arguments.get("skip"))
-    rows = await reader.rows_everywhere(
-        _DOWNSTREAM,
-        complete=True,
-        state=state.name,
-        address=address,
-        rows=_PAGE_STATES,
-        skip=skipped,
+async def _list_dependents(reader: Reader, state_id: UUID, nodes: list[Any]) -> list[Dependent]:
+    """Return the instances of the nodes, nearest first."""
+    depths = {node.config_address: node.depth for node in nodes}
+    rows = await reader.rows(_INSTANCES, state_id=state_id, addresses=list(depths))
+    dependents = [
+        Dependent(row.address, row.config_address, depths[row.config_address]) for row in rows
+    ]
+    return sorted(dependents, key=lambda each: (each.depth, natural_key(each.address)))
+
+
+def _find_box(columns: list[Column], arguments: Arguments) -> DiagramBox | None:
+    """Return the box to which the URL limits the list of dependents."""
+    wanted = Key(
+        read_number(arguments.get("depth")), arguments.get("module", ""), arguments.get("type", "")
     )
-    if skipped and not rows:
-        return await show_downstream(reader, arguments | {"skip": ""})
-    return "downstream.html", {
-        "state": state,
-        "address": address,
-        "rows": rows,
-        "unlinked": await unlinked_readers(reader),
-        "skipped": skipped,
-        "page_size": _PAGE_STATES,
-    }
-
-
-Column = list[tuple[str, list[DiagramBox]]]  # modules with their boxes
+    for column in columns[1:]:
+        for _, boxes in column:
+            for box in boxes:
+                if box.key == wanted:
+                    return box
+    return None
 
 
 def _draw(

@@ -4,7 +4,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 from server.web import pictures
-from server.web.locks import list_holders
+from server.web.locks import digest_of, list_holders
 from server.web.reader import Reader
 from server.web.routing import Arguments, Page
 from server.web.text import read_number
@@ -30,7 +30,7 @@ _HISTORY: Final = """
     ) as modules, h.run_id in (
         select a.apply_id::text
         from kl.apply_runs as a
-        where a.state_id = (select kl.state_id(%(name)s)) and a.status = 'failed'
+        where a.state_id = (select kl.state_id(%(name)s)) and a.status in ('failed', 'expired')
     ) as failed
     from (
         select h.*, row_number() over (order by h.version_no desc) as place
@@ -76,13 +76,16 @@ async def show_state(reader: Reader, arguments: Arguments) -> Page:
     history = await reader.rows(
         _HISTORY, name=state.name, most=_ALL_CHANGES, first=0, detailed=_LISTED_CHANGES
     )
+    # Read these before the map, so that the next poll notices a lock that changes in between.
+    holders = await list_holders(reader, state.state_id)
     groups = []
     if not state.encrypted:
         groups = await reader.rows("select * from kl.count_resources(%(name)s)", name=state.name)
     shown = {"state_id": state.state_id}
     return "state.html", {
         "state": state,
-        "holders": await list_holders(reader, state.state_id),
+        "holders": holders,
+        "locks_digest": digest_of(holders),
         "failed_applies": await reader.rows(
             "select * from kl.failed_applies as a where a.state_id = %(state_id)s", **shown
         ),

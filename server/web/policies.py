@@ -1,6 +1,6 @@
-"""The current violations of the stored policies, for one environment at a time."""
+"""The current violations of the stored policies."""
 
-from typing import Final
+from typing import Any, Final, NamedTuple
 
 from pyengine._policies.evaluation import check
 from pyengine._policies.messages import CheckRequest, CheckResponse
@@ -11,28 +11,42 @@ from server.web.routing import Arguments, DeferredPage, Page
 _SHOWN_VIOLATIONS: Final = 100
 
 
+class Audit(NamedTuple):
+    """The outcome of one environment's policies."""
+
+    environment: str
+    results: list[Any]
+    notices: list[str]
+    # Why none of the policies could run.
+    error: KilolockError | None
+
+
 async def show_policies(reader: Reader, arguments: Arguments) -> Page | DeferredPage:
-    """Run the policies of the chosen environment, or of the first that has any."""
+    """Run the policies of the chosen environment, or of all environments."""
     stored = await reader.rows("select p.* from kl.list_policies() as p")
     environments = sorted({policy.environment for policy in stored})
-    chosen = arguments.get("environment") or next(iter(environments), "")
+    chosen = arguments.get("environment", "")
 
-    async def audit() -> Page:
-        response, error = CheckResponse(), None
-        if chosen in environments:
-            request = CheckRequest(environment=chosen)
-            try:
-                response = await check(reader.places, reader.caller, reader.query_runner, request)
-            except KilolockError as exc:
-                error = exc
+    async def run() -> Page:
+        audits = [await _audit(reader, name) for name in environments if chosen in ("", name)]
         return "policies.html", {
             "environments": environments,
             "chosen": chosen,
-            "statements": {p.name: p.statement for p in stored if p.environment == chosen},
-            "results": sorted(response.policies, key=lambda r: (r.has_passed, r.is_advisory)),
-            "notices": response.notices,
-            "error": error,
+            "audits": audits,
+            "results": [result for audit in audits for result in audit.results],
+            "statements": {(each.environment, each.name): each.statement for each in stored},
             "most": _SHOWN_VIOLATIONS,
         }
 
-    return audit
+    return run
+
+
+async def _audit(reader: Reader, environment: str) -> Audit:
+    request = CheckRequest(environment=environment)
+    response, error = CheckResponse(), None
+    try:
+        response = await check(reader.places, reader.caller, reader.query_runner, request)
+    except KilolockError as exc:
+        error = exc
+    results = sorted(response.policies, key=lambda result: (result.has_passed, result.is_advisory))
+    return Audit(environment, results, list(response.notices), error)

@@ -7,8 +7,8 @@ from typing import Any, Final
 
 from pyengine.errors import KilolockError
 from pyengine.install import tree
-from pyengine.query import QueryDoor
 from server.web.reader import Reader, load_json
+from server.web.result_states import STATE_COLUMNS, find_states
 from server.web.routing import Arguments, DeferredPage, Page
 from server.web.view_list import VIEWS, group_views
 
@@ -36,6 +36,7 @@ _GROUPS: Final = {
     ),
     "Housekeeping": ("stale_locks", "stale_states"),
 }
+_TYPE: Final = re.compile(r"[\w-]+")
 _OTHERS: Final = "Contents"
 _ATTRIBUTES: Final = """\
 select
@@ -51,29 +52,32 @@ async def show_query(reader: Reader, arguments: Arguments) -> Page | DeferredPag
     await reader.rows("select kl.require_query()")
     views = await reader.rows(VIEWS)
     if resource_type := arguments.get("type", "").strip():
-        if not re.fullmatch(r"[\w-]+", resource_type):
-            raise KilolockError("invalid_request", "give a resource type, such as aws_instance")
-        return partial(_run, reader.query_runner, views, _ATTRIBUTES.format(resource_type))
+        if not _TYPE.fullmatch(resource_type):
+            error = KilolockError("invalid_request", "give a resource type, such as aws_instance")
+            return _page(views, "", status=400, error=error, resource_type=resource_type)
+        return partial(_run, reader, views, _ATTRIBUTES.format(resource_type))
     chosen = arguments.get("question", "")
     sql = _saved_queries().get(chosen)
     if sql is None:
         return _page(views, arguments.get("sql", ""))
-    return partial(_run, reader.query_runner, views, sql, chosen)
+    return partial(_run, reader, views, sql, chosen)
 
 
 async def run_query(reader: Reader, arguments: Arguments) -> DeferredPage:
     """Run the query from the form, and show its result."""
     await reader.rows("select kl.require_query()")
     views = await reader.rows(VIEWS)
-    return partial(_run, reader.query_runner, views, arguments.get("sql", ""))
+    return partial(_run, reader, views, arguments.get("sql", ""))
 
 
-async def _run(runner: QueryDoor, views: list[Any], sql: str, chosen: str = "") -> Page:
+async def _run(reader: Reader, views: list[Any], sql: str, chosen: str = "") -> Page:
     started = time.monotonic()
     try:
-        result = await runner.ask(sql)
+        result = await reader.query_runner.ask(sql)
     except KilolockError as exc:
         return _page(views, sql, chosen, status=400, error=exc)
+    milliseconds = round(1000 * (time.monotonic() - started))
+    names = [column.name for column in result.columns]
     rows = [load_json(bytes(row)) for row in result.rows[:_SHOWN_ROWS]]
     numeric = [column.type in _NUMBERS for column in result.columns]
     bars = numeric.index(True) if True in numeric else None  # this column gets bars
@@ -87,8 +91,9 @@ async def _run(runner: QueryDoor, views: list[Any], sql: str, chosen: str = "") 
         numeric=numeric,
         bars=bars,
         largest=max(sizes, default=0),
-        names=[column.name for column in result.columns],
-        milliseconds=round(1000 * (time.monotonic() - started)),
+        names=names,
+        states=await find_states(reader, names, rows),
+        milliseconds=milliseconds,
     )
 
 
@@ -102,6 +107,9 @@ def _page(views: list[Any], sql: str, chosen: str = "", **values: Any) -> Page: 
         "groups": {**_GROUPS, _OTHERS: others},
         "views": group_views(views),
         "titles": titles,
+        "is_type": _TYPE.fullmatch,
+        "state_columns": STATE_COLUMNS,
+        "resource_type": "",
         "result": None,
         "error": None,
     } | values

@@ -83,17 +83,21 @@ class Reader:
         """
         if self._is_placed:
             try:
-                return await self.places.main.run(
-                    lambda conn: Reader(conn, self._request).rows(query, share, **values),
-                    self.caller,
-                    read_only=True,
-                )
+                return await self.rows_apart(query, share, **values)
             except KilolockError as exc:
                 # The outage of a third database must not take this state's pages down.
                 if complete or exc.code not in ("database_unavailable", "environment_elsewhere"):
                     raise
                 self._request.ctx.lacks_database = True
         return await self.rows(query, share, **values)
+
+    async def rows_apart(self, query: str, share: float = 1, /, **values: object) -> list[Any]:
+        """Run a query in a new transaction of the main database, as a deferred page must."""
+        return await self.places.main.run(
+            lambda conn: Reader(conn, self._request).rows(query, share, **values),
+            self.caller,
+            read_only=True,
+        )
 
     async def row(self, query: str, **values: object) -> Any:  # noqa: ANN401 - any columns
         """Return the only row of a query."""

@@ -10,7 +10,7 @@ from sanic.exceptions import SanicException
 
 from pyengine.errors import KilolockError
 from server.auth import COOKIE
-from server.web import differences, hidden_values, pictures, text
+from server.web import changed_values, hidden_values, pictures, text
 from server.web.public_url import base_url, with_public_links
 from server.web.static_files import FILES, HEADERS
 
@@ -28,7 +28,7 @@ _templates = Environment(
     trim_blocks=True,
     lstrip_blocks=True,
 )
-_templates.filters |= text.FILTERS | pictures.FILTERS | differences.FILTERS
+_templates.filters |= text.FILTERS | pictures.FILTERS | changed_values.FILTERS
 _templates.filters["shell"] = shlex.quote
 _templates.globals |= {
     "files": FILES,
@@ -67,7 +67,10 @@ def render(
     settings = request.app.ctx.settings
     query = f"?{request.query_string}" if request.query_string else ""
     values = {
+        "caller": None,
         "drift_count": 0,
+        "invalid": None,
+        "is_limited": False,
         "here": request.path + query,
         "lacks_database": getattr(request.ctx, "lacks_database", False),
         "origin": base_url(request),

@@ -7,6 +7,7 @@ from typing import Any, Final
 from pyengine.errors import KilolockError
 from server.web.hidden_values import label_hidden
 from server.web.reader import Reader
+from server.web.replacements import replacing_runs
 from server.web.routing import Arguments, Page
 from server.web.text import natural_key, split_address
 
@@ -17,6 +18,18 @@ _TIMELINE: Final = """
 """
 _DEPENDENCIES: Final = "select * from kl.dependencies_of(%(state)s, %(address)s)"
 _DEPENDENTS: Final = "select * from kl.blast_radius(%(state)s, %(address)s)"
+_VERSION: Final = """
+    select version.version_no, version.created_at
+    from kl.state_versions as version
+    where version.state_id = %(state_id)s
+        and version.version_no = (select kl.version_no(%(state)s, %(at)s))
+"""
+# Terraform stores dependencies without keys, so a dependency can name no single module instance.
+_INSTANCES: Final = """
+    select distinct resource.address
+    from kl.resources as resource
+    where resource.state_id = %(state_id)s and resource.config_address = %(address)s
+"""
 _HOLDERS: Final = """
     select h.* from kl.holders_of(%(state)s, array[%(address)s]) as h where h.writes
 """
@@ -50,21 +63,31 @@ async def show_resource(reader: Reader, arguments: Arguments) -> Page:
     except KilolockError as exc:
         if exc.code != "address_not_found":
             raise
-        return "no_resource.html", given | {
-            "status": 404,
-            "state": state,
-            "nearest": await _nearest(reader, **given),
-        }
-    lives = [life for life in timeline if life.address == given["address"] and not life.deposed_key]
+        return await _show_unknown_address(reader, state, given["address"])
+    deposed_key = arguments.get("deposed")
+    lives = [life for life in timeline if life.address == given["address"]]
     if not lives:  # a module, or a resource with several instances
-        return "instances.html", given | {
-            "state": state,
-            "addresses": sorted({life.address for life in timeline}, key=natural_key),
-        }
+        is_current = any(life.delete_version_no is None for life in timeline)
+        addresses = {life.address for life in timeline}
+        return _list_instances(state, given["address"], addresses, has_graph=is_current)
+    lives = [life for life in lives if life.deposed_key == deposed_key] or lives
+
+    past = None
+    if "at" in arguments:
+        past = await reader.row(_VERSION, state_id=state.state_id, at=arguments["at"], **given)
+        lives = [life for life in lives if life.create_version_no <= past.version_no]
+        if not lives:
+            raise KilolockError(
+                "address_not_found",
+                f"the history has no {given['address']} up to v{past.version_no} of {state.name}",
+            )
     await label_hidden(reader, state.state_id, lives)
     last = lives[-1]
     is_hidden = "(hidden: " in repr(last.attributes)
-    exists = last.delete_version_no is None and not state.encrypted
+    exists = last.delete_version_no is None and not state.encrypted and not past
+    replacing = set()
+    if len(lives) > 1:
+        replacing = await replacing_runs(reader, state.state_id, given["address"])
     related: dict[str, list[Any] | None] = {
         "dependencies": [],
         "dependents": [],
@@ -82,10 +105,34 @@ async def show_resource(reader: Reader, arguments: Arguments) -> Page:
         "state": state,
         "last": last,
         "exists": exists,
+        "past": past,
+        "replacing": replacing,
         "lives": lives,
         "attributes": _attributes(lives),
         "gaps": await reader.rows(_GAPS, state_id=state.state_id) if is_hidden else [],
         "listed": _LISTED,
+    }
+
+
+async def _show_unknown_address(reader: Reader, state: Any, address: str) -> Page:  # noqa: ANN401 - a row
+    """List the instances of an address that lacks the keys of its modules, or suggest others."""
+    if instances := await reader.rows(_INSTANCES, state_id=state.state_id, address=address):
+        addresses = {instance.address for instance in instances}
+        return _list_instances(state, address, addresses, has_graph=False)
+    return "no_resource.html", {
+        "status": 404,
+        "state": state,
+        "address": address,
+        "nearest": await _nearest(reader, state.name, address),
+    }
+
+
+def _list_instances(state: Any, address: str, addresses: set[str], *, has_graph: bool) -> Page:  # noqa: ANN401 - a row
+    return "instances.html", {
+        "state": state,
+        "address": address,
+        "addresses": sorted(addresses, key=natural_key),
+        "has_graph": has_graph and not state.encrypted,
     }
 
 

@@ -14,9 +14,12 @@ from server.web.rendering import render
 
 _FORM_BYTES: Final = 1 << 20
 # Every page shows this, so it must not grow with the number of states.
-_DRIFT_COUNT: Final = """
-    select case when count(*) > 99 then '99+' else nullif(count(*), 0)::text end as found
-    from (select from kl.drift where drift_kind in ('changed', 'deleted') limit 100) as d
+_HEADER: Final = """
+    select caller.*, (
+        select case when count(*) > 99 then '99+' else nullif(count(*), 0)::text end
+        from (select from kl.drift where drift_kind in ('changed', 'deleted') limit 100) as d
+    ) as drift_count
+    from kl.describe_caller() as caller
 """
 # Without state:view, SQL views are merely empty. In that case the function raises the error.
 _REQUIRE_VIEW: Final = "select from kl.list_states() where not exists (select from kl.states)"
@@ -45,17 +48,22 @@ def route(view: View) -> Callable[[Request], Coroutine[Any, Any, HTTPResponse]]:
 async def _respond(
     readers: ReaderPool, view: View, request: Request, arguments: Arguments
 ) -> HTTPResponse:
-    async def read(reader: Reader) -> tuple[Result, str | None]:
+    async def read(reader: Reader) -> tuple[Result, Any]:
         if state is None:  # otherwise the view checks the permission for that state
             await reader.rows(_REQUIRE_VIEW)
-        return await view(reader, arguments), (await reader.row(_DRIFT_COUNT)).found
+        return await view(reader, arguments), await reader.row(_HEADER)
 
     state = arguments.get("state") or arguments.get("name") or None
-    page, drift_count = await with_reader(readers, request, state, read)
+    page, header = await with_reader(readers, request, state, read)
     if isinstance(page, HTTPResponse):
         return await compressed(request, page)
     template, values = await page() if callable(page) else page
-    return await compressed(request, render(request, template, drift_count=drift_count, **values))
+    shared = {
+        "caller": header.person or header.token_name,
+        "drift_count": header.drift_count,
+        "is_limited": not header.views_all_states,
+    }
+    return await compressed(request, render(request, template, **shared | values))
 
 
 async def read_arguments(request: Request) -> Arguments:

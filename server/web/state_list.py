@@ -3,8 +3,7 @@
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
-from pyengine.errors import KilolockError
-from server.web.locks import list_holders
+from server.web.locks import digest_of, list_holders
 from server.web.overview import SHOWN_DAYS
 from server.web.reader import Reader
 from server.web.routing import Arguments, Page
@@ -136,6 +135,13 @@ async def show_states(reader: Reader, arguments: Arguments) -> Page:
     version, skipped = arguments.get("version", ""), read_number(arguments.get("skip"))
     filters = {"prefix": prefix, "terms": terms, "version": version}
     sort = arguments.get("sort", "")
+    invalid = None
+    if sort and sort.removeprefix("-") not in _SORT_KEYS:
+        invalid = (
+            f'cannot sort by "{sort}": use one of {", ".join(_SORT_KEYS)};'
+            " put - before it for descending order"
+        )
+        sort = ""
     query = _matches_query(sort or "name")
     matches = await reader.row(query, rows=_PAGE_STATES, skip=skipped, **filters)
     if skipped and not matches.page:
@@ -148,8 +154,12 @@ async def show_states(reader: Reader, arguments: Arguments) -> Page:
         if change.created_at:
             known.append(change)
     await reader.rows(_SET_LOCAL, value="")
+    holders = await list_holders(reader)
     return "states.html", {
-        "holders": await list_holders(reader),
+        "status": 400 if invalid else 200,
+        "invalid": invalid,
+        "holders": holders,
+        "locks_digest": digest_of(holders),
         "states": await reader.rows(_STATES, ids=matches.page),
         "stopped_mirrors": await reader.rows(_STOPPED_MIRRORS),
         "source_locks": [lock.name for lock in await reader.rows(_SOURCE_LOCKS)],
@@ -170,12 +180,6 @@ async def show_states(reader: Reader, arguments: Arguments) -> Page:
 def _matches_query(sort: str) -> str:
     """Return _MATCHES for a column name. A leading `-` means descending order."""
     column = sort.removeprefix("-")
-    if column not in _SORT_KEYS:
-        raise KilolockError(
-            "invalid_request",
-            f'cannot sort by "{sort}": use one of {", ".join(_SORT_KEYS)};'
-            " put - before it for descending order",
-        )
     direction = "asc" if column == sort else "desc"
     order = f"p.name {direction}" if column == "name" else f"p.key {direction} nulls last, p.name"
     return _MATCHES.format(key=_SORT_KEYS[column], order=order)

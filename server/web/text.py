@@ -57,6 +57,13 @@ def short_module(module: str | None) -> str:
     return without_keys(module or "").rstrip(".").removeprefix("module.") or ROOT
 
 
+def instance_label(address: str) -> str:
+    """Return what tells the instances of one resource apart: `pool["blue"]`, `app [0]` or `[0]`."""
+    module, _, name = split_address(address)
+    _, bracket, key = name.partition("[")
+    return f"{module.rstrip('.').removeprefix('module.')} {bracket}{key}".strip() or ROOT
+
+
 def natural_key(name: str) -> tuple[str, str]:
     """Return a sort key that compares numbers by value: `ship_2` comes before `ship_10`."""
     return re.sub("[0-9]+", lambda digits: digits[0].zfill(20), name), name
@@ -112,13 +119,16 @@ FILTERS: Final[dict[str, Callable[..., Any]]] = {
     "day": day,
     "mark_matches": mark_matches,
     "iso": lambda moment: moment.astimezone(UTC).isoformat(timespec="seconds"),
+    "instance": instance_label,
     "listed": wording.listed,
     "long_time": lambda moment: f"{moment.astimezone(UTC):%a %-d %b %Y, %H:%M} UTC",
     "module": short_module,
     "natural_sort": natural_sort,
+    "one_line": lambda value: value.replace("\n", " ↵ "),
     "plain": plain,
     "number": lambda number: f"{number:,}",
     "pretty": pretty,
     "seconds_since": wording.seconds_since,
+    "without_keys": without_keys,
     "version": lambda number: f"v{number}",
 }

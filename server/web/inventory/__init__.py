@@ -7,7 +7,15 @@ from sanic import HTTPResponse
 from pyengine import _csv
 from pyengine.errors import KilolockError
 from server.web.inventory.growth import read_growth
-from server.web.inventory.selection import ANY, COLUMNS, NONE, TAG, Selection, filter_value
+from server.web.inventory.selection import (
+    ANY,
+    COLUMNS,
+    NONE,
+    TAG,
+    Selection,
+    filter_value,
+    valid_filters,
+)
 from server.web.reader import Reader
 from server.web.rendering import download
 from server.web.routing import Arguments, Page
@@ -105,7 +113,14 @@ class Facet(NamedTuple):
 
 async def show_inventory(reader: Reader, arguments: Arguments) -> Page | HTTPResponse:
     """Count and list the selected objects, or return all of them as CSV."""
-    selection = Selection.read(arguments)
+    try:
+        selection = Selection.read(arguments)
+    except KilolockError as exc:
+        return "inventory.html", {
+            "status": exc.http_status,
+            "invalid": exc.message,
+            "selection": Selection(valid_filters(arguments)),
+        }
     if arguments.get("format") == "csv":
         return await _export(reader, selection)
 

@@ -30,6 +30,15 @@ def filter_value(value: str | None) -> str:
     return value
 
 
+def valid_filters(arguments: Arguments) -> dict[str, str]:
+    """Return the parameters of a URL that are filters."""
+    return {
+        name: value
+        for name, value in arguments.items()
+        if name in COLUMNS or (name.startswith(TAG) and "\0" not in name)
+    }
+
+
 @dataclass(frozen=True)
 class Selection:
     """A set of managed objects."""
@@ -41,11 +50,10 @@ class Selection:
     @classmethod
     def read(cls, arguments: Arguments) -> Self:
         """Return the selection of a URL. Raises `invalid_request`."""
-        filters = {}
-        for name, value in arguments.items():
-            if name in COLUMNS or (name.startswith(TAG) and "\0" not in name):
-                filters[name] = value
-            elif name not in _OTHER_PARAMETERS:  # a mistyped filter must not select everything
+        filters = valid_filters(arguments)
+        for name in arguments:
+            # A mistyped filter must not select everything.
+            if name not in filters and name not in _OTHER_PARAMETERS:
                 message = f'unknown parameter "{name}"; use type, account, region, tag.KEY or at'
                 raise KilolockError("invalid_request", message)
         if not arguments.get("at"):
@@ -79,6 +87,11 @@ class Selection:
     def tag_keys(self) -> list[str]:
         """Return the keys of the tags that have a filter."""
         return [name.removeprefix(TAG) for name in self.filters if name.startswith(TAG)]
+
+    @property
+    def moment(self) -> str | None:
+        """Return the start of the day as a reference to a version, or None for the present."""
+        return f"{self.day}T00:00Z" if self.day else None
 
     def select(self, columns: str, view: str | None = None) -> str:
         """Return a query of the objects. It has literals, because users can take it with them."""

@@ -1,0 +1,185 @@
+"""A diff shows the values, and tells apart what kl diff tells apart."""
+
+import pytest
+from playwright.sync_api import expect
+
+from tests.support.browsing import Visitor
+from tests.support.documents import instance, lock_info, resource, state
+from tests.support.readers import marks
+from tests.support.service import running_server
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(scope="module", autouse=True)  # it cannot start after a browser
+def server(newest_cluster):
+    with newest_cluster.clone() as database, running_server(database) as running:
+        yield running
+
+
+@pytest.fixture
+def visitor(server, context):
+    page = context.new_page()
+    yield Visitor(server, page)
+    page.close()
+
+
+def write(visitor, *versions, authors=("ann", "bob", "eve")):
+    """Apply each list of resources to a new state, and open the last diff."""
+    backend = visitor.server.backend()
+    for serial, (resources, author) in enumerate(zip(versions, authors, strict=False), start=1):
+        lock = lock_info(f"run-{serial}", Who=author)
+        backend.lock(lock).raise_for_status()
+        backend.post(state(serial, *resources), lock["ID"]).raise_for_status()
+        backend.unlock(lock).raise_for_status()
+    visitor.open(f"/ui/changes?name={backend.name}")
+    return backend.name
+
+
+def one(**attributes):
+    secrets = marks("password") if "password" in attributes else []
+    return [resource("a", instance({"id": "a"} | attributes, sensitive_attributes=secrets))]
+
+
+def texts(visitor, selector):
+    return [" ".join(text.split()) for text in visitor.page.locator(selector).all_inner_texts()]
+
+
+def test_each_instance_has_its_whole_values(visitor):
+    def subnets(bits):
+        made = [
+            instance({"id": str(no), "cidr": f"10.0.{no}.0/{bits or 20 + no}"}, index_key=no)
+            for no in range(3)
+        ]
+        return [resource("subnet", *made)]
+
+    name = write(visitor, subnets(None), subnets(8))
+    assert texts(visitor, ".grid tbody tr") == [
+        "[0] 10.0.0.0/20→10.0.0.0/8",
+        "[1] 10.0.1.0/21→10.0.1.0/8",
+        "[2] 10.0.2.0/22→10.0.2.0/8",
+    ]
+    visitor.open(f"/ui/resource?state={name}&address=terraform_data.subnet[1]")
+    assert texts(visitor, ".hist .c1") == ["cidr 10.0.1.0/21→10.0.1.0/8"]
+
+
+def test_an_identical_change_is_shown_once(visitor):
+    def services(image):
+        return [resource(name, instance({"id": name, "image": image})) for name in "abc"]
+
+    write(visitor, services("shop:1"), services("shop:2"))
+    assert texts(visitor, ".same .v") == ["shop:1→shop:2"]
+    assert visitor.page.locator(".same ul a").count() == 3
+
+
+def test_instances_of_a_module_keep_their_keys(visitor):
+    def pools(size):
+        return [
+            resource("a", instance({"id": key, "size": size + no}), module=f'module.pool["{key}"]')
+            for no, key in enumerate(("blue", "green", "red"))
+        ]
+
+    write(visitor, pools(1), pools(5))
+    assert texts(visitor, ".grid td:first-child") == [
+        'pool["blue"]',
+        'pool["green"]',
+        'pool["red"]',
+    ]
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "removed", "added"),
+    [
+        ("net:\npublic: yes\n", "net:\n  public: yes\n", ["- public: yes"], ["+ ··public: yes"]),
+        ("# clean up", "# clean\nup", ["- # clean up"], ["+ # clean", "+ up"]),
+        ("a\nb", "a\nb\n", [], ["+ "]),
+        ("a\nb", "a\r\nb", ["- a"], ["+ a\\r"]),
+        ("a b", "a\tb", ["a b"], ["a\\tb"]),
+        ("a b", "a  b", ["a b"], ["a  b"]),
+        ("a", "a ", ['"a"'], ['"a "']),
+        ("8080", 8080, ['"8080"'], ["8080"]),
+        (True, "true", ["true"], ['"true"']),
+        (None, "null", ["null"], ['"null"']),
+        ("[]", [], ['"[]"'], ["[]"]),
+    ],
+)
+def test_the_two_sides_look_different(visitor, old, new, removed, added):
+    write(visitor, one(value=old), one(value=new))
+    assert visitor.page.locator(".chgs del").all_inner_texts() == removed
+    assert visitor.page.locator(".chgs ins").all_inner_texts() == added
+
+
+def test_a_long_text_shows_only_the_lines_around_a_change(visitor):
+    lines = [f"line {no}" for no in range(1000)]
+    edited = [*lines[:500], "new", *lines[500:]]
+    write(visitor, one(text="\n".join(lines)), one(text="\n".join(edited)))
+    assert texts(visitor, ".lines > *") == [
+        *("… 498 unchanged lines", "line 498", "line 499", "+ new"),
+        *("line 500", "line 501", "… 498 unchanged lines"),
+    ]
+
+
+def test_an_attribute_keeps_its_line_breaks(visitor):
+    script = "# clean up\n  rm -r build"
+    name = write(visitor, one(script=script))
+    visitor.open(f"/ui/resource?state={name}&address=terraform_data.a")
+    assert visitor.page.locator("tr", has_text="script").locator("pre").inner_text() == script
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "shown"),
+    [
+        ({}, {"password": "treetop"}, "+sensitive"),
+        ({"password": "treetop"}, {}, "\N{MINUS SIGN}sensitive"),
+        ({"password": "treetop"}, {"password": "hilltop"}, "sensitive changed"),
+    ],
+)
+def test_a_secret_is_added_removed_or_changed(visitor, old, new, shown):
+    name = write(visitor, one(**old), one(**new))
+    assert texts(visitor, ".chgs dd") == [shown]
+    visitor.open(f"/ui/resource?state={name}&address=terraform_data.a")
+    assert texts(visitor, ".hist .c1") == [f"password {shown}"]
+    assert "treetop" not in visitor.page.content()
+
+
+def test_a_replacement_is_not_an_update(visitor):
+    def pair(replaced_id, size):
+        updated = resource("updated", instance({"id": "same", "size": size}))
+        return [resource("gone", instance({"id": replaced_id, "size": size})), updated]
+
+    name = write(visitor, pair("first", 1), pair("second", 2))
+    assert texts(visitor, ".obj h3") == [
+        "± terraform_data.gone replaced",
+        "~ terraform_data.updated",
+    ]
+    visitor.page.get_by_role("link", name="terraform_data.gone").click()
+    expect(visitor.page.locator(".hist li").first).to_contain_text("replaced")
+    visitor.open(f"/ui/resource?state={name}&address=terraform_data.updated")
+    expect(visitor.page.locator(".hist")).not_to_contain_text("replaced")
+
+
+def test_a_taint_shows_beside_changed_attributes(visitor):
+    tainted = [resource("a", instance({"id": "a", "size": 2}, status="tainted"))]
+    write(visitor, one(size=1), tainted)
+    assert texts(visitor, ".chgs > *") == ["size", "1→2", "status", "+tainted"]
+
+
+def test_a_comparison_names_all_authors(visitor):
+    name = write(visitor, one(size=1), one(size=2), one(size=3))
+    assert "bob" not in visitor.page.inner_text(".facts")
+    visitor.page.locator("select[name=from]").select_option("v1")
+    expect(visitor.page.locator(".facts")).to_contain_text(
+        "2 changes between v1 and v3, by bob and eve."
+    )
+    visitor.open(f"/ui/changes?name={name}&from=v3&to=v1")
+    expect(visitor.page.locator(".facts")).to_contain_text("by bob and eve.")
+
+
+def test_an_old_diff_opens_the_object_of_its_version(visitor):
+    name = write(visitor, one(size="small"), one(size="medium"), one(size="large"))
+    visitor.open(f"/ui/changes?name={name}&to=v2")
+    visitor.page.get_by_role("link", name="terraform_data.a").click()
+    expect(visitor.page.locator(".attrs")).to_contain_text("medium")
+    expect(visitor.page.locator(".note")).to_contain_text("as of version 2")
+    visitor.page.get_by_role("link", name="Show the latest").click()
+    expect(visitor.page.locator(".attrs")).to_contain_text("large")
