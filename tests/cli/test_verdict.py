@@ -111,6 +111,7 @@ def test_where_a_link_stops(invocation, relation):
     applies = {Entrance.UNATTENDED, Entrance.SAVED_PLAN}
     exceptions = {
         Relation.USES: set(),
+        Relation.NAMESAKE: set(),
         Relation.LEFT_BEHIND: set(),
         Relation.UNSEARCHED: set(),
         Relation.ARRIVED: applies,

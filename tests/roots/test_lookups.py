@@ -3,12 +3,12 @@
 import pytest
 
 from pyengine._workflows.configuration.addresses import Node
-from pyengine._workflows.conflicts.identity import Identity
+from pyengine._workflows.conflicts.excerpts import Excerpt
 from pyengine._workflows.roots.reviewing.effects import Effects, subtype_of
 from pyengine._workflows.roots.reviewing.lookup_matching import Lookup
 from tests.support.scoped_plans import install_providers
 
-VPC = Identity.of("aws_vpc.a", {"id": "vpc-1", "name": "main"})
+VPC = Excerpt.of("aws_vpc.a", {"id": "vpc-1", "name": "main"})
 
 
 def sees(data_type, values, *, updated=(), created=()):

@@ -92,6 +92,7 @@ def test_users_in_another_database(newest_cluster):
         assert users("near") == ["app", far]
         assert users(far) == ["near"]
         assert server.call("unsearched_states", state=far) == []
+        assert server.call("namesakes", state=far) == []
         assert server.rows("select count(*) from resource_references") == [(3,)]
         assert ">near</span>" in page(server, far)
 

@@ -11,8 +11,8 @@ from urllib.parse import urlsplit
 def running_gateway(target, tls=None):
     """`script` has the next responses as (status, headers, body). None forwards the request.
 
-    Requests for the path `refused` get status 500. Those for the release are apart: they have
-    `release_script`, and are recorded in `release_requests`.
+    Requests for the path `refused` get `refusal`, by default status 500. Those for the release are
+    apart: they have `release_script`, and are recorded in `release_requests`.
     """
     with HTTPServer(("127.0.0.1", 0), _Handler) as gateway:
         if tls:
@@ -20,7 +20,7 @@ def running_gateway(target, tls=None):
         gateway.url = f"{'https' if tls else 'http'}://127.0.0.1:{gateway.server_port}"
         gateway.target, gateway.script, gateway.requests = target, [], []
         gateway.release_script, gateway.release_requests = [], []
-        gateway.refused = None
+        gateway.refused, gateway.refusal = None, (500, {}, b"")
         thread = Thread(target=gateway.serve_forever, args=(0.01,))
         thread.start()
         try:
@@ -42,7 +42,7 @@ class _Handler(BaseHTTPRequestHandler):
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         scripted = script.pop(0) if script else None
         if self.path == self.server.refused:
-            scripted = (500, {}, b"")
+            scripted = self.server.refusal
         status, headers, content = scripted or self._forward(body)
         self.send_response_only(status)
         for header in (headers | {"Content-Length": len(content)}).items():

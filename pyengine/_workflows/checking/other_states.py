@@ -12,7 +12,7 @@ import msgspec
 from pyengine._workflows.checking.given_plans import GivenPlan, stored_objects
 from pyengine._workflows.client import Call
 from pyengine._workflows.conflicts.decision import UserChange, decide_conflicts
-from pyengine._workflows.conflicts.identity import Identity
+from pyengine._workflows.conflicts.excerpts import Excerpt
 from pyengine._workflows.conflicts.links import Link, Relation
 from pyengine._workflows.conflicts.search import StateCall, search_other_states
 from pyengine._workflows.policies.plan_json import ResourceChange
@@ -45,7 +45,7 @@ def find_users(call: Call, given: GivenPlan, plans: Sequence[GivenPlan]) -> list
         given.slice_name,
         users=users,
         changes=_removals(plans),
-        destroyed=list(map(_identity_of, deleted)) if imported else [],
+        destroyed=list(map(_excerpt_of, deleted)) if imported else [],
         imported=imported,
     )
     return links + unsearched
@@ -65,7 +65,7 @@ def _search(call_for_state: StateCall, given: GivenPlan) -> tuple[list[Link], li
     except KilolockError as exc:
         if exc.code not in ("forbidden", "unsupported_capability"):
             raise
-        return [], [Link(Relation.UNSEARCHED, exc.message)]
+        return [], [Link(Relation.UNKNOWN, exc.message)]
 
     # For a slice, the search also covers the same state, because other slices may have users.
     own = {
@@ -84,12 +84,12 @@ def _removals(plans: Sequence[GivenPlan]) -> Iterator[UserChange]:
             yield UserChange(given.state, address, "forget")
 
 
-def _imports(plans: Sequence[GivenPlan]) -> Iterator[tuple[str, Identity]]:
+def _imports(plans: Sequence[GivenPlan]) -> Iterator[tuple[str, Excerpt]]:
     """Yield each object that a plan imports, with the state of that plan."""
     for given in plans:
         for resource in given.plan.resource_changes:
             if resource.change.importing is not None:
-                yield given.state, _identity_of(resource)
+                yield given.state, _excerpt_of(resource)
 
 
 def _find_arrived(call: Call, given: GivenPlan) -> list[Link]:
@@ -108,6 +108,6 @@ def _find_arrived(call: Call, given: GivenPlan) -> list[Link]:
     ]
 
 
-def _identity_of(resource: ResourceChange) -> Identity:
+def _excerpt_of(resource: ResourceChange) -> Excerpt:
     before = msgspec.json.decode(resource.change.before)
-    return Identity.of(resource.address, before if isinstance(before, dict) else None)
+    return Excerpt.of(resource.address, before if isinstance(before, dict) else None)

@@ -31,11 +31,23 @@ class Relation(Enum):
     UNKNOWN = "destroys objects, and the search for other states that manage them failed: {objects}"
     # These are only reported.
     USES = "destroys objects that {other} uses: {objects}"
+    NAMESAKE = (
+        "destroys objects whose names {other} also has: {objects}; if they are the same objects,"
+        " add a removed block with destroy = false"
+    )
     LEFT_BEHIND = (
         "destroys objects that {other} also has: {objects}; that state was migrated elsewhere,"
         " so it may be only a leftover"
     )
     UNSEARCHED = "destroys objects, and the search for their users is incomplete: {objects}"
+
+
+_ONLY_REPORTED: Final = (
+    Relation.USES,
+    Relation.NAMESAKE,
+    Relation.LEFT_BEHIND,
+    Relation.UNSEARCHED,
+)
 
 
 @dataclass(frozen=True)
@@ -54,7 +66,7 @@ class Link:
     @property
     def stops_apply(self) -> bool:
         """Return whether an unattended apply needs the override."""
-        return self.relation not in (Relation.USES, Relation.LEFT_BEHIND, Relation.UNSEARCHED)
+        return self.relation not in _ONLY_REPORTED
 
 
 def describe(links: Iterable[Link], roots: Mapping[str, str] | None = None) -> list[str]:
@@ -63,7 +75,12 @@ def describe(links: Iterable[Link], roots: Mapping[str, str] | None = None) -> l
     `roots` maps states to the names of their root modules, as far as those are known.
     """
     groups: dict[tuple[Relation, str], list[Link]] = defaultdict(list)
+    stopping = set()
     for link in sorted(links, key=lambda link: (not link.stops_apply, link.state)):
+        if link.stops_apply:
+            stopping.add((link.address, link.state))
+        elif link.relation is Relation.NAMESAKE and (link.address, link.state) in stopping:
+            continue  # an identifier or an import has removed the doubt
         groups[link.relation, link.state].append(link)
 
     lines = []

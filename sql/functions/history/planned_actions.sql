@@ -67,17 +67,21 @@ set enable_seqscan = off  -- the table grows
 set jit = off
 as $$
 declare
-    v_unwritten constant bigint[] := array(
-        select missed.id
-        from kl_internal.missed_replacements(p_run) as missed
-        where not missed.is_written
-    );
     v_missed    record;
+    v_unwritten bigint[];
 begin
-    if v_unwritten <> '{}' then
-        perform kl_internal.write_again(p_run, v_unwritten);
-    end if;
-    for v_missed in select missed.* from kl_internal.missed_replacements(p_run) as missed loop
+    -- Find the current rows of the objects that the history still takes for the replaced ones.
+    for v_missed in
+        select content.id, content.version_no, version.run_id
+        from unnest(p_run.replaced_ids) as replaced (id)
+        cross join lateral kl_internal.later_contents(p_run.state_id, replaced.id) as content
+        cross join lateral kl_internal.version_of(p_run.state_id, content.version_no) as version
+        where content.closed_no is null
+    loop
+        if v_missed.run_id is distinct from p_run.id::text then
+            v_unwritten := v_unwritten || v_missed.id;
+            continue;
+        end if;
         update kl_internal.predecessors as link
         set relation = 'successor', first_seen_at = null, changed_at = null,
             previous_address = null, is_found = false
@@ -87,21 +91,10 @@ begin
             int8multirange(int8range(v_missed.version_no, v_missed.version_no, '[]'))
         );
     end loop;
+    if v_unwritten is not null then
+        perform kl_internal.write_again(p_run, v_unwritten);
+    end if;
 end;
-$$;
-
--- The current rows of the objects that a run was to replace, and that the history still takes for
--- the old ones. is_written: the run has written that row.
-create or replace function kl_internal.missed_replacements(p_run kl_internal.apply_runs)
-returns table (id bigint, version_no bigint, is_written boolean)
-language sql stable
-set search_path = pg_catalog, pg_temp
-as $$
-    select content.id, content.version_no, (version.run_id = p_run.id::text) is true
-    from unnest(p_run.replaced_ids) as replaced (id)
-    cross join lateral kl_internal.later_contents(p_run.state_id, replaced.id) as content
-    cross join lateral kl_internal.version_of(p_run.state_id, content.version_no) as version
-    where content.closed_no is null;
 $$;
 
 -- Give new rows to objects that equal the ones which they have replaced, in a version with the

@@ -151,7 +151,8 @@ as $$
         cross join lateral (
             select cached.state_id, cached.id
             from kl_internal.identifier_cache as cached
-            where cached.identifier in (old.object_id, old.arn) and cached.role = 'own'
+            where cached.identifier in (old.unique_id, old.object_id, old.arn)
+                and cached.role = 'own'
             offset 0  -- forces an index lookup, whatever the row estimates
         ) as cached
         join kl_internal.states as state on state.id = cached.state_id

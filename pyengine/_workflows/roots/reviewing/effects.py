@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final, Self
 
-from pyengine._workflows.conflicts.identity import Identity
+from pyengine._workflows.conflicts.excerpts import Excerpt
 from pyengine._workflows.conflicts.links import Link
 from pyengine._workflows.terraform.plan import Plan, PlannedChange
 
@@ -25,12 +25,12 @@ class Effects:
     # that it destroys.
     links: list[Link]
     # These include the replaced objects.
-    destroyed: list[Identity]
+    destroyed: list[Excerpt]
     # None if the imports are not known, because the apply may do more than this plan shows.
-    imported: list[Identity] | None
+    imported: list[Excerpt] | None
     # By address, the new value of each changed attribute.
     rewritten: dict[str, dict[str, object]] = field(repr=False)
-    updated: list[Identity]
+    updated: list[Excerpt]
     # The types of the new objects, including replacements, each with its `subtype_of`.
     created_types: set[tuple[str, str | None]]
 
@@ -42,13 +42,13 @@ class Effects:
         created_types = set()
         for change in plan.managed:
             if "delete" in change.actions:
-                destroyed.append(Identity.of(change.stored_address, change.before))
+                destroyed.append(Excerpt.of(change.stored_address, change.before))
             if change.is_import:
-                imported.append(Identity.of(change.address, change.before))
+                imported.append(Excerpt.of(change.address, change.before))
             if not change.deposed:
                 rewritten[change.stored_address] = _changed_attributes(change)
             if "update" in change.actions:
-                updated.append(Identity.of(change.stored_address, change.before))
+                updated.append(Excerpt.of(change.stored_address, change.before))
             if "create" in change.actions:
                 created_types.add((change.node.type, subtype_of(change.node.type, change.after)))
         return cls(links, destroyed, imported, rewritten, updated, created_types)

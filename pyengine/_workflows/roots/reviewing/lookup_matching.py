@@ -20,7 +20,7 @@ from typing import Final, Self
 from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.configuration.checkout import Checkout
 from pyengine._workflows.configuration.graph import Configuration
-from pyengine._workflows.conflicts.identity import Identity
+from pyengine._workflows.conflicts.excerpts import Excerpt
 from pyengine._workflows.roots.reviewing.effects import Effects, subtype_of
 from pyengine._workflows.roots.skipping.inputs import find_lookups
 from pyengine._workflows.terraform.plan import Plan
@@ -67,10 +67,12 @@ class Lookup:
                 return True
         return any(map(self._identifies, [*effects.updated, *effects.destroyed]))
 
-    def _identifies(self, changed: Identity) -> bool:
+    def _identifies(self, changed: Excerpt) -> bool:
         """Return whether this lookup's values show that it has read the changed object."""
         if finds_type(self.node.type, changed.type):
-            return any(value.lower() in self.strings for value in changed.values.values())
+            name = changed.values.get("name")
+            names = [name.lower()] if name else []
+            return not self.strings.isdisjoint([*changed.identifiers, *names])
         if _provider_of(self.node.type) == _provider_of(changed.type):
             # A subnet has the ID of its VPC, but does not change with the VPC's tags.
             return not self.results.isdisjoint(changed.identifiers)

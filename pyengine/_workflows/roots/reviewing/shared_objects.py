@@ -18,7 +18,7 @@ from dataclasses import replace
 
 from pyengine._workflows.configuration.addresses import node_of
 from pyengine._workflows.conflicts.decision import UserChange, decide_conflicts
-from pyengine._workflows.conflicts.identity import Identity
+from pyengine._workflows.conflicts.excerpts import Excerpt
 from pyengine._workflows.conflicts.links import Link, Relation, warnings
 from pyengine._workflows.roots.discovering.repository import Repository
 from pyengine._workflows.roots.outcome import Outcomes, RootOutcome, Status
@@ -125,22 +125,22 @@ def _changes_of_users(
                 yield UserChange(state, address, "read")
 
 
-def _used_objects(effects: Effects) -> dict[tuple[str, str], list[Identity]]:
+def _used_objects(effects: Effects) -> dict[tuple[str, str], list[Excerpt]]:
     """Return the destroyed objects by the state and the address of each of their users."""
     destroyed = defaultdict(list)  # an address may also have deposed objects
-    for identity in effects.destroyed:
-        destroyed[identity.address].append(identity)
-    used_by: dict[tuple[str, str], list[Identity]] = defaultdict(list)
+    for excerpt in effects.destroyed:
+        destroyed[excerpt.address].append(excerpt)
+    used_by: dict[tuple[str, str], list[Excerpt]] = defaultdict(list)
     for link in effects.links:
         if link.relation is Relation.USES:
             used_by[link.state, link.other_address] += destroyed[link.address]
     return used_by
 
 
-def _mentions(values: Mapping[str, object], used: list[Identity]) -> dict[str, list[str]]:
+def _mentions(values: Mapping[str, object], used: list[Excerpt]) -> dict[str, list[str]]:
     """Return for each attribute the addresses of the objects that its value names."""
     return {
-        name: [identity.address for identity in used if identity.is_in(value)]
+        name: [excerpt.address for excerpt in used if excerpt.is_in(value)]
         for name, value in values.items()
     }
 
