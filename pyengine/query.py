@@ -210,7 +210,8 @@ class QueryDoor:
                             on_row(row)
             except psycopg.Error as exc:
                 raise _statements.describe_error(exc, text) from exc
-            gaps, has_wrong_rows = ([], False)
+            gaps: list[str] = []
+            has_wrong_rows = False
             if not is_explain:
                 gaps, has_wrong_rows = await _statements.judge_result(conn, text)
         return Answer(

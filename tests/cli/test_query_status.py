@@ -22,6 +22,9 @@ def server(cluster):
     with cluster.clone() as database, running_server(database) as server:
         server.backend("shop").post(state(1, marked, older)).raise_for_status()
         server.backend("old").post(without_schema("a")).raise_for_status()
+        server.backend("opened").post(ENCRYPTED).raise_for_status()
+        opened = state(50, block("aws_vpc", {"id": "vpc-2"}))
+        server.backend("opened").post(opened).raise_for_status()
         server.backend("vault").post(ENCRYPTED).raise_for_status()
         moved = state(40, block("aws_vpc", {"id": "vpc-1"}))
         server.backend("moved").post(moved, source="import").raise_for_status()
@@ -69,6 +72,7 @@ def test_the_rows_and_the_warning_come_with_the_failure(server, capfdbinary, for
         f"select address from (select * {OLD}) as old where {ID} = 'a'",
         f"select address {SHOP} and {AMI} in ('treetop', '(sensitive value)')",
         "select count(*) from inventory",
+        "select address from resource_changes where state_name = 'opened'",
         "select address from drift where state_name = 'shop'",
         "select address from inventory where state_name = 'moved' and first_seen_at < now()",
     ],
@@ -91,6 +95,7 @@ def test_a_result_that_may_be_wrong_fails(query, sql):
         f"select {ID} {OLD} union all select {AMI} {SHOP}",
         f"select {AMI} <> 'treetop' as masked {SHOP} and {AMI} in ('treetop', '(sensitive value)')",
         "select * from inventory where state_name = 'moved'",
+        "select * from inventory where state_name = 'opened'",
         "select max(created_at) from state_versions where state_name = 'moved'",
         "select address from resource_changes where state_name = 'moved'",
     ],

@@ -146,7 +146,8 @@ def test_drift_has_one_line_and_keeps_its_exit_status(here, service, team):
 @pytest.mark.variant
 def test_a_query_is_told_what_was_not_looked_at(at, team):
     run_listing(team.backend, {"region": REGION, "type": LOGS})
-    warnings = at("query", "select count(*) from unmanaged").err.splitlines()
+    *warnings, failure = at("query", "select count(*) from unmanaged").err.splitlines()
+    assert failure.startswith("kl: incomplete_result")
     assert len(warnings) == 2
     assert f"{LOGS} in {ACCOUNT} {REGION}: the last list failed" in warnings[0]
     assert "only 29 types" in warnings[1]
