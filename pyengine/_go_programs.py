@@ -37,7 +37,7 @@ def log_variable(provider: str) -> str:
 
 def with_defaults(environ: Mapping[str, str], providers: Iterable[str] = ()) -> dict[str, str]:
     """Turn off unread logs, and collect garbage less often. The user's own values stay."""
-    defaults = {}
+    defaults: dict[str, str] = {}
     if not wants_logs(environ):
         defaults |= dict.fromkeys([*_SDK_LOGS, *map(log_variable, providers)], "off")
     if "GOMEMLIMIT" not in environ and has_memory_to_spare():

@@ -17,12 +17,16 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from subprocess import DEVNULL, PIPE
+from typing import Final
 
 import msgspec
 from msgspec import Struct
 
 from pyengine._workflows.terraform.relay.plugins import Plugin
 from pyengine._workflows.terraform.signals import STOP_SIGNALS
+
+
+_TO_KL: Final = 1  # the descriptor of the host's standard output
 
 
 class _Request(Struct, frozen=True):
@@ -87,10 +91,10 @@ def _serve(lifeline_descriptor: int) -> None:
         ]
         session = RelaySession(Path(os.fsdecode(request.directory)), environ)
         with session.serving(plugins, request.texts):
-            _send(sys.stdout.fileno(), session.variables)
+            _send(_TO_KL, session.variables)
             lifeline.readline()
             failure = session.failure(b"")
-    _send(sys.stdout.fileno(), [*session.panics, *([failure] if failure else [])])
+    _send(_TO_KL, [*session.panics, *([failure] if failure else [])])
 
 
 def _send(descriptor: int, message: object) -> None:
