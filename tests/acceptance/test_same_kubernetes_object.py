@@ -1,4 +1,4 @@
-"""A Kubernetes object is recognized in another state, as a manifest or as a typed resource."""
+"""A manifest, a typed resource and a Helm release are recognized in another state."""
 
 import pytest
 
@@ -54,3 +54,21 @@ def test_a_name_warns_and_a_uid_stops(folder, backend, kubernetes):
     assert applied.exit_code == 1
     assert f"objects that the state {as_old_type.name} also manages" in applied.err
     assert kubernetes.api.get("/api/v1/namespaces/default/configmaps/settings").is_success
+
+
+def test_a_release_that_two_states_manage_is_not_uninstalled(folder, backend, kubernetes):
+    release = 'resource "helm_release" "web" {\nname = "shared"\nchart = "./web"\n}\n'
+    importing = 'import {\nto = helm_release.web\nid = "default/shared"\n}\n'
+    second = backend.server.backend()
+    old, new = folder(backend), folder(second)
+    for terraform, text in ((old, release), (new, release + importing)):
+        kubernetes.configure(terraform)
+        terraform.write("{apiVersion: v2, name: web, version: 1.0.0}", "web/Chart.yaml")
+        terraform.write(text)
+        terraform("init")
+        kl(terraform)("apply", "-auto-approve")
+
+    old.write("")
+    applied = kl(old).attempt("apply", "-auto-approve")
+    assert applied.exit_code == 1
+    assert f"objects that the state {second.name} also manages" in applied.err
