@@ -37,11 +37,7 @@ VIEW = {
     "namesakes", "unmanaged_gaps", "has_hidden_readers", "hidden_object_users", "list_activity",
 }  # fmt: skip
 SLICE = {
-<<<<<<< Updated upstream
-    "admit_apply", "dropped_objects", "once_configured",
-=======
-    "dropped_objects", "once_configured", "forget_dependents",
->>>>>>> Stashed changes
+    "admit_apply", "dropped_objects", "once_configured", "forget_dependents",
     "begin_scoped_apply", "force_unlock", "list_resources", "list_slices", "lock_state",
     "read_outputs", "record_state_reads", "slice_access", "state_outline", "stored_providers",
     "unconfigured_resources", "unlock_state", "open_drift", "pending_moves", "settle_moves",
