@@ -125,6 +125,8 @@ def test_the_wrong_account_stops_new_objects_but_one_deletion_does_not(terraform
     assert "nothing was applied" in run(terraform, "apply -changed", 1).err
 
     use_account(terraform, "own")
+    terraform.write(stored)
+    run(terraform, "plan -changed -refresh")  # the stopped applies have planned every object
     (own / "a.json").unlink()
     drifted = own / "b.json"
     drifted.write_text(json.dumps(json.loads(drifted.read_text()) | {"size": 9}))
