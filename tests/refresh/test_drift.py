@@ -145,7 +145,7 @@ def test_a_deletion_that_nothing_confirms(at: Refreshing) -> None:
 
         await state.refresh({a: None, b: None}, accept_deletions=False)
         await state.apply(thing("a", {"id": "new", "size": 1}), thing("b", {"id": "b"}))
-        assert await state.drift() == {b: ("deleted", True)}
+        assert await state.drift() == {b: ("deleted", False)}  # it may have been created again
         assert await state.refresh({b: None}, accept_deletions=False) == {b: "deleted"}
         assert await state.fetch("select r.address from kl.list_resources(%s) as r") == [(a,)]
 
