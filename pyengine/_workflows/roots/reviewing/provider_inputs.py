@@ -44,7 +44,7 @@ def read_provider(
         if name in _DEFAULTS:
             omitted.add(_DEFAULTS[name] + dot + below)
 
-    logins = set()
+    logins: set[str] = set()
     for text in native_texts(configuration, provider):
         logins.update(_login_paths(NativeFile(text + b"\n").elements()[0].members()))
 
