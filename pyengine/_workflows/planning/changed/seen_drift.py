@@ -17,7 +17,7 @@ def require_refresh_of_drift(root: RootModule, last: Round) -> None:
         return
     with bookkeeping(root.reporter, "record the drift that this plan has found"):
         state = UnusedDrift(root, is_ignored=True).hide(last, None).plan.state
-        drifted = set()
+        drifted: set[str] = set()
         for node in find_drift(state):
             # `show -json` lists the drifted objects only in the plan.
             candidates = state.stored_addresses(node) or last.plan.instances
