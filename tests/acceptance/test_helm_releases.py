@@ -42,7 +42,30 @@ resource "helm_release" "shop" {
 -- database.yaml --
 disk: false
 """
+LOOP = """
+resource "helm_release" "service" {
+  for_each = toset(["database", "shop", "mail"])
+  name     = each.key
+  chart    = "./charts/web"
+  values   = [file("${each.key}.yaml")]
+}
+-- database.yaml --
+disk: false
+-- shop.yaml --
+colour: red
+-- mail.yaml --
+colour: red
+"""
 CLAIM = "/api/v1/namespaces/default/persistentvolumeclaims/data"
+PATCH = {"Content-Type": "application/merge-patch+json"}
+
+
+@pytest.fixture(autouse=True)
+def _empty_cluster(kubernetes):
+    """Uninstall the releases of earlier tests. No controller would release their claim."""
+    for name in helm(kubernetes, "list", "--short").split():
+        helm(kubernetes, "uninstall", name)
+    kubernetes.api.patch(CLAIM, json={"metadata": {"finalizers": None}}, headers=PATCH)
 
 
 @contextmanager
@@ -51,11 +74,8 @@ def rollout(engineer, kubernetes):
     with kl(engineer.terraform).running(*APPLY.split()) as running:
         wait_for(lambda: kubernetes.api.get(CLAIM).is_success, 120)
         yield
-        kubernetes.api.patch(
-            f"{CLAIM}/status",
-            json={"status": {"phase": "Bound"}},
-            headers={"Content-Type": "application/merge-patch+json"},
-        ).raise_for_status()
+        bound = {"status": {"phase": "Bound"}}
+        kubernetes.api.patch(f"{CLAIM}/status", json=bound, headers=PATCH).raise_for_status()
         assert running.finish().exit_code == 0
 
 
@@ -64,11 +84,37 @@ def test_a_rollout_blocks_only_those_who_edit_its_files(folder, backend, kuberne
     bob = team.clone("bob")
     with rollout(team.main, kubernetes):
         bob.commit("main.tf", "red", "blue")
-        assert "another run is changing helm_release.database" in bob.kl(APPLY)
+        assert "planned 1 of 2 blocks" in bob.kl(APPLY)
         bob.commit("database.yaml", "", "size: 2")
         assert "Error acquiring the state lock" in bob.kl(APPLY, 1)
     assert "colour: blue" in helm(kubernetes, "get", "values", "shop")
     assert "disk: true" in helm(kubernetes, "get", "values", "database")
+
+
+def test_two_releases_of_one_loop_roll_out_at_once(folder, backend, kubernetes):
+    team = Team(folder, backend, LOOP + CHART.format("charts/web"), services=[kubernetes])
+    bob = team.clone("bob")
+    with rollout(team.main, kubernetes):
+        bob.commit("shop.yaml", "red", "blue")
+        assert "0 to add, 1 to change" in bob.kl(APPLY)
+    assert "colour: blue" in helm(kubernetes, "get", "values", "shop")
+    assert "disk: true" in helm(kubernetes, "get", "values", "database")
+
+
+def test_a_release_is_planned_only_after_an_edit_or_drift(folder, backend, kubernetes):
+    text = RELEASES + CHART.format("charts/web") + '-- other.tf --\nR "other" { input = "old" }'
+    main = Team(folder, backend, text, services=[kubernetes]).main
+    main.commit("other.tf", "old", "new")
+    assert "helm_release" not in main.kl(APPLY)
+
+    chart = main.terraform.folder / "charts/web"
+    main.commit("charts/web/Chart.yaml", "1.0.0", "1.1.0")
+    assert "0 to add, 2 to change" in main.kl("plan -changed -refresh")
+    helm(kubernetes, "upgrade", "shop", chart)
+    main.commit("charts/web/Chart.yaml", "1.1.0", "1.0.0")
+    main.kl("refresh")
+    assert "0 to add, 1 to change" in main.terraform("plan")
+    assert "0 to add, 1 to change" in main.kl("plan -changed -refresh")
 
 
 def test_a_chart_directly_below_the_root_module_is_planned_in_the_copy(folder, backend, kubernetes):

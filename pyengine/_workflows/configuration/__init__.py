@@ -18,6 +18,7 @@ call. A node is an item's address.
   reads, with `computed_paths`, `named_files` and `data_files`, and for `fileset` with `file_sets`
   and `listed_values`. `input_files` matches edited files with those answers.
   `block_texts` hashes only a block's own text, and `always_planned` lists the types with no hash.
+  `helm_releases` finds the releases that are exempt from that list.
   planning/caching/receipts.py supplies the inputs outside the files, such as the environment.
 - Keys: `units` groups blocks by their first key, and `loops` finds the references by key.
 - Reads: `value_flow` follows an argument to its inputs, with `value_leaves`, `value_parts` and
