@@ -74,7 +74,7 @@ _READ_OTHER_INPUTS: Final = (
     "docker_registry_image",
     "docker_service",
     "google_storage_object_acl",  # google/services/storage/resource_storage_object_acl.go
-    "helm_release",  # helm/resource_helm_release.go
+    "helm_release",  # helm/resource_helm_release.go; helm_releases.py has the exceptions
     "kubernetes_manifest",  # manifest/provider/plan.go
     "kustomization_resource",
     "vault_pki_secret_backend_root_cert",  # vault/resource_pki_secret_backend_root_cert.go

@@ -16,7 +16,7 @@ Its digest still covers all the inputs that kl knows.
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from fnmatch import translate
+from fnmatch import fnmatchcase, translate
 from functools import cache, partial
 from hashlib import blake2b
 from pathlib import Path
@@ -30,6 +30,7 @@ from pyengine._workflows.configuration.always_planned import ALWAYS_PLANNED
 from pyengine._workflows.configuration.file_hashes import FileHashes
 from pyengine._workflows.configuration.file_reads import FileReads
 from pyengine._workflows.configuration.graph import ORDER, Configuration, Edge
+from pyengine._workflows.configuration.helm_releases import is_fixed_release
 from pyengine._workflows.configuration.items import STATEMENTS, Item
 from pyengine._workflows.configuration.provider_graph import default_name
 from pyengine._workflows.configuration.statements import Statements
@@ -80,6 +81,7 @@ class Fingerprints:
         self._chain = cache(self._hash_chain)
         self._object_shape = cache(self._describe_object_shape)
         self._pins = cache(self._hash_pins)
+        self._is_fixed_release = cache(partial(is_fixed_release, configuration, variables))
         self._reads = FileReads(configuration, variables)
         self._hashes = FileHashes(configuration.directory)
         # The intermediate items that a fingerprint has covered so far.
@@ -254,9 +256,8 @@ class Fingerprints:
     def _add_items(self, node: Node, items: Sequence[Item], inputs: list[object]) -> str | None:
         """Append an item with its overrides and files to `inputs`. Return why they may lack one."""
         add_files, gaps = partial(self._hashes.add, node, inputs=inputs), []
-        is_volatile_kind = bool(self._volatile_kind(node, node.kind))
         # The dependents of a data source compare its values, so its directories need no hash.
-        names_files = node.kind == "resource" or not is_volatile_kind
+        names_files = node.kind == "resource" or not self._volatile_kind(node, node.kind)
         for item in items:
             inputs += (item.digest, self._pins(node.module, item.providers))
             if item.facts or item.files:
@@ -265,7 +266,7 @@ class Fingerprints:
                 gaps.append(add_files(self._reads.of_strings(node, item.paths)))
         if node in self._surroundings.settled:
             gaps.append(add_files(self._reads.of_argument(node)))
-        elif node.kind == "resource" and is_volatile_kind:
+        elif node.kind == "resource" and self._is_always_planned(node.type):
             gaps.append(add_files(self._reads.of_provider(node)))
         return next(filter(None, gaps), None)
 
@@ -281,6 +282,9 @@ class Fingerprints:
         if node in self._surroundings.settled:
             return None
         if kind == "resource" and self._is_always_planned(node.type):
+            is_listed = any(fnmatchcase(node.type, each) for each in self._surroundings.always_plan)
+            if not is_listed and self._is_fixed_release(node):
+                return None
             return "its resource type reads the clock, a file or a server, or is in always_plan"
         if kind == "data" and self._object_shape(node):
             return "it is a data source"
