@@ -26,6 +26,7 @@ Bounding the apply:
 - hidden_arguments.py adds write-only arguments and providers, and provider_inputs.py their reads.
 - free_inputs.py names the inputs that remain free.
 - given_variables.py finds the variables of the plan that the apply has forgotten.
+- unchanged_roots.py skips a root whose empty plan in the review still holds.
 - later_changes.py finds the changes of other runs that the apply would undo.
 
 Output:
