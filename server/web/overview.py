@@ -27,10 +27,15 @@ _HISTORY: Final = """
             'v' || h.version_no
         ) as m
         where h.place <= %(detailed)s and h.version_no > h.versions and h.added is not null
-    ) as modules, h.run_id in (
-        select a.apply_id::text
+    ) as modules, h.place <= %(detailed)s and exists (
+        select
         from kl.apply_runs as a
         where a.state_id = (select kl.state_id(%(name)s)) and a.status in ('failed', 'expired')
+            -- The run ID of plain Terraform is that of its lock, which can be any string.
+            and a.apply_id = case
+                when h.run_id ~ '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' then h.run_id::uuid
+            end
+        offset 0  -- by index: the view computes its status, so it would read all runs
     ) as failed
     from (
         select h.*, row_number() over (order by h.version_no desc) as place

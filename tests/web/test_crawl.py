@@ -32,9 +32,9 @@ def sample(newest_cluster):
 def kind_of(link):
     """Return what stands for a link. Of those that combine the same filters, one is followed."""
     parts = urlsplit(link)
-    names = sorted({name.partition(".")[0] for name, _ in parse_qsl(parts.query)})
+    names = [name.partition(".")[0] for name, _ in parse_qsl(parts.query)]  # tag.KEY is one filter
     if parts.path in FILTERED and (len(names) > 1 or names == ["sql"]):
-        return (parts.path, *names)
+        return (parts.path, frozenset(names))
     return link
 
 
@@ -44,6 +44,7 @@ def test_every_link_leads_to_a_page(sample, context):
     waiting, seen = deque([("/ui", "")]), {"/ui"}
     paths, failures = set(), []
     while waiting:
+        assert len(seen) < 3000, "the links do not end"
         link, source = waiting.popleft()
         status, links = page.evaluate(FETCH, link)
         paths.add(urlsplit(link).path)
@@ -53,6 +54,5 @@ def test_every_link_leads_to_a_page(sample, context):
             if kind_of(found) not in seen:
                 seen.add(kind_of(found))
                 waiting.append((found, link))
-    print(len(seen))
     assert failures == []
     assert paths >= PAGES.keys() - {"/ui/held", "/ui/history"}  # polled; for longer histories

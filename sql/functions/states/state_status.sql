@@ -72,7 +72,12 @@ begin
             from (
                 select a.*, extract(epoch from now() - a.started_at)::bigint as age_seconds
                 from kl.apply_runs as a
-                where a.state_id = v_state_id and a.status = 'running'
+                where a.state_id = v_state_id and a.status = 'running' and a.apply_id = any (array(
+                    -- The view computes its status, so a condition on that could use no index.
+                    select run.id
+                    from kl_internal.apply_runs as run
+                    where run.state_id = v_state_id and run.status = 'running'
+                ))
             ) as a
         ),
         'refresh_runs', (
@@ -81,7 +86,7 @@ begin
                 select r.*, extract(epoch from now() - r.started_at)::bigint as age_seconds
                 from kl.refresh_runs as r
                 where r.state_id = v_state_id and r.refresh_run_id = any (array(
-                    -- The view computes its status, so a condition on that could use no index.
+                    -- This view, too, computes its status.
                     select run.id
                     from kl_internal.refresh_runs as run
                     where run.state_id = v_state_id and run.status = 'running'
