@@ -48,7 +48,8 @@ def test_drift_addresses_and_counters(here, stub):
 @pytest.mark.variant
 def test_json_fields(here, stub):
     changed = {"new_state_json": thing("a", size=2)} | error("slow", "WARNING")
-    stub.provider(reads_by_id={"a": changed, "b": error("denied")}, crash_on_read=3)
+    # The drifted object is read twice.
+    stub.provider(reads_by_id={"a": changed, "b": error("denied")}, crash_on_read=4)
     stub.put(*map(widget, "abc"))
     found = here("refresh", stub.name, "-parallelism=1", "-json").json
     assert [found[key] for key in COUNTERS] == [stub.last_run()[key] for key in COUNTERS]
