@@ -14,6 +14,7 @@ from tests.bench.results import LINEAR
 from tests.support.documents import instance, resource, state
 from tests.support.engine import ask
 from tests.support.findings import Team, aws, port
+from tests.support.layers import layered
 from tests.support.measuring import fill_cache, settle
 
 pytestmark = pytest.mark.bench
@@ -69,6 +70,22 @@ def test_growth_of_a_move(server, limit_growth):
         return partial(move, uploaded(server, chain(size)), count())
 
     limit_growth("objects of a moved module", 300, prepare)
+
+
+@pytest.mark.parametrize(("shape", "layers"), [("six modules", 6), ("one chain", None)])
+def test_growth_of_dependents(server, limit_growth, shape, layers):
+    def count_related(backend, blocks):
+        last = f"terraform_data.r{blocks - 1}"
+        for function, address in (("blast_radius", "terraform_data.r0"), ("dependencies_of", last)):
+            query = f"select count(*) from kl.{function}(%(name)s, %(address)s)"
+            found = server.rows(query, name=backend.name, address=address)
+            assert found == [(blocks - blocks // (layers or blocks),)]
+
+    def prepare(dependencies):
+        blocks = 6 * round((2 * dependencies) ** 0.5 / 6)
+        return partial(count_related, uploaded(server, layered(blocks, layers or blocks)), blocks)
+
+    limit_growth(f"stored dependencies of {shape}", 18_000, prepare)
 
 
 def test_growth_of_the_overview(server, limit_growth):

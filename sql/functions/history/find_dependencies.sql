@@ -82,24 +82,47 @@ $$;
 -- Return p_edges without the indirect dependencies: given a -> b and b -> c, drop a -> c. Old
 -- states can have cycles. To keep the edges of a cycle such as a -> b -> a, an edge whose reverse
 -- also exists is not used to drop others.
+--
+-- A join of the edges to themselves would visit every path of two steps, which is cubic in a chain
+-- of resources or modules. So each list of dependencies becomes a bitmap, and a resource's indirect
+-- dependencies are the union of its dependencies' bitmaps. A bitmap is stored in pages of 1,024
+-- bits, without the empty ones, so that short lists stay small in a state with many blocks.
 create or replace function kl_internal.direct_dependencies(p_edges kl_internal.dependency[])
 returns kl_internal.dependency[]
 language sql immutable
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = off  -- the planner cannot estimate the array sizes
+set enable_mergejoin = off  -- it would sort all edges by their text
 as $$
-    with one_way as materialized (
-        select e.source, e.target from unnest(p_edges) as e
-        except
-        select e.target, e.source from unnest(p_edges) as e
+    with numbered as materialized (
+        select listed.target, (row_number() over ())::integer as no
+        from (select distinct edge.target from unnest(p_edges) as edge) as listed
+    ), edges as materialized (
+        select
+            edge.source, edge.target, numbered.no / 1024 as page, numbered.no % 1024 as place,
+            reverse.source is null as is_one_way
+        from unnest(p_edges) as edge
+        join numbered on numbered.target = edge.target
+        left join unnest(p_edges) as reverse
+            on reverse.source = edge.target and reverse.target = edge.source
+        where edge.source <> edge.target
+    ), bitmaps as materialized (
+        select edges.source, edges.page, bit_or(set_bit(0::bit(1024), edges.place, 1)) as targets
+        from edges
+        where edges.is_one_way
+        group by edges.source, edges.page
+    ), indirect as materialized (
+        select edges.source, bitmaps.page, bit_or(bitmaps.targets) as targets
+        from edges
+        join bitmaps on bitmaps.source = edges.target
+        where edges.is_one_way
+        group by edges.source, bitmaps.page
     )
     select array(
-        select (d.source, d.target)::kl_internal.dependency
-        from (
-            select e.source, e.target from unnest(p_edges) as e where e.source <> e.target
-            except
-            select a.source, b.target from one_way as a join one_way as b on b.source = a.target
-        ) as d
+        select distinct (edges.source, edges.target)::kl_internal.dependency
+        from edges
+        left join indirect on indirect.source = edges.source and indirect.page = edges.page
+        where get_bit(indirect.targets, edges.place) is distinct from 1
     );
 $$;
 
