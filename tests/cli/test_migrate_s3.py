@@ -133,6 +133,36 @@ def test_invalid_versions(migrate, bucket, app):
     assert stored(app) == HISTORY[:2]
 
 
+@pytest.mark.parametrize("known_from", ["the default", "another state", "nowhere"])
+def test_a_bucket_that_demands_encryption(migrate, bucket, app, monkeypatch, known_from):
+    if known_from == "the default":
+        default = {"SSEAlgorithm": "aws:kms", "KMSMasterKeyID": "ours"}
+        bucket.s3.put_bucket_encryption(
+            Bucket=bucket.name,
+            ServerSideEncryptionConfiguration={
+                "Rules": [{"ApplyServerSideEncryptionByDefault": default}]
+            },
+        )
+    elif known_from == "another state":
+        for key, kms_key in (("live/a/x.tfstate", "theirs"), ("live/app/x.tfstate", "ours")):
+            bucket.put(key, HISTORY[0], ServerSideEncryption="aws:kms", SSEKMSKeyId=kms_key)
+    call = BaseClient._make_api_call
+
+    def enforce_policy(client, operation, arguments):  # moto ignores the conditions of a policy
+        if operation == "PutObject" and "ServerSideEncryption" not in arguments:
+            raise ClientError({"Error": {"Code": "AccessDenied"}}, operation)
+        return call(client, operation, arguments)
+
+    monkeypatch.setattr(BaseClient, "_make_api_call", enforce_policy)
+    app.post(HISTORY[1])
+    if known_from == "nowhere":
+        assert "AccessDenied" in migrate("to", exit_code=1).err
+        return
+    migrate("to")
+    written = bucket.s3.head_object(Bucket=bucket.name, Key="live/app/terraform.tfstate")
+    assert written["SSEKMSKeyId"] == "ours"
+
+
 def test_lock_files_and_tables(migrate, bucket, app):
     table, option = bucket.create_lock_table(), f"-dynamodb-table={bucket.name}"
     bucket.put(KEY, HISTORY[0], ServerSideEncryption="aws:kms", SSEKMSKeyId="ours")

@@ -199,6 +199,7 @@ class AzureContainer:
                 _BlobRevision(
                     revision_id,
                     equal[0].last_modified,
+                    size=newest.size,
                     etag=newest.etag,
                     version_id=None if newest.snapshot else newest.version_id,
                     snapshot=newest.snapshot,

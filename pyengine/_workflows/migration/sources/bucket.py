@@ -24,6 +24,7 @@ import msgspec
 from botocore.exceptions import BotoCoreError, ClientError
 
 from pyengine._workflows.migration.sources.aws_clients import open_client
+from pyengine._workflows.migration.sources.bucket_encryption import encryptions_to_try
 from pyengine._workflows.migration.sources.bucket_listing import Item, Listing
 from pyengine._workflows.migration.sources.store import (
     FORBIDDEN_HISTORY,
@@ -53,8 +54,6 @@ _UNREADABLE: Final = (
     "KMS.NotFoundException",
 )
 _UNNAMED: Final = frozenset({"", "env:/"})  # workspace prefixes that say nothing about a state
-# The settings that a replaced object keeps.
-_ENCRYPTION: Final = ("ServerSideEncryption", "SSEKMSKeyId", "BucketKeyEnabled")
 
 
 @contextmanager
@@ -234,20 +233,11 @@ class Bucket:
 
     @_as_migration_error()
     def write(self, key: str, document: bytes, replaces: Revision | None) -> None:
-        options = {"IfNoneMatch": "*"}
-        if replaces:
-            old = self._s3.head_object(Bucket=self._bucket, Key=key)
-            options = {name: old[name] for name in _ENCRYPTION if name in old}
-            options["IfMatch"] = replaces.id.rsplit(" ", 1)[1]
-        options["ContentMD5"] = b64encode(md5(document, usedforsecurity=False).digest()).decode()
-
         # Terraform refuses a state that contradicts its digest in the table, but accepts one
         # without a digest. So an interruption between these steps does no harm.
         for table in self._lock_tables:
             self._dynamodb.delete_item(TableName=table, Key=self._item_key(f"{key}-md5"))
-        self._s3.put_object(
-            Bucket=self._bucket, Key=key, Body=document, ContentType="application/json", **options
-        )
+        self._upload(key, document, replaces)
         item = self._item_key(f"{key}-md5") | {"Digest": _digest(document)}
         for table in self._lock_tables:
             self._dynamodb.put_item(TableName=table, Item=item)
@@ -276,6 +266,26 @@ class Bucket:
                     ExpressionAttributeValues={":old": item["Digest"]},
                 )
         return was_outdated
+
+    def _upload(self, key: str, document: bytes, replaces: Revision | None) -> None:
+        options = {"IfMatch": replaces.id.rsplit(" ", 1)[1]} if replaces else {"IfNoneMatch": "*"}
+        options["ContentMD5"] = b64encode(md5(document, usedforsecurity=False).digest()).decode()
+        options["ContentType"] = "application/json"
+        denials = []
+        for encryption in encryptions_to_try(
+            self._s3, self._bucket, key, self._listed, exists=replaces is not None
+        ):
+            try:
+                self._s3.put_object(
+                    Bucket=self._bucket, Key=key, Body=document, **options, **encryption
+                )
+            except ClientError as exc:
+                if _code_of(exc) != _DENIED:
+                    raise
+                denials.append(exc)
+            else:
+                return
+        raise denials[0]
 
     def _look_up(self, key: str) -> Item | None:
         """Return a current object's entry in the listing, which needs no right to read it."""
@@ -406,7 +416,7 @@ def _revisions(versions: list[Item]) -> list[Revision]:
     if not versions or not versions[0]["IsLatest"]:
         return []
     return [
-        Revision(f"{item['VersionId']} {item['ETag']}", item["LastModified"])
+        Revision(f"{item['VersionId']} {item['ETag']}", item["LastModified"], size=item["Size"])
         for item in reversed(versions)
     ]
 

@@ -13,7 +13,7 @@ import posixpath
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
-from hashlib import sha256
+from hashlib import file_digest, sha256
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
@@ -110,8 +110,11 @@ class Directory:
             return []
         if not path.is_file():
             raise UnusableError("not a regular file")
-        modified = datetime.fromtimestamp(path.stat().st_mtime, UTC)
-        return [Revision(sha256(path.read_bytes()).hexdigest(), modified)]
+        status = path.stat()
+        with path.open("rb") as file:
+            digest = file_digest(file, sha256).hexdigest()
+        modified = datetime.fromtimestamp(status.st_mtime, UTC)
+        return [Revision(digest, modified, size=status.st_size)]
 
     def read(self, key: str, revision: Revision) -> bytes:
         content = (self._root / key).read_bytes()

@@ -130,7 +130,7 @@ class GcsBucket:
         blobs.sort(key=lambda blob: (not blob.time_deleted, blob.time_created, blob.generation))
         if not blobs or blobs[-1].time_deleted:
             return []
-        return [Revision(str(blob.generation), blob.time_created) for blob in blobs]
+        return [Revision(str(blob.generation), blob.time_created, size=blob.size) for blob in blobs]
 
     @_as_migration_error()
     def read(self, key: str, revision: Revision) -> bytes:

@@ -85,6 +85,8 @@ class Revision:
     written_at: datetime
     # Why the revisions before this one are not listed. Empty if they are.
     hidden_history: str = ""
+    # In bytes, if the source lists it.
+    size: int | None = None
 
 
 class Source(Protocol):

@@ -117,8 +117,8 @@ class TfeOrganization:
         history = sorted(older.values(), key=lambda version: version.position)
         hidden_history = NO_HISTORY if listed is None else ""
         return [
-            *(Revision(version.id, version.attributes.created_at) for version in history),
-            Revision(current.id, current.attributes.created_at, hidden_history),
+            *(_revision(version) for version in history),
+            _revision(current, hidden_history),
         ]
 
     def read(self, key: str, revision: Revision) -> bytes:  # noqa: ARG002
@@ -142,3 +142,8 @@ class TfeOrganization:
         if is_imported:  # a new workspace has its name
             return Entry(key, name, is_known_state=True, presence=Presence.UNLISTED)
         return Entry(key, name, ignored_as="unused")
+
+
+def _revision(version: StateVersion, hidden_history: str = "") -> Revision:
+    attributes = version.attributes
+    return Revision(version.id, attributes.created_at, hidden_history, attributes.size)

@@ -102,6 +102,7 @@ class _VersionAttributes(Struct, rename="kebab"):
     created_at: Annotated[datetime, Meta(tz=True)]
     serial: int | None = None
     status: str | None = None
+    size: int | None = None
     # These URLs are secrets. The last two exist only with customer-held keys.
     hosted_state_download_url: str | None = None
     encrypted_state_download_url: str | None = None
