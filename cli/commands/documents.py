@@ -3,13 +3,14 @@
 resources.py adds both commands to the group `kl state`.
 """
 
+import os
 import shlex
 import stat
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any, BinaryIO
+from typing import Any, BinaryIO, Final
 
 import click
 
@@ -18,10 +19,13 @@ from cli.options import VERSION, VERSIONS, Command, format_of, shared_options
 from cli.output import print_json, print_notice, title
 from cli.state_options import slice_of, slice_option, state_argument, state_option
 from pyengine import textfile
-from pyengine._workflows.client import ServerClient, decode
+from pyengine._workflows.client import ServerClient, decode, require_storable_size
 from pyengine._workflows.text import cell
 from pyengine.errors import KilolockError
 from pyengine.wording import count
+
+# Reading a smaller file costs less than asking the server for its limit.
+_LARGE_BYTES: Final = 16 << 20
 
 
 @click.command(cls=Command)
@@ -123,6 +127,7 @@ def push(
     """
     state, slice_name = slice_of(ctx, None, slice_name)
     options = {"source": source, "slice": slice_name, "force": str(force).lower()}
+    _require_storable(ctx, file)
     document = textfile.read_stream(file, code="invalid_request").encode()
 
     async def work(client: ServerClient) -> Any:  # noqa: ANN401 - any JSON
@@ -175,3 +180,17 @@ def _warn_of_handovers(handovers: list[dict[str, Any]]) -> None:
         print_notice(f"  {item['address']} (from {item['former_slice']} to {item['slice']})")
     if any(item["slice"] == "rest" for item in handovers):
         print_notice("to take a block back from rest, use: kl slice add")
+
+
+def _require_storable(ctx: click.Context, file: BinaryIO) -> None:
+    """Refuse a file that is too large for the server, without reading it. A pipe has no size."""
+    size = 0
+    with suppress(OSError):
+        size = os.fstat(file.fileno()).st_size
+
+    async def compare(client: ServerClient) -> None:
+        await client.call("describe_caller", {})
+        require_storable_size(client, size)
+
+    if size > _LARGE_BYTES:
+        use(ctx, compare, create=True)

@@ -30,6 +30,6 @@ async def call(request: Request, function: str) -> HTTPResponse:
         arguments = await read_body(request, _MAX_ARGUMENTS) or b"{}"
         engine.parse(arguments, dict[str, Any])  # raises unless it is a JSON object
     result = await call_function(request, function, arguments)
-    # So that the dry run of an import can refuse a state that is too large.
+    # So that kl can refuse a state that is too large before it reads the file.
     headers = {"Kilolock-Max-Body": str(request.app.ctx.settings.max_body_bytes)}
     return HTTPResponse(result, headers=headers, content_type="application/json")

@@ -15,6 +15,8 @@ from typing import Any, Final, Protocol, TypeVar
 
 import msgspec
 
+from pyengine.errors import KilolockError
+
 T = TypeVar("T")
 
 _DECODER: Final = msgspec.json.Decoder(float_hook=Decimal)
@@ -58,3 +60,13 @@ Work = Callable[[ServerClient], Coroutine[Any, Any, T]]
 def decode(result: bytes) -> Any:  # noqa: ANN401 - any JSON
     """Decode JSON. Numbers keep every digit."""
     return _DECODER.decode(result)
+
+
+def require_storable_size(client: ServerClient, size: int) -> None:
+    """Refuse a state of this many bytes if the server would. Any call fetches the limit."""
+    limit = client.max_document_bytes
+    if limit is not None and size > limit:
+        raise KilolockError(
+            "payload_too_large",
+            f"the state is larger than the server's {limit} bytes (KL_MAX_BODY)",
+        )
