@@ -15,6 +15,7 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from pyengine import db
 from pyengine._catalog import LOCK_THE_STATE
 from pyengine.db import Caller, Database
+from pyengine.db.errors import other_database_unavailable
 from pyengine.errors import KilolockError
 from pyengine.state_url import environment_prefix
 
@@ -23,6 +24,7 @@ Work = Callable[[Database, Caller], Awaitable[T]]
 
 # Requests to a database that is down should fail soon.
 _TIMEOUT_SECONDS: Final = 2
+_PROBE_SECONDS: Final = 5
 # One writer of a state holds its row lock, while the next one stages its objects. The others wait
 # without a time limit, so during an outage they fail two at a time.
 _WRITERS_IN_THE_DATABASE: Final = 2
@@ -120,8 +122,32 @@ class Places:
 
     async def run_everywhere(self, caller: Caller, work: Work[T]) -> list[T]:
         """Run `work` in all databases, the main one first."""
-        places = [(self.main, caller), *await self._find(None, caller)]
-        return [await work(database, checked) for database, checked in places]
+        return [await work(database, checked) for database, checked in await self.find_all(caller)]
+
+    async def find_all(self, caller: Caller) -> list[tuple[Database, Caller]]:
+        """Return all databases, the main one first, each with the caller there."""
+        return [(self.main, caller), *await self._find(None, caller)]
+
+    async def while_all_respond(self, caller: Caller, work: Callable[[], Awaitable[T]]) -> T:
+        """Run `work`, which reads the views of all databases. Fail if one of them is frozen.
+
+        postgres_fdw would wait for such a database without a limit. So while the work is slow, this
+        checks that each database still accepts a session.
+        """
+        others = await self._find(None, caller) if self._others else []
+        if not others:
+            return await work()
+        task = asyncio.ensure_future(work())
+        try:
+            while True:
+                await asyncio.wait({task}, timeout=_PROBE_SECONDS)
+                if task.done():
+                    return task.result()
+                for database, _ in others:
+                    if not await _accepts_sessions(database) and not task.done():
+                        raise other_database_unavailable()
+        finally:
+            task.cancel()
 
     async def aclose(self) -> None:
         """Close the sessions in the other databases."""
@@ -159,3 +185,12 @@ class Places:
             )
         await self._others[conninfo].open_later()
         return self._others[conninfo]
+
+
+async def _accepts_sessions(database: Database) -> bool:
+    """Try a new session. A wait for the pool cannot distinguish busy from unreachable."""
+    try:
+        async with db.SingleSession(database.conninfo, "kilolock probe"):
+            return True
+    except KilolockError:
+        return False

@@ -14,7 +14,10 @@ LOCK_TIMEOUT = "55P03"
 CONFLICTS = ("40001", "40P01")  # serialization failure, deadlock
 _FORBIDDEN = "42501"
 _INVALID_TEXT = ("22021", "22P05")  # not UTF-8; a NUL in JSON
-_TOO_DEEP = "54001"
+_PAST_A_LIMIT = {
+    "54000": "a name or a value is too long for PostgreSQL; shorten it",
+    "54001": "the request is nested too deeply",
+}
 _CORRUPT = "XX001"
 _DISK_FULL = ("53100", "53400")  # the second one: temp_file_limit
 _OTHER_UNAVAILABLE = "08001"  # postgres_fdw cannot connect
@@ -35,13 +38,7 @@ def translate(exc: psycopg.Error) -> KilolockError:
             sqlstate=sqlstate,
         )
     if sqlstate == _OTHER_UNAVAILABLE:
-        return KilolockError(
-            "database_unavailable",
-            "the database of another environment cannot be reached; the states of the other"
-            " databases can still be used, but not listed or queried. kld doctor names the"
-            " environment",
-            sqlstate=sqlstate,
-        )
+        return other_database_unavailable()
     if connection_failed(exc):
         return KilolockError(
             "database_unavailable",
@@ -72,14 +69,25 @@ def translate(exc: psycopg.Error) -> KilolockError:
             "the database's disk is full, and nothing was stored; free some space, and try again",
             sqlstate=sqlstate,
         )
-    if sqlstate == _TOO_DEEP:
-        return KilolockError("invalid_request", "the request is nested too deeply")
+    if sqlstate in _PAST_A_LIMIT:
+        return KilolockError("invalid_request", _PAST_A_LIMIT[sqlstate])
     logging.getLogger("kilolock.db").error("database error, SQLSTATE %s", sqlstate or "unknown")
     hint = "; is the schema installed? run `kld migrate`" if sqlstate in _NO_SUCH_OBJECT else ""
     return KilolockError(
         "internal",
         f"the database returned SQLSTATE {sqlstate or 'unknown'}{hint}",
         sqlstate=sqlstate,
+    )
+
+
+def other_database_unavailable() -> KilolockError:
+    """Return the error for a statement that reads all databases, while one of them is down."""
+    return KilolockError(
+        "database_unavailable",
+        "the database of another environment cannot be reached; the states of the other"
+        " databases can still be used, but not listed or queried. kld doctor names the"
+        " environment",
+        sqlstate=_OTHER_UNAVAILABLE,
     )
 
 

@@ -1,9 +1,10 @@
 """GET /metrics for Prometheus: the requests to this server, its sessions, and kl.metrics()."""
 
+import asyncio
 import re
 import time
 from collections.abc import Iterable, Iterator
-from itertools import chain, groupby
+from itertools import chain, groupby, starmap
 from operator import itemgetter
 from typing import Final
 
@@ -21,6 +22,7 @@ from sanic import Blueprint, HTTPResponse, Request
 
 from pyengine import db
 from pyengine._database_names import database_name
+from pyengine.db.session import deadline
 from pyengine.errors import KilolockError
 from pyengine.places import Places
 from server.auth import caller_of
@@ -28,6 +30,9 @@ from server.monitor import Monitor
 from server.replica import following
 
 _BUCKETS: Final = (0.005, 0.02, 0.1, 0.5, 2, 10, 60)
+# Prometheus waits 10 seconds by default, and another database must not cost it the whole scrape.
+_OTHER_SECONDS: Final = 5
+_MAIN_SECONDS: Final = 60
 # As in kl.metrics, which has the samples of two more checks.
 _CHECK_STATUS: Final = (
     "kilolock_check_status",
@@ -82,9 +87,11 @@ async def metrics(request: Request) -> HTTPResponse:
 
     async def read(database: db.Database, caller: db.Caller) -> list[Sample]:
         nonlocal unreachable
+        seconds = _MAIN_SECONDS if database is places.main else _OTHER_SECONDS
         try:
             async with database.transaction(caller, read_only=True) as conn:
-                found = await db.call_rows(conn, "metrics")
+                with deadline(conn, seconds):
+                    found = await db.call_rows(conn, "metrics")
         except KilolockError:
             if database is places.main:
                 raise
@@ -103,7 +110,8 @@ async def metrics(request: Request) -> HTTPResponse:
 
     # Busy readers must not interrupt monitoring, so scrapes share one of Terraform's connections.
     async with request.app.ctx.scraping:
-        samples = list(chain.from_iterable(await places.run_everywhere(caller_of(request), read)))
+        reads = starmap(read, await places.find_all(caller_of(request)))
+        samples = list(chain.from_iterable(await asyncio.gather(*reads)))
     pool = places.main.statistics()
     samples += [
         (

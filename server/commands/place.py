@@ -44,6 +44,8 @@ _VERSIONS: Final = """
 _CLOSE: Final = "select kl_internal.close_environment(%s)"
 _LOCK_THERE: Final = "select pg_try_advisory_lock(kl_internal.environment_key(%s))"
 _IS_GUEST: Final = "select from kl_internal.environments where id = %s and is_guest"
+_GUEST_ROWS: Final = "select kl_internal.guest_rows(%s)::text"
+_RECOVER: Final = "select kl_internal.recover_environment(%s, %s)"
 _SWITCH: Final = "update kl_internal.environments set database = %s where id = %s"
 _GET_FOR_REVIEWS: Final = "select review_secret from kl_internal.environments where id = %s"
 _SET_FOR_REVIEWS: Final = "update kl_internal.environments set review_secret = %s where id = %s"
@@ -125,8 +127,11 @@ def place(
 async def _move_away(main: str, environment: str, url: str, *, replace: bool) -> str:
     await _prepare(url)
     async with await _connect(main) as here, await _connect(url) as there:
-        found = await _lock(here, environment)
         address = _address(url, there)
+        # The main database may come from a backup that is older than the environment.
+        if rows := await db.fetch_value(there, _GUEST_ROWS, (environment,)):
+            await here.execute(_RECOVER, (rows, make_conninfo(**address)))
+        found = await _lock(here, environment)
         is_there = found.database is not None
         if not is_there:
             if not await db.fetch_value(there, _LOCK_THERE, (found.id,)):

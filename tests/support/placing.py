@@ -1,7 +1,9 @@
 """Run `kld` to move an environment to another database."""
 
+import os
+import signal
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 from click.testing import CliRunner
 
@@ -38,6 +40,29 @@ def outage(database: Database) -> Iterator[None]:
     try:
         yield
     finally:
+        database.cluster.execute(f"alter database {name} allow_connections true")
+
+
+@contextmanager
+def frozen(database: Database) -> Iterator[None]:
+    """Let a database keep its sessions open without responding, and refuse new ones."""
+    name = database.name
+    with database.connect("postgres") as conn:
+        database.cluster.execute(f"alter database {name} allow_connections false")
+        sessions = conn.execute(
+            "select pid from pg_stat_activity where datname = current_database()"
+            " and backend_type = 'client backend' and pid <> pg_backend_pid()"
+        ).fetchall()
+    assert sessions
+    try:
+        for (pid,) in sessions:
+            with suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGSTOP)
+        yield
+    finally:
+        for (pid,) in sessions:
+            with suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGCONT)
         database.cluster.execute(f"alter database {name} allow_connections true")
 
 

@@ -123,11 +123,91 @@ begin
     delete from kl_internal.environments as e where not e.is_guest or e.id = v_environment.id;
     delete from kl_internal.workspaces as w
     where not exists (select from kl_internal.environments as e where e.workspace_id = w.id);
-    insert into kl_internal.workspaces
-    select w.* from json_populate_record(null::kl_internal.workspaces, p_rows -> 'workspace') as w
-    on conflict (id) do nothing;
     v_environment.is_guest := true;
-    insert into kl_internal.environments select v_environment.*;
+    perform kl_internal.insert_environment(v_environment, p_rows -> 'workspace', 'the target');
+end;
+$$;
+
+-- Return the rows of an environment that a main database has placed in this one, in the form of
+-- receive_environment. Null if there is none with these names or IDs.
+create or replace function kl_internal.guest_rows(p_environment text)
+returns json
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select json_build_object('environment', environment, 'workspace', workspace)
+    from kl_internal.environments as environment
+    join kl_internal.workspaces as workspace on workspace.id = environment.workspace_id
+    where environment.is_guest and p_environment in (
+        workspace.public_id || '/' || environment.public_id,
+        workspace.name || '/' || environment.name
+    );
+$$;
+
+-- Record the environment p_rows (guest_rows) as placed in p_database, unless this main database
+-- knows it. It does not if it was restored from a backup that is older than the environment. The
+-- IDs must stay, because the states' addresses contain them.
+create or replace function kl_internal.recover_environment(p_rows json, p_database text)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_environment kl_internal.environments%rowtype := json_populate_record(
+        null::kl_internal.environments, p_rows -> 'environment'
+    );
+begin
+    -- A database that has a guest is not the main one.
+    if exists (
+        select from kl_internal.environments as known
+        where known.id = v_environment.id or known.is_guest
+    ) then
+        return;
+    end if;
+    v_environment.is_guest := false;
+    v_environment.database := p_database;
+    perform kl_internal.insert_environment(v_environment, p_rows -> 'workspace', 'the main');
+end;
+$$;
+
+-- Insert an environment from another database, and its workspace if that is missing. p_here names
+-- this database in the error. Raises: KL001 if either name is in use under another ID.
+create or replace function kl_internal.insert_environment(
+    p_environment kl_internal.environments,
+    p_workspace   json,
+    p_here        text
+)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_workspace kl_internal.workspaces%rowtype := json_populate_record(
+        null::kl_internal.workspaces, p_workspace
+    );
+    v_namesake text;
+begin
+    select format('workspace %s (%s, not %s)', known.name, known.public_id, v_workspace.public_id)
+    into v_namesake
+    from kl_internal.workspaces as known
+    where known.name = v_workspace.name and known.id <> v_workspace.id
+    union all
+    select format(
+        'environment %s (%s, not %s)', known.name, known.public_id, p_environment.public_id
+    )
+    from kl_internal.environments as known
+    where known.workspace_id = v_workspace.id and known.name = p_environment.name;
+    if found then
+        raise exception using
+            errcode = 'KL001', detail = '{}',
+            message = format(
+                '%s database has another %s; rename that one first, as docs/operate/scaling.md'
+                    ' describes',
+                p_here, v_namesake
+            );
+    end if;
+    insert into kl_internal.workspaces select v_workspace.* on conflict (id) do nothing;
+    insert into kl_internal.environments select p_environment.*;
 end;
 $$;
 
