@@ -23,6 +23,8 @@ from cli.output import print_notice
 from cli.spellings import translate
 from pyengine._workflows.text import cell
 from pyengine.errors import EXIT_FAILED, EXIT_USAGE, KilolockError
+from pyengine.streams import escape_unencodable_output
+from pyengine.wording import describe_exhaustion, one_line
 
 # The exit status with which shells report Ctrl-C.
 _INTERRUPTED: Final = 130
@@ -100,6 +102,7 @@ def main(args: Sequence[str] | None = None) -> None:
     # httpx would import rich and pygments for its own command line, a sixth of a short command.
     sys.modules.setdefault("httpx._main", None)  # type: ignore[arg-type]
     logging.basicConfig(handlers=[logging.NullHandler()])
+    escape_unencodable_output()
 
     given = sys.argv[1:] if args is None else args
     try:
@@ -117,6 +120,8 @@ def main(args: Sequence[str] | None = None) -> None:
         _fail(given, exc.code, exc.message, exc.exit_code)
     except OSError as exc:
         _fail(given, "failed", str(exc), EXIT_FAILED)
+    except (RecursionError, MemoryError) as exc:
+        _fail(given, "failed", describe_exhaustion(exc), EXIT_FAILED)
     except (click.Abort, KeyboardInterrupt):
         sys.exit(_INTERRUPTED)
     sys.exit(code if isinstance(code, int) else 0)
@@ -207,7 +212,7 @@ def _fail(args: Sequence[str], code: str, message: str, exit_code: int) -> None:
     given = [*args, *(os.environ.get(name, "") for name in variables)]
     if any("-detailed-exitcode" in text for text in given):
         exit_code = EXIT_FAILED  # 2 would mean that there are changes
-    print_notice(f"{code}: {' '.join(message.split())}")
+    print_notice(f"{code}: {one_line(message)}")
     sys.exit(exit_code)
 
 

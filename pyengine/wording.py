@@ -18,6 +18,19 @@ def listed(names: Sequence[str], most: int = 10) -> str:
     return ", ".join(names[:most]) + (f" and {more:,} more" if more > 0 else "")
 
 
+def one_line(message: str) -> str:
+    """Join the lines of a message. Other spaces stay, because they may be part of a name."""
+    lines = (line.strip().expandtabs(1) for line in message.splitlines())
+    return " ".join(filter(None, lines))
+
+
+def describe_exhaustion(error: RecursionError | MemoryError) -> str:
+    """Return the message for input that has used up the stack or the memory."""
+    if isinstance(error, RecursionError):
+        return "the input is nested too deeply; check the files and arguments of this command"
+    return "out of memory; check the size of this command's files, or allow it more memory"
+
+
 def age(seconds: int, units: int = 2) -> str:
     """Return a duration in its largest units, two by default, such as `3m 20s`."""
     parts: list[str] = []

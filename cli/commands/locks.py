@@ -15,7 +15,7 @@ from cli.calls import call
 from cli.options import TEXT, Command, Seconds, format_of, shared_options
 from cli.output import print_json, print_notice
 from cli.state_options import STATE, has_state_option, slice_of, state_option
-from pyengine._workflows.text import cell
+from pyengine._workflows.text import cell, local_time
 from pyengine.errors import EXIT_FAILED, KilolockError
 
 # A row of kl.lock_manually, or of the functions for all states.
@@ -206,7 +206,7 @@ def unlock(ctx: click.Context, args: tuple[str, ...], *, all_states: bool) -> in
         return 0
     for row in released:
         holder = f"{row['who'] or 'an unknown client'} had lock {row['lock_id']}"
-        click.echo(cell(f"{state}: unlocked; {holder} since {cell(row['acquired_at'])}"))
+        click.echo(cell(f"{state}: unlocked; {holder} since {local_time(row['acquired_at'])}"))
     if not released:
         click.echo(f"{cell(state)}: not locked")
     return 0

@@ -17,7 +17,7 @@ from cli.options import TEXT, Command
 from cli.output import print_notice
 from pyengine._workflows import client
 from pyengine._workflows.client import identity, sign_in_expiry
-from pyengine._workflows.text import cell
+from pyengine._workflows.text import cell, local_time
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings, load, trust
 from pyengine.settings.values import parse_server_url
@@ -53,7 +53,7 @@ def login(ctx: click.Context, url: str, rule: str | None) -> None:
         issued = _exchange(ctx, settings, rule=rule, **proof)
         trust.save_token(server, issued["token"])
         sign_in_expiry.remember(server, issued["token"], issued["expires_at"])
-        click.echo(f"signed in until {cell(issued['expires_at'])}")
+        click.echo(f"signed in until {local_time(issued['expires_at'])}")
     trust.approve(server)
     click.echo(f"kl sends your token to {cell(server)} from now on")
 

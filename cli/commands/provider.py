@@ -29,7 +29,7 @@ from cli.root_selection import selected_name
 from cli.state_options import state_argument, state_of, state_option
 from pyengine import textfile
 from pyengine._workflows.client import ServerClient
-from pyengine._workflows.text import cell
+from pyengine._workflows.text import cell, local_time
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.provider.address import config_address
 from pyengine.provider.discovery import SearchPath
@@ -209,7 +209,12 @@ def list_(ctx: click.Context, name: str | None) -> None:
     print_table(
         ("provider", "arguments", "by", "updated"),
         [
-            (item["provider"], ", ".join(item["arguments"]), item["actor"], item["updated_at"])
+            (
+                item["provider"],
+                ", ".join(item["arguments"]),
+                item["actor"],
+                local_time(item["updated_at"]),
+            )
             for item in found
         ],
     )

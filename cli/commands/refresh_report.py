@@ -21,11 +21,10 @@ from pyengine._workflows.refreshing.summary import (
     RefreshSummary,
     describe_superseded,
     merged,
-    one_line,
 )
 from pyengine._workflows.text import cell
 from pyengine.refresh.result import Progress, Result
-from pyengine.wording import count, listed
+from pyengine.wording import count, listed, one_line
 
 
 def print_report(ctx: click.Context, result: Result) -> None:

@@ -23,7 +23,7 @@ from cli.output import (
 )
 from cli.root_selection import selected_name
 from cli.state_options import state_argument, state_or_all
-from pyengine._workflows.text import cell, name_part
+from pyengine._workflows.text import local_time, name_part
 from pyengine.wording import age, ago, count
 
 
@@ -47,10 +47,17 @@ def list_(ctx: click.Context, prefix: str | None = None, *, deleted: bool = Fals
         print_json(states)
         return
     if deleted:
-        names = ("name", "state_id", "version_no", "objects", "deleted_at", "deleted_by")
+        names = ("name", "state_id", "version_no", "objects")
         print_table(
             ("name", "id", "version", "objects", "deleted", "by"),
-            [[item[name] for name in names] for item in states],
+            [
+                (
+                    *(item[name] for name in names),
+                    local_time(item["deleted_at"]),
+                    item["deleted_by"],
+                )
+                for item in states
+            ],
             optional=("version", "objects", "by"),
         )
         return
@@ -105,7 +112,7 @@ def _print_overview(found: dict[str, Any]) -> None:
     pairs = [("state", found["name"])]
     if version := found["current_version"]:
         content = "encrypted" if version["encrypted"] else count(version["objects"], "object")
-        written = f"{cell(version['created_at'])} ({ago(version['created_at'])})"
+        written = f"{local_time(version['created_at'])} ({ago(version['created_at'])})"
         pairs += [
             ("version", f"v{version['version_no']}, serial {version['serial']}, {content}"),
             ("written", f"{written} by {version['actor']} ({version['source']})"),
@@ -114,9 +121,9 @@ def _print_overview(found: dict[str, Any]) -> None:
         pairs += [("source", source["origin"]), ("compared", _comparison(source))]
     if refresh := found["last_refresh"]:
         change = f"from v{refresh['from_version_no']} to v{refresh['to_version_no']}"
-        pairs.append(("refreshed", f"{cell(refresh['finished_at'])}, {change}"))
+        pairs.append(("refreshed", f"{local_time(refresh['finished_at'])}, {change}"))
     if failed := found.get("failed_apply"):
-        ended = f"{cell(failed['finished_at'])} ({ago(failed['finished_at'])})"
+        ended = f"{local_time(failed['finished_at'])} ({ago(failed['finished_at'])})"
         reason = failed["error_summary"] or failed["status"]
         pairs.append(("apply failed", f"{ended} by {failed['actor']}: {reason}"))
     print_pairs(pairs)
@@ -175,7 +182,7 @@ def _print_problems(found: dict[str, Any]) -> None:
 def _comparison(source: dict[str, Any]) -> str:
     """Describe the last comparison of an imported state, from its row of kl.state_sources."""
     moment = source["compared_at"]
-    parts = [f"{cell(moment)} ({ago(moment)})" if moment else "unknown"]
+    parts = [f"{local_time(moment)} ({ago(moment)})" if moment else "unknown"]
     if source["is_missing"]:
         parts.append("the state has left the source")
     if source.get("has_stopped"):

@@ -18,6 +18,7 @@ from cli.options import TEXT, F, ListGroup, exact_option, format_of, shared_opti
 from cli.output import print_csv, print_json, print_notice, print_table
 from cli.state_options import add_root_option, has_state_option, selected_environment
 from pyengine._workflows.refreshing.coverage import describe_count
+from pyengine._workflows.text import local_time
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.quoting import quoted
 from pyengine.wording import ago, count
@@ -106,7 +107,7 @@ def list_(
     elif form == "csv":
         print_csv(_CSV_COLUMNS, [[row[name] for name in _CSV_COLUMNS] for row in rows], exact=exact)
     elif as_imports:
-        click.echo(_import_blocks(rows), nl=False)
+        click.echo(_import_blocks(rows).encode(), nl=False)  # Terraform reads only UTF-8
     else:
         _print_objects(rows, counted, with_all=with_all, with_environment=has_several)
     if counted["lists"]:
@@ -249,8 +250,14 @@ def _print_rules(ctx: click.Context, rules: Sequence[Row]) -> None:
     if format_of(ctx) == "json":
         print_json(rules)
         return
-    columns = ("environment", "type", "name", "tag", "reason", "actor", "created_at")
-    print_table((*columns[:5], "by", "added"), [[rule[name] for name in columns] for rule in rules])
+    columns = ("environment", "type", "name", "tag", "reason")
+    print_table(
+        (*columns, "by", "added"),
+        [
+            (*(rule[name] for name in columns), rule["actor"], local_time(rule["created_at"]))
+            for rule in rules
+        ],
+    )
 
 
 COMMANDS: Final[tuple[click.Command, ...]] = (unmanaged,)

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from pyengine._workflows.text import escaped
+from pyengine._workflows.text import escaped_for_pasting
 
 WARNING: Final = "warning: "
 # A summary puts the warnings that start with these words before all others.
@@ -20,7 +20,7 @@ class RoutineNotice(str):
 
 def as_log_line(notice: str) -> str:
     """Return a notice as a line that stands out from Terraform's output."""
-    return f"kl: {escaped(notice)}"
+    return f"kl: {escaped_for_pasting(notice)}"
 
 
 def as_warning(notice: str) -> str:

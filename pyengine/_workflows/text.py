@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from datetime import datetime
 from pathlib import Path
 from typing import Final
+from unicodedata import category
 
 import msgspec
 
@@ -19,7 +20,6 @@ from pyengine.wording import listed
 TERRAGRUNT_HINT: Final = (
     "this is a Terragrunt unit; run: terragrunt exec --in-download-dir -- kl ..."
 )
-_TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)")
 # The two groups are the parts before and after any credentials.
 _WEB_URL: Final = re.compile(r"(?i)(https?://)(?:[^/]*@)?([^\s<>]+)")
 _CONTEXT_CHARACTERS: Final = 30  # on each side of a difference
@@ -60,26 +60,35 @@ def kl_command_in(directory: Path, started_in: Path, *args: str) -> str:
     """Return a kl command for `directory`, to paste into a shell that is in `started_in`."""
     path = os.path.relpath(directory, started_in)
     chdir = [] if path == "." else [f"-chdir={path}"]
-    return escaped(shlex.join(["kl", *chdir, *args]))
+    return escaped_for_pasting(shlex.join(["kl", *chdir, *args]))
 
 
 def cell(value: object) -> str:
-    """Return a value as one line without control characters. Times are local; None is "-"."""
-    if value is None:
+    """Return a value as one line without control characters. None is "-"."""
+    return "-" if value is None else escaped(str(value))
+
+
+def local_time(moment: str | None) -> str:
+    """Return a time in ISO format as a local time, to the second. None is "-"."""
+    if moment is None:
         return "-"
-    text = str(value)
-    if _TIME.fullmatch(text):
-        return f"{datetime.fromisoformat(text).astimezone():%Y-%m-%d %H:%M:%S}"
-    return escaped(text)
+    return f"{datetime.fromisoformat(moment).astimezone():%Y-%m-%d %H:%M:%S}"
 
 
 def escaped(text: str) -> str:
-    """Escape control characters, which a terminal would interpret."""
+    """Escape control characters, which a terminal would interpret, and unusual spaces."""
     if text.isprintable():
         return text
     return "".join(
         char if char.isprintable() else char.encode("unicode_escape").decode() for char in text
     )
+
+
+def escaped_for_pasting(text: str) -> str:
+    """Like `escaped`, for text that may contain a command. A name keeps its no-break spaces."""
+    if text.isprintable():
+        return text
+    return "".join(char if category(char) == "Zs" else escaped(char) for char in text)
 
 
 def as_web_url(text: str) -> str | None:

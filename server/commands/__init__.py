@@ -10,8 +10,10 @@ import click
 
 from pyengine import install, programs
 from pyengine.embedded import embedded
-from pyengine.errors import EXIT_USAGE, KilolockError
+from pyengine.errors import EXIT_FAILED, EXIT_USAGE, KilolockError
 from pyengine.settings import Settings
+from pyengine.streams import escape_unencodable_output
+from pyengine.wording import describe_exhaustion, one_line
 from server.commands.backup import backup, restore
 from server.commands.doctor import doctor
 from server.commands.environments import environment, workspace
@@ -26,6 +28,7 @@ from server.commands.views import views
 
 def main(args: Sequence[str] | None = None) -> None:
     """Run kld. Errors are one line on standard error; exit 1, or 2 for wrong usage."""
+    escape_unencodable_output()
     try:
         code = kld.main(args=args, prog_name="kld", standalone_mode=False)
     except click.exceptions.NoArgsIsHelpError as exc:
@@ -35,9 +38,11 @@ def main(args: Sequence[str] | None = None) -> None:
         command = exc.ctx.command_path if exc.ctx else "kld"
         _fail("usage", f"{describe_usage_error(exc, args)} (see {command} --help)", EXIT_USAGE)
     except click.ClickException as exc:
-        _fail("failed", _line(exc), exc.exit_code)
+        _fail("failed", one_line(exc.format_message()), exc.exit_code)
     except KilolockError as exc:
         _fail(exc.code, exc.message, exc.exit_code)
+    except (RecursionError, MemoryError) as exc:
+        _fail("failed", describe_exhaustion(exc), EXIT_FAILED)
     except (click.Abort, KeyboardInterrupt):
         sys.exit(130)
     sys.exit(code if isinstance(code, int) else 0)
@@ -46,10 +51,6 @@ def main(args: Sequence[str] | None = None) -> None:
 def _fail(code: str, message: str, exit_code: int) -> None:
     click.echo(f"kld: {code}: {message}", err=True)
     sys.exit(exit_code)
-
-
-def _line(exc: click.ClickException) -> str:
-    return " ".join(exc.format_message().split())
 
 
 @click.group(

@@ -5,13 +5,15 @@ from collections.abc import Sequence
 
 import click
 
+from pyengine.wording import one_line
+
 
 def describe_usage_error(error: click.UsageError, args: Sequence[str] | None) -> str:
     """Return the error in one line.
 
     Users of kl and Terraform type `-permission`, which Click reports as an unknown option `-p`.
     """
-    message = " ".join(error.format_message().split())
+    message = one_line(error.format_message())
     if not isinstance(error, click.NoSuchOption) or error.option_name.startswith("--"):
         return message
     options = error.ctx.command.params if error.ctx else []

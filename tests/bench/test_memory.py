@@ -30,6 +30,16 @@ def test_memory_of_a_scoped_plan(server, results, tmp_path):
     results.limit("kl plan -f among 10,000 blocks, MiB", used.memory, 300)
 
 
+def test_memory_of_a_hashed_file(server, results, tmp_path):
+    terraform = Folders(tmp_path, programs()["terraform"])(server.backend())
+    terraform.write('resource "terraform_data" "image" { input = filemd5("image.bin") }')
+    with (terraform.folder / "image.bin").open("wb") as image:
+        image.truncate(400 << 20)
+    terraform("init")
+    used = cost(kl(terraform), "plan", "-changed")
+    results.limit("kl plan -changed with a hashed file of 400 MiB, MiB", used.memory, 200)
+
+
 def test_memory_of_the_provider_relay(server, results, tmp_path):
     terraform = Folders(tmp_path, programs()["terraform"])(server.backend())
     install_providers(terraform, "aws")

@@ -14,7 +14,7 @@ from pyengine._workflows.client import ServerClient, Work
 from pyengine.errors import KilolockError
 from pyengine.refresh.providers import Session
 from pyengine.refresh.result import Change, Listing, Message, Result
-from pyengine.wording import listed
+from pyengine.wording import listed, one_line
 
 T = TypeVar("T")
 # Runs a coroutine function with a client of one server or database, and returns its result.
@@ -133,8 +133,3 @@ def merged(messages: Iterable[Message]) -> list[str]:
         f"{listed(names, 1)}: {one_line(message)}" if any(names) else one_line(message)
         for message, names in subjects.items()
     ]
-
-
-def one_line(text: str) -> str:
-    """Return a text without line breaks."""
-    return " ".join(text.split())

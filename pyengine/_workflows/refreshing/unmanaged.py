@@ -12,12 +12,13 @@ from msgspec import Struct
 
 from pyengine._workflows.client import ServerClient
 from pyengine._workflows.refreshing.coverage import describe_count
-from pyengine._workflows.refreshing.summary import RefreshOutcome, RefreshTarget, one_line
+from pyengine._workflows.refreshing.summary import RefreshOutcome, RefreshTarget
 from pyengine._workflows.reporter import Reporter
 from pyengine.errors import KilolockError
 from pyengine.refresh._aws import RELEASE
 from pyengine.refresh.providers import Session
 from pyengine.state_url import environment_of
+from pyengine.wording import one_line
 
 
 class Gap(Struct, frozen=True):

@@ -20,7 +20,7 @@ from pyengine._workflows.planning.reverts.ways_out import (
     repeat_variables,
 )
 from pyengine._workflows.terraform.plan import Plan, PlannedChange
-from pyengine._workflows.text import cell
+from pyengine._workflows.text import local_time
 from pyengine.wording import count, listed
 
 _MOST_RUNS: Final = 10
@@ -148,10 +148,8 @@ def _describe(revert: Revert, addresses: Sequence[str]) -> str:
         lack = "which this checkout does not contain"
     else:
         lack = "whose edits this checkout may lack"
-    return (
-        f"{run.actor} {verb} {listed(addresses)} at {cell(run.applied_at)}{place} from {source},"
-        f" {lack}"
-    )
+    time = local_time(run.applied_at)
+    return f"{run.actor} {verb} {listed(addresses)} at {time}{place} from {source}, {lack}"
 
 
 def name_actors(reverts: Iterable[Revert]) -> str:

@@ -32,6 +32,7 @@ from pyengine._workflows.terraform.errors import reports_interrupt, reports_term
 from pyengine._workflows.terraform.signals import STOP_SIGNALS, Witness
 from pyengine._workflows.text import escaped
 from pyengine.errors import KilolockError
+from pyengine.wording import describe_exhaustion, one_line
 
 # Runs in the child process.
 RootWork = Callable[[], RootOutcome]
@@ -264,9 +265,11 @@ def _serve(invocation: Invocation, work: RootWork, pipe: Connection, output: IO[
             outcome = work()
         except (KilolockError, OSError) as exc:
             reporter.notice(str(exc))
-            outcome = RootOutcome(Status.FAILED, " ".join(str(exc).split()))
+            outcome = RootOutcome(Status.FAILED, one_line(str(exc)))
         except (KeyboardInterrupt, EOFError, TerminatedError):
             outcome = RootOutcome(Status.FAILED, INTERRUPTED, may_have_changed=True)
+        except (RecursionError, MemoryError) as exc:
+            outcome = RootOutcome(Status.FAILED, describe_exhaustion(exc), may_have_changed=True)
         except Exception:  # noqa: BLE001 - the other roots continue
             reporter.error_output(traceback.format_exc().encode(errors="backslashreplace"))
             outcome = RootOutcome(
