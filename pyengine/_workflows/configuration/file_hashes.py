@@ -3,7 +3,7 @@
 import os
 from collections.abc import Iterable
 from functools import cache
-from hashlib import blake2b
+from hashlib import blake2b, file_digest
 from pathlib import Path
 
 from pyengine._workflows.configuration.addresses import Node, show
@@ -94,13 +94,23 @@ class FileHashes:
                 return None
             if not path.is_file():
                 return f"{show(node)} reads something that is not a regular file"
-            content = b"" if file.function == "fileexists" else path.read_bytes()
+            digest, code = _read(file)
         except OSError:  # in `try(file(var.key), var.key)`, the error would quote a secret
             return f"{show(node)} reads a path that kl cannot open"
-        inputs.append(blake2b(content).digest())
+        inputs.append(digest)
         if file.function != "fileexists":
             self.read_by_function.add(path)
-        code = template_code(content) if file.function == "templatefile" else b""
         if any(call.search(code) for call in (FILE_CALL, IMPURE_CALL, LOCATION)):
             return f"the template of {show(node)} reads files or the clock"
         return None
+
+
+def _read(file: File) -> tuple[bytes, bytes]:
+    """Return a file's hash, and its code if it is a template. Other files may exceed the memory."""
+    if file.function == "fileexists":
+        return blake2b().digest(), b""
+    if file.function == "templatefile":
+        content = file.path.read_bytes()
+        return blake2b(content).digest(), template_code(content)
+    with file.path.open("rb") as stream:
+        return file_digest(stream, blake2b).digest(), b""
