@@ -83,6 +83,14 @@ create table kl_internal.apply_runs (
     -- the values that the run's changed instances read, and of the inputs that their loops combine.
     -- No view shows them. Null if the client has sent none.
     shared_values      jsonb,
+    -- The actions of a run's plan, which decide the history. See
+    -- functions/history/planned_actions.sql. The objects whose place the plan gives to new ones.
+    -- Null if its actions are unknown.
+    replaced_ids       bigint[],
+    -- The enforced policies that the plan has passed, or that an administrator has overridden.
+    admitted_by        text[],
+    -- Set when the run's lock is released. See functions/locks/overdue_runs.sql.
+    overdue_at         timestamptz,
     constraint apply_runs_pkey primary key (state_id, id),
     constraint apply_runs_lane_check check (lane = any (array['native-slice',
         'full-trunk-fallback'])),
@@ -179,11 +187,16 @@ create table kl_internal.change_index (
     is_global          boolean not null,
     hidden_cause       text,
     resource_id        text,
-    hidden_attributes  jsonb
+    hidden_attributes  jsonb,
+    -- The paths of the strings with hidden words, without list indexes. Null if there are none. See
+    -- functions/notices/past_hidden_words.sql.
+    hidden_word_paths  text[]
 );
 create index change_index_created_at_idx on kl_internal.change_index (created_at);
 create index change_index_hidden_idx on kl_internal.change_index (state_id) where hidden_cause is
         not null;
+create index change_index_hidden_words_idx on kl_internal.change_index (state_id) where
+        hidden_word_paths is not null;
 create index change_index_resource_id_idx on kl_internal.change_index (resource_id);
 create index change_index_state_name_idx on kl_internal.change_index (state_name);
 create index change_index_version_idx on kl_internal.change_index (state_id, version_no);
@@ -421,6 +434,8 @@ create table kl_internal.events (
 );
 create index events_apply_lock_idx on kl_internal.events (state_id, occurred_at) where kind =
         'lock' and (detail #>> '{lock,Operation}'::text[]) = 'OperationTypeApply';
+create index events_bypass_idx on kl_internal.events (state_id, (detail ->> 'version_no')) where
+        kind = 'bypass_policy';
 create index events_deletion_idx on kl_internal.events (state_id, id) where kind = any
         (array['delete', 'undelete']);
 create index events_departure_idx on kl_internal.events (state_id, occurred_at) where kind = 'lock'
@@ -431,6 +446,8 @@ create index events_planned_idx on kl_internal.events (state_id) where kind = 'l
         #>> '{lock,ID}'::text[]) is distinct from 'kl-migrate-has-not-finished';
 create index events_rare_idx on kl_internal.events (state_id, kind, occurred_at) where kind = any
         (array['backup', 'export', 'switch']);
+create index events_refusal_idx on kl_internal.events (state_id, md5(detail #>>
+        '{lock,ID}'::text[])) where kind = 'refuse_apply';
 
 -- The attributes whose words show even if they are not plain: see
 -- functions/masking/exempt_attribute.sql.
@@ -696,9 +713,12 @@ create table kl_internal.policies (
     is_advisory     boolean not null,
     added_by        text not null,
     added_at        timestamptz not null default now(),
+    -- See functions/locks/enforced_policies.sql.
+    is_enforced     boolean not null default false,
     constraint policies_pkey primary key (environment_id, name),
     constraint policies_environment_id_fkey foreign key (environment_id) references
-        kl_internal.environments(id) on delete cascade
+        kl_internal.environments(id) on delete cascade,
+    constraint policies_level_check check (not (is_enforced and is_advisory))
 );
 
 -- What an object's content follows. It is no cache, because it outlives kl prune. See
@@ -877,6 +897,9 @@ create table kl_internal.reservations (
     waits_for_turn   boolean not null default false,
     -- Digests of the callers whose request for a lock was rejected with this lock's description.
     refused_callers  uuid[] not null default '{}'::uuid[],
+    -- The name in the caller's identity, under which the history shows its writes. Null without
+    -- one.
+    person           text,
     constraint reservations_pkey primary key (state_id, holder),
     constraint reservations_state_id_fkey foreign key (state_id) references kl_internal.states(id)
         on delete cascade
@@ -992,6 +1015,10 @@ create table kl_internal.run_objects (
     -- A digest, so that no instance key remains after pruning.
     path_digest  uuid not null,
     run_id       uuid not null,
+    -- The plan creates an object at this path, perhaps to replace one.
+    is_created   boolean not null default false,
+    -- The digest of the path from which the plan moves an object to this one.
+    moved_from   uuid,
     constraint run_objects_pkey primary key (state_id, path_digest, run_id),
     constraint run_objects_state_id_fkey foreign key (state_id) references kl_internal.states(id)
         on delete cascade
