@@ -10,8 +10,9 @@ the `Repository`. This happens to `app`:
 3. In a plan, `_decide_plan` skips `app` if its receipt matches, and the output stays the same. If
    `network` plans a new value, `app` gets a preview. Otherwise it gets an ordinary plan.
 4. In an apply, `_decide_apply` does not run `app` if `network` is unfinished, and stops it if its
-   files differ from a review file. It skips `app` if the receipt still matches. Otherwise `app` is
-   planned on the outputs that are now stored, and applied.
+   files differ from a review file. It skips `app` if the receipt still matches, or the review's
+   empty plan still holds. Otherwise `app` is planned on the outputs that are now stored, and
+   applied.
 5. For a plan or an apply, `decide` returns `RootWork`, which the scheduler calls in a child
    process. There `RootTask.run` enters the directory and runs `init` if necessary, and `RootPlan`
    or `RootApply` does the rest. With -changed, an empty plan stores a new receipt.
@@ -31,6 +32,7 @@ from pyengine._workflows.roots.discovering.order import Order
 from pyengine._workflows.roots.discovering.repository import Repository
 from pyengine._workflows.roots.outcome import Outcomes, RootOutcome, Status, name_unfinished
 from pyengine._workflows.roots.reviewing.destruction import skip_if_empty
+from pyengine._workflows.roots.reviewing.unchanged_roots import is_as_reviewed
 from pyengine._workflows.roots.root import DiscoveredRoot
 from pyengine._workflows.roots.running.apply_root import RootApply
 from pyengine._workflows.roots.running.cases import EndedRoot, RootAtTurn
@@ -117,6 +119,8 @@ class Decisions:
         task = self._task(root, self._request, {}, self.outcomes)
         if task.reason_to_plan is None:
             return self._skips.outcome_of(root)
+        if is_as_reviewed(task):
+            return RootOutcome(Status.SKIPPED, "the review found it unchanged")
         return lambda: task.run(lambda module: RootApply(task, module).run())
 
     def _unfinished_before(self, root: DiscoveredRoot) -> list[DiscoveredRoot]:

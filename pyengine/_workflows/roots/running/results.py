@@ -25,6 +25,7 @@ from pyengine._workflows.roots.reviewing.effects import Effects
 from pyengine._workflows.roots.reviewing.failures import find_cause, find_failed_lookups
 from pyengine._workflows.roots.reviewing.lookup_matching import lookups_of
 from pyengine._workflows.roots.reviewing.preview import changed_outputs
+from pyengine._workflows.roots.reviewing.unchanged_roots import digests_for_review
 from pyengine._workflows.roots.running import initialization
 from pyengine._workflows.roots.running.jobs import INTERRUPTED
 from pyengine._workflows.roots.running.work import RootTask
@@ -141,10 +142,10 @@ def _store_receipts(
     *,
     may_write: bool,
 ) -> None:
-    """Store the receipts of an empty plan. If it gets none, -explain says why."""
+    """Store the receipts of an empty plan, and note it for a review. -explain says why not."""
     before = task.comparison.inputs[task.root]
     is_refreshed = task.request.refreshes and not last.is_minimal
-    reason = None
+    reason, has_all_inputs = None, True
     try:
         version_no, receipts = receipts_for(
             task.root,
@@ -157,7 +158,7 @@ def _store_receipts(
         )
     except NoReceiptError as exc:
         reason = str(exc)
-        outcome.could_skip = exc.needs_setting
+        outcome.could_skip = has_all_inputs = exc.needs_setting
     else:
         if may_write:
             module.state.call(
@@ -169,5 +170,7 @@ def _store_receipts(
         else:
             reason = "this token cannot cache plan results"
 
+    if task.options.out and has_all_inputs:
+        outcome.unchanged_digests = digests_for_review(task)
     if reason and task.request.explain and reason != task.reason_to_plan:
         task.reporter.notice(f"it will not be skipped next time, because {reason}")

@@ -1,0 +1,83 @@
+"""The apply of a review does not plan a root again whose empty plan still holds."""
+
+import pytest
+
+from tests.support.scoped_plans import install_providers
+
+# Because of its clock, no receipt lets -changed skip this root.
+IDLE = """
+READ(base)
+variable "size" { default = 1 }
+locals { now = timestamp() }
+R "a" { input = [var.size, O.base.name, file("notes.txt")] }
+"""
+REVIEW, APPLY = "-out ../review.json", "apply -recursive ../review.json"
+
+
+@pytest.fixture
+def applied(repository):
+    repository.root("base", 'R "a" { input = "old" }\noutput "name" { value = "first" }')
+    repository.root("idle", IDLE)
+    repository.write("idle/notes.txt", "old")
+    repository.root("edited", 'R "a" { input = "old" }')
+    repository.apply()
+    repository.edit("edited/main.tf", "old", "new")
+    return repository
+
+
+def test_an_unchanged_root_is_planned_only_for_the_review(applied):
+    assert "idle" in applied.plan(REVIEW).planned
+    applied.clean()
+    done = applied.kl(APPLY)
+    assert done.planned == {"edited"}
+    assert "3 roots: 1 applied, 2 unchanged (2 skipped)" in done.out
+
+
+def _edit_a_file(repository):
+    repository.edit("idle/notes.txt", "old", "new")
+
+
+def _set_a_variable(repository):
+    repository.terraform.variables["TF_VAR_size"] = "2"
+
+
+def _change_the_state(repository):
+    repository.plain("idle", "state", "rm", "terraform_data.a")
+
+
+def _change_an_upstream_output(repository):
+    repository.edit("base/main.tf", "first", "second")
+    repository.plain("base", "apply", "-auto-approve")
+    repository.edit("base/main.tf", "second", "first")
+
+
+@pytest.mark.variant
+@pytest.mark.parametrize(
+    "change", [_edit_a_file, _set_a_variable, _change_the_state, _change_an_upstream_output]
+)
+def test_a_change_since_the_review_is_planned_and_stopped(applied, change):
+    applied.plan(f"{REVIEW} -only idle")
+    change(applied)
+    done = applied.kl(APPLY, 1)
+    assert done.planned == {"idle"}
+    assert done.results == {"idle": "stopped"}
+
+
+@pytest.mark.variant
+def test_an_upstream_change_has_its_readers_planned_in_every_attempt(applied):
+    applied.edit("base/main.tf", "old", "new")
+    applied.plan(REVIEW)
+    assert "idle" in applied.kl(APPLY).planned
+    assert "idle" in applied.kl(APPLY).planned
+
+
+@pytest.mark.variant
+def test_a_root_with_an_input_that_kl_cannot_hash_is_planned_again(repository):
+    install_providers(repository.terraform, "local")
+    reader = 'data "local_file" "a" { filename = "notes.txt" }\n'
+    repository.root("idle", reader + 'R "a" { input = data.local_file.a.content }')
+    repository.write("idle/notes.txt", "old")
+    repository.apply()
+    repository.plan(REVIEW)
+    _edit_a_file(repository)
+    assert repository.kl(APPLY, 1).results == {"idle": "stopped"}
