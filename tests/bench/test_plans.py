@@ -1,7 +1,6 @@
 """The counts of scoped plans and applies."""
 
 import json
-import re
 from itertools import product
 
 import pytest
@@ -16,14 +15,6 @@ from tests.support.scoped_plans import install_providers, run
 pytestmark = pytest.mark.bench
 
 _ONE_UPDATE = "0 to add, 1 to change, 0 to destroy"
-_COUNT_INSTANCES = """
-from pyengine._workflows.planning.rounds import one_round as rounds
-def read_plan(*arguments, real=rounds.read_plan, **options):
-    plan = real(*arguments, **options)
-    print(f"planned {len(plan.instances)} instances", flush=True)
-    return plan
-rounds.read_plan = read_plan
-"""
 _NO_ENTRIES = """
 from pyengine._workflows.planning.caching.entries import probe
 probe._MIN_OBJECTS = 1_000_000
@@ -167,9 +158,11 @@ def test_one_edited_entry(meter, results):
 
         loops.resize(terraform, "s3")
         with meter.counting(f"{shape}, kl apply -changed", size, growth=CONSTANT):
-            printed = run(terraform, loops.APPLY, fault=loops.LOW_LIMITS + _COUNT_INSTANCES).out
+            printed = run(
+                terraform, loops.APPLY, fault=loops.LOW_LIMITS + loops.COUNT_INSTANCES
+            ).out
         assert _ONE_UPDATE in printed
-        planned = sum(map(int, re.findall(r"planned (\d+) instances", printed)))
+        planned = loops.planned_instances(printed)
         results.add(f"{shape}, kl apply -changed", PLANNED_INSTANCES, size, planned, 1)
 
 

@@ -33,3 +33,9 @@ def server(filled_database: Database) -> Iterator[Server]:
     ):
         settle(running.superuser)  # a copy has no statistics of activity
         yield running
+
+
+@pytest.fixture
+def go_defaults(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let Terraform collect garbage as it does for users. The tests otherwise raise GOGC."""
+    monkeypatch.delenv("GOGC", raising=False)

@@ -6,11 +6,10 @@ from dataclasses import replace
 
 import pytest
 
-from tests.figures.table import SizeTable, Table
+from tests.figures.table import SizeTable
 from tests.support.cloud import running_cloud
 from tests.support.company import PROVIDER, cloud_variables
 from tests.support.costs import cost, in_turns
-from tests.support.live_cloud import LiveCloud
 from tests.support.measuring import sizes
 from tests.support.scoped_plans import install_providers, kl
 from tests.support.terraform import Terraform, programs
@@ -28,18 +27,6 @@ resource "aws_ssm_parameter" "svc0000" {
   name  = "/svc0000/release"
   type  = "String"
   value = "1.0"
-}
-"""
-# Without a route table, so that moto takes thousands of them.
-SMALL_SERVICE = """
-resource "aws_security_group" "svc0000" {
-  name   = "svc0000"
-  vpc_id = aws_vpc.main.id
-}
-resource "aws_sns_topic" "svc0000" {
-  name         = "svc0000"
-  display_name = "release 1.0"
-  tags         = { Network = aws_vpc.main.id }
 }
 """
 TARGETS = [
@@ -78,40 +65,6 @@ def test_plans_with_the_aws_provider(aws, backend):
         else:
             _copy_service(aws, backend, names)
         table.add(size, _scoped_plans(aws))
-    table.show()
-
-
-@pytest.mark.parametrize("size", sizes(30, 300, larger=[3_000]))
-def test_requests_of_a_refreshing_plan(aws, size):
-    """Terraform's requests and CPU time do not depend on the edit, so it plans only once."""
-    cloud = LiveCloud(aws.variables["AWS_ENDPOINT_URL"])
-    names = [f"svc{number:04}" for number in range(size // 2)]
-    for name in names:
-        aws.write(SMALL_SERVICE.replace("svc0000", name), f"{name}.tf")
-    aws.write(VPC % "main")
-    aws.apply()
-    ours = replace(kl(aws), timeout=aws.timeout)
-    ours("refresh")
-    ours("plan", "-changed")
-
-    def measure(program, *args):
-        before = cloud.requests()
-        spent = cost(program, "plan", *args)
-        return cloud.requests() - before, spent.cpu
-
-    aws.write(VPC % "renamed")
-    own_requests, own_cpu = measure(aws)
-    measured = {"a tag of the VPC": measure(ours, "-changed", "-out=plan")}
-    aws.write(VPC % "main")
-    aws.write(SMALL_SERVICE.replace("1.0", "1.1"), "svc0000.tf")
-    measured["one leaf"] = measure(ours, "-changed", "-out=plan")
-    table = Table()
-    table.note(f"{size:,} objects: terraform plan, requests", own_requests)
-    table.note(f"{size:,} objects: terraform plan, CPU s", own_cpu)
-    for edit, (requests, cpu) in measured.items():
-        table.note(f"{edit}: requests", requests)
-        table.note(f"{edit}: requests / terraform plan", requests / own_requests)
-        table.note(f"{edit}: CPU / terraform plan", cpu / own_cpu)
     table.show()
 
 

@@ -2,7 +2,7 @@
 
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -43,15 +43,32 @@ def cost(terraform: Terraform, *words: str) -> Cost:
     return msgspec.json.decode(replace(terraform, program=program)(*words), type=Cost)
 
 
+class Spent(Struct):
+    """Seconds, CPU seconds of all processes, and requests to the cloud."""
+
+    wall: float
+    cpu: float
+    requests: int
+
+    def __add__(self, other: "Spent") -> "Spent":
+        return Spent(self.wall + other.wall, self.cpu + other.cpu, self.requests + other.requests)
+
+
+def spend(count_requests: Callable[[], int], terraform: Terraform, *words: str) -> Spent:
+    before = count_requests()
+    measured = cost(terraform, *words)
+    return Spent(measured.wall, measured.cpu, count_requests() - before)
+
+
 def in_turns(commands, runs=3):
     """Return the median cost of each function by name. They take turns, so noise hits all alike."""
     turns = [{name: command() for name, command in commands.items()} for _ in range(runs)]
-    return {
-        name: Cost(
-            *map(median, zip(*(msgspec.structs.astuple(t[name]) for t in turns), strict=True))
-        )
-        for name in commands
-    }
+    return {name: _median_of([turn[name] for turn in turns]) for name in commands}
+
+
+def _median_of(samples):
+    columns = zip(*map(msgspec.structs.astuple, samples), strict=True)
+    return type(samples[0])(*map(median, columns))
 
 
 def peak_memory(terraform, *words):

@@ -1,6 +1,7 @@
-"""A proxy in front of a real service, which records, holds back or refuses chosen requests."""
+"""A proxy in front of a real service, which records, delays, holds back or refuses requests."""
 
 import re
+import time
 from contextlib import contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Event, Lock, Thread
@@ -21,6 +22,8 @@ class Link(ThreadingHTTPServer):
         self.requests = []
         # A path that matches this regular expression gets status 503.
         self.unavailable = None
+        # The seconds that each response is delayed, for measurements.
+        self.latency = 0.0
         self._hold, self._mutex = None, Lock()
 
     @contextmanager
@@ -79,6 +82,7 @@ class _Handler(BaseHTTPRequestHandler):
             self.send_error(503)
             return
         link.wait_if_held(self.command, self.path)
+        time.sleep(link.latency)
         headers = _end_to_end(self.headers)
         response = link.upstream.request(self.command, self.path, content=body, headers=headers)
         with suppress(ConnectionError):  # the client has exited

@@ -8,6 +8,15 @@ from difflib import unified_diff
 from tests.support.documents import instance, resource, state
 from tests.support.scoped_plans import files_of, run
 
+# With this fault, kl prints the size of each plan, for `planned_instances`.
+COUNT_INSTANCES = """
+from pyengine._workflows.planning.rounds import one_round as rounds
+def read_plan(*arguments, real=rounds.read_plan, **options):
+    plan = real(*arguments, **options)
+    print(f"planned {len(plan.instances)} instances", flush=True)
+    return plan
+rounds.read_plan = read_plan
+"""
 LOW_LIMITS = """
 from pyengine._workflows.planning.changed import outline
 from pyengine._workflows.planning.caching.entries import probe
@@ -98,3 +107,8 @@ def _stored(service, block, module="", **members):
     values = {"id": f"{service}-{block}", "input": value, "output": value, "triggers_replace": None}
     dependencies = [] if block == "base" else [f"{module}terraform_data.base"]
     return instance(values, dependencies=dependencies, **members)
+
+
+def planned_instances(printed):
+    """Return the instances in all plans of a run with COUNT_INSTANCES."""
+    return sum(map(int, re.findall(r"planned (\d+) instances", printed)))
