@@ -20,6 +20,7 @@ from msgspec import Struct
 
 _MEMORY_BYTES: Final = 1 << 20
 _ROWS_START: Final = b',"rows":['
+_ROW: Final = msgspec.json.Decoder(list[msgspec.Raw])
 
 
 class Column(Struct, frozen=True):
@@ -79,3 +80,16 @@ class QueryFile:
         """Yield each row."""
         self.file.seek(0)
         return (line.rstrip(b",\n") for line in self.file if line.startswith(b"["))
+
+
+def cells_of(row: bytes | msgspec.Raw) -> list[str | None]:
+    """Return the values of a row as text, for a table or for CSV."""
+    return [_plain(value) for value in _ROW.decode(row)]
+
+
+def _plain(value: msgspec.Raw) -> str | None:
+    """Return a string without its quotes, null as None, and other JSON as it is."""
+    text = bytes(value)
+    if text == b"null":
+        return None
+    return msgspec.json.decode(text, type=str) if text.startswith(b'"') else text.decode()

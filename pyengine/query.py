@@ -102,7 +102,8 @@ class QueryDoor:
             if len(rows) < self.limits.rows and size <= self.limits.bytes:
                 rows.append(msgspec.Raw(row))
 
-        answer = await self._run(text, self.limits.rows + 1, lambda _columns: None, keep)
+        async with self.session() as conn:
+            answer = await self._run(conn, text, self.limits.rows + 1, lambda _columns: None, keep)
         return msgspec.structs.replace(
             answer, rows=rows, row_count=len(rows), truncated=len(rows) < answer.row_count
         )
@@ -112,6 +113,11 @@ class QueryDoor:
 
         Raises what `ask` raises, and `disk_full`.
         """
+        async with self.session() as conn:
+            return await self.export_in(conn, text)
+
+    async def export_in(self, conn: db.Connection, text: str) -> QueryFile:
+        """Like `export`, in any transaction. Outside `session`, no user may have written `text`."""
         result = QueryFile()
         rows = size = 0
 
@@ -129,7 +135,7 @@ class QueryDoor:
             on_failure.callback(result.close)
             try:
                 most = self.limits.exported_rows + 1
-                result.write_end(await self._run(text, most, result.write_start, write))
+                result.write_end(await self._run(conn, text, most, result.write_start, write))
                 result.file.flush()
             except OSError as exc:
                 message = f"cannot write the result to a temporary file: {exc.strerror}; set TMPDIR"
@@ -184,6 +190,7 @@ class QueryDoor:
 
     async def _run(
         self,
+        conn: db.Connection,
         text: str,
         most_rows: int,
         on_columns: Callable[[list[Column]], None],
@@ -193,27 +200,26 @@ class QueryDoor:
         _statements.require_storable(text)
         is_explain = bool(_statements.EXPLAIN.match(text))
         row_count = 0
-        async with self.session() as conn:
-            try:
-                with _statements.collecting_warnings(conn) as omissions:
-                    if is_explain:
-                        columns = [Column("QUERY PLAN", "text")]
-                        rows = _explain(conn, text)
-                    else:
-                        columns = await _describe(conn, text)
-                        rows = self._read_rows(conn, text, len(columns), most_rows)
-                    on_columns(columns)
-                    async with aclosing(rows):
-                        async for row in rows:
-                            self._require_small(row)
-                            row_count += 1
-                            on_row(row)
-            except psycopg.Error as exc:
-                raise _statements.describe_error(exc, text) from exc
-            gaps: list[str] = []
-            has_wrong_rows = False
-            if not is_explain:
-                gaps, has_wrong_rows = await _statements.judge_result(conn, text)
+        try:
+            with _statements.collecting_warnings(conn) as omissions:
+                if is_explain:
+                    columns = [Column("QUERY PLAN", "text")]
+                    rows = _explain(conn, text)
+                else:
+                    columns = await _describe(conn, text)
+                    rows = self._read_rows(conn, text, len(columns), most_rows)
+                on_columns(columns)
+                async with aclosing(rows):
+                    async for row in rows:
+                        self._require_small(row)
+                        row_count += 1
+                        on_row(row)
+        except psycopg.Error as exc:
+            raise _statements.describe_error(exc, text) from exc
+        gaps: list[str] = []
+        has_wrong_rows = False
+        if not is_explain:
+            gaps, has_wrong_rows = await _statements.judge_result(conn, text)
         return Answer(
             columns,
             [],

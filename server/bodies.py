@@ -5,7 +5,7 @@ import base64
 import hashlib
 import io
 import zlib
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Mapping
 from typing import Any, Final
 
 from sanic import Request
@@ -75,7 +75,12 @@ async def _read(request: Request) -> bytes | None:
         raise RequestTimeout("timed out waiting for the rest of the request body") from exc
 
 
-async def send_document(request: Request, blocks: AsyncGenerator[bytes, None]) -> None:
+async def send_document(
+    request: Request,
+    blocks: AsyncGenerator[bytes, None],
+    content_type: str = "application/json",
+    headers: Mapping[str, str] | None = None,
+) -> None:
     """Stream a document, compressed if the client accepts gzip.
 
     An error before the first block becomes an ordinary response. Later, the connection is cut:
@@ -83,8 +88,10 @@ async def send_document(request: Request, blocks: AsyncGenerator[bytes, None]) -
     """
     first = await anext(blocks)
     compressor = zlib.compressobj(1, wbits=31) if accepts_gzip(request) else None
-    headers = {"Content-Encoding": "gzip", "Vary": "Accept-Encoding"} if compressor else {}
-    response = await request.respond(content_type="application/json", headers=headers)
+    all_headers = dict(headers or {})
+    if compressor:
+        all_headers |= {"Content-Encoding": "gzip", "Vary": "Accept-Encoding"}
+    response = await request.respond(content_type=content_type, headers=all_headers)
     assert response is not None
     try:
         await response.send(compressor.compress(first) if compressor else first)

@@ -16,7 +16,7 @@ from cli.calls import invocation_of
 from cli.options import TEXT, Command, exact_option, format_of, settings_of, with_formats
 from cli.output import print_csv, print_lines, print_notice, print_table
 from pyengine import textfile
-from pyengine._query_file import Answer, QueryFile
+from pyengine._query_file import Answer, QueryFile, cells_of
 from pyengine._workflows.client.connections import run
 from pyengine._workflows.client.sql_client import embedded_conninfo
 from pyengine._workflows.invocation import Invocation
@@ -32,7 +32,6 @@ T = TypeVar("T")
 
 # A statement needs a line break after a leading comment. Options have none.
 _COMMENTED: Final = re.compile(r"--.*[\r\n]\s*\S")
-_ROW: Final = msgspec.json.Decoder(list[msgspec.Raw])
 
 
 class _QueryCommand(Command):
@@ -98,7 +97,7 @@ def query(
             if format_of(ctx) == "json":
                 print_lines(_json_lines(answer, result.read_rows()))
             else:
-                print_csv(_headings(answer), map(_cells, result.read_rows()), exact=exact)
+                print_csv(_headings(answer), map(cells_of, result.read_rows()), exact=exact)
     else:
         answer = _preview(invocation, settings, text)
         _print_warnings(answer)
@@ -155,7 +154,7 @@ def _print_warnings(answer: Answer) -> None:
 
 
 def _print_preview(answer: Answer) -> None:
-    rows = map(_cells, answer.rows)
+    rows = map(cells_of, answer.rows)
     print_table(_headings(answer), rows, lambda value: "NULL" if value is None else escaped(value))
     if answer.truncated:
         print_notice(
@@ -181,18 +180,6 @@ def _json_lines(answer: Answer, rows: Iterator[bytes]) -> Iterator[bytes]:
 
 def _headings(answer: Answer) -> list[str]:
     return [column.name for column in answer.columns]
-
-
-def _cells(row: bytes | msgspec.Raw) -> list[str | None]:
-    return [_plain(value) for value in _ROW.decode(row)]
-
-
-def _plain(value: msgspec.Raw) -> str | None:
-    """Return a string without its quotes, null as None, and other JSON as it is."""
-    text = bytes(value)
-    if text == b"null":
-        return None
-    return msgspec.json.decode(text, type=str) if text.startswith(b'"') else text.decode()
 
 
 COMMANDS: Final[tuple[click.Command, ...]] = (query,)
