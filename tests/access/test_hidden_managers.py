@@ -178,7 +178,33 @@ def test_a_hidden_state_in_another_database(alone, newest_cluster):
         teams.own.slice("jobs", JOBS)
         of_slice = alone.token("state:read", slice="jobs")
         assert teams.found(of_slice, slice="jobs") == [(JOBS, "manages")]
-        from_far = teams.call(of_slice, state=teams.hidden.name, slice="jobs")
-        assert [row["relation"] for row in from_far.json()] == ["unknown"]
         teams.leave()
         assert teams.found() == [(JOBS, "left_behind")]
+
+
+@needs_terraform
+@pytest.mark.slow
+def test_a_slice_in_another_database_stops_only_at_a_shared_object(alone, newest_cluster, tmp_path):
+    alone.server.call("create_environment", workspace="default", name="far")
+    teams = Teams(alone, alone.server.call("state_prefix", environment="default/far"))
+    shared = "terraform_data.salaries"
+    teams.hidden.post(state(2, teams.queue("salaries"), resource("own"))).raise_for_status()
+    token = alone.token("state:read", "state:write", slice="pay")
+    pay = teams.hidden.slice("pay", "terraform_data.own")
+    repository = destroying_root(teams, tmp_path, pay.address)
+    login = {"TF_HTTP_USERNAME": "x", "TF_HTTP_PASSWORD": token}
+    search = {"state": teams.hidden.name, "addresses": [shared]}
+
+    with newest_cluster.empty_database() as other:
+        move_environment(alone.server.database, "default/far", other)
+        assert teams.found(token, slice="pay", **search) == []  # the object of another slice
+        assert teams.call(token, slice="rest", **search).status_code == 403
+        unchecked = alone.request(token, "POST", "/v1/call/slice_object_users", json=search)
+        assert not unchecked.is_success
+
+        repository.kl("apply -recursive -auto-approve", **login)
+        assert pay.get().json()["resources"] == []
+
+        alone.server.call("extend_slice", state=teams.hidden.name, slice="pay", writes=[shared])
+        stopped = repository.kl("apply -recursive -auto-approve", 1, **login)
+        assert f"a state hidden from you also manages: {shared};" in stopped.out + stopped.err
