@@ -17,6 +17,7 @@ from cli.output import kl_command, print_json, print_notice
 from cli.state_options import slice_of, slice_option, state_option
 from pyengine._workflows.text import cell, encode_json, escaped
 from pyengine.errors import KilolockError
+from pyengine.wording import listed
 
 
 class _Output(Struct):
@@ -38,6 +39,7 @@ def output(ctx: click.Context, name: str | None, slice_name: str | None, *, raw:
     """Print the outputs of a state, or the value of the output NAME, as terraform output does.
 
     The list hides sensitive values. With NAME, the value is printed even if it is sensitive.
+    If several slices have an output of one name, the command fails for it, unless you add -slice.
 
     Examples:
       kl output
@@ -53,6 +55,9 @@ def output(ctx: click.Context, name: str | None, slice_name: str | None, *, raw:
     outputs = msgspec.convert(found, dict[str, _Output])
     if name is None:
         _print_all(state, outputs, as_json=as_json)
+    if not slice_name:
+        _refuse_clashes(ctx, state, name)
+    if name is None:
         return
 
     selected = outputs.get(name)
@@ -72,6 +77,23 @@ def output(ctx: click.Context, name: str | None, slice_name: str | None, *, raw:
         click.echo(text.encode(), nl=False)  # click would remove color codes from a string
     else:
         raise click.UsageError(f"output {name} is not a string, number or boolean; use -json", ctx)
+
+
+def _refuse_clashes(ctx: click.Context, state: str, name: str | None) -> None:
+    """Fail if the whole state lacks a slice's value of the output `name`, or of any output."""
+    clashes = [
+        clash
+        for clash in call(ctx, "list_output_clashes", state=state)
+        if name in (None, clash["name"])
+    ]
+    if clashes:
+        missing = listed([f"{clash['name']} of slice {clash['slice']}" for clash in clashes])
+        command = kl_command("output", "-state", state, "-slice", clashes[0]["slice"])
+        raise KilolockError(
+            "incomplete_result",
+            f"the whole state lacks the output {missing}, because another slice has used the same"
+            f" name; rename one of them, or choose a slice: {command}",
+        )
 
 
 def _print_all(state: str, outputs: dict[str, _Output], *, as_json: bool) -> None:

@@ -17,6 +17,29 @@ comment on view kl.output_clashes is
 
 Each slice still reads its own value. Rename one of the outputs, and apply its slice.';
 
+create or replace function kl.list_output_clashes(p_state text)
+returns table (name text, slice text)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_state_id constant uuid := (kl_internal.find_state(p_state, 'outputs:read')).id;
+begin
+    return query
+    select clash.name, own.name
+    from kl_internal.slices as own
+    cross join unnest(own.clashing) as clash (name)
+    where own.state_id = v_state_id
+    order by 1, 2;
+end;
+$$;
+
+comment on function kl.list_output_clashes(text) is
+'List the rows of kl.output_clashes for one state. The permission outputs:read is enough.
+
+Raises: KL001, KL101, KL102, KL201, KL206.
+Tags: private.';
+
 -- Return p_changes, the summary of what an upload to p_slice changes. On entry, its field skipped
 -- names the uploaded outputs that other slices own. For a permanent slice, move those names to the
 -- field clashing, and put the outputs' JSON in clashing_bodies. For a temporary slice, which serves

@@ -39,6 +39,17 @@ begin
             message = format('state %s is encrypted by its client; use: tofu output', p_state);
     end if;
 
+    if p_slice = '' and p_output is not null and exists (
+        select from kl.list_output_clashes(p_state) as clash where clash.name = p_output
+    ) then
+        raise exception using
+            errcode = 'KL001', detail = json_build_object('output', p_output),
+            message = format(
+                'several slices of state %s have written the output %s; name a slice',
+                p_state, p_output
+            );
+    end if;
+
     select
         string_agg(
             format(
@@ -72,8 +83,8 @@ $$;
 comment on function kl.read_outputs(text, text, text) is
 'Read the outputs of a state as terraform output -json prints them, including sensitive values.
 
-p_output: only the value of this output. The permission outputs:read is enough. The server offers
-the result at /v1/outputs/STATE, too.
+p_output: only the value of this output. If it is in kl.output_clashes, p_slice is required. The
+permission outputs:read is enough. The server offers the result at /v1/outputs/STATE, too.
 Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL203, KL205, KL206.
 Tags: public.';
 
