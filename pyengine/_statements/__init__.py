@@ -183,7 +183,21 @@ async def judge_result(conn: db.Connection, text: str) -> tuple[list[str], bool]
     if not warnings:
         return [], False
     deciding = _read_statement(text, find_deciding_reads)
+    if deciding and deciding.times:
+        deciding.since = await _earliest(conn, deciding.times)
     return warnings, bool(await _find_notices(conn, text, deciding, None))
+
+
+async def _earliest(conn: db.Connection, times: list[str]) -> str:
+    """Evaluate a query's own expressions for times. If one is no time, assume the worst."""
+    values = ", ".join(f"({time})::timestamptz" for time in times)
+    try:
+        async with conn.transaction(force_rollback=True):
+            cursor = await conn.execute(f"select least({values})::text".encode(), prepare=True)
+    except psycopg.Error:
+        return "-infinity"
+    [(earliest,)] = await cursor.fetchall()
+    return earliest or "-infinity"
 
 
 async def _find_notices(

@@ -13,6 +13,7 @@ from pglast import ast
 from pglast.enums import SetOperation
 
 from pyengine._statements.names import NamedPath
+from pyengine._statements.periods import find_times
 from pyengine._statements.reads import Reads, find_reads
 from pyengine._statements.searches import PRESENTING
 from pyengine._statements.tree import constant_of, function_name, operator_of, walk
@@ -27,6 +28,7 @@ def find_deciding_reads(statement: ast.Node) -> Reads:
     _blank_shown_columns(reduced)
     reads = find_reads(reduced)
     reads.only_incomplete = True
+    reads.times = find_times(reduced)
 
     # A mistyped name is a mistake wherever it stands. PostgreSQL checks a typed column's own name.
     reads.paths += [_only_named(path) for path in everything.paths if path not in reads.paths]

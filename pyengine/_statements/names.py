@@ -2,8 +2,8 @@
 
 A *scan* is one use of a view or a function in a FROM clause. Its conditions may require constant
 values of `type` and `state_name`. A *path* leads from a document, such as `properties`, to a value.
-A path is followed through one alias, and through no function. sql/functions/notices decides what
-the result means.
+A path is followed through one alias, and into the elements of a list. sql/functions/notices decides
+what the result means.
 """
 
 import re
@@ -16,7 +16,13 @@ from msgspec import Struct
 from pglast import ast
 from pglast.enums import A_Expr_Kind, BoolExprType, JoinType
 
-from pyengine._statements.paths import Path, Step, find_aliased_paths, find_paths
+from pyengine._statements.paths import (
+    Path,
+    Step,
+    find_aliased_paths,
+    find_element_paths,
+    find_paths,
+)
 from pyengine._statements.tree import (
     TYPED_PREFIX,
     Placed,
@@ -140,7 +146,8 @@ def find_named_paths(nodes: Sequence[Placed], scans: Sequence[Scan]) -> list[Nam
                 origins = [Scan(suppliers[0].source, types, suppliers[0].states)]
         else:
             continue
-        for path in find_paths(node, parents) + find_aliased_paths(node, parents, nodes):
+        paths = find_paths(node, parents) + find_aliased_paths(node, parents, nodes)
+        for path in paths + find_element_paths(node, parents):
             types = _union([origin.types for origin in origins])
             is_needed_in_each = (
                 len(origins) == 1 and path.is_compared and not path.is_optional
@@ -170,7 +177,8 @@ def find_typed_paths(nodes: Sequence[Placed], scans: Sequence[Scan]) -> list[Nam
     named: list[NamedPath] = []
     for node, parents in nodes:
         if name := _column_name(node):
-            paths, qualifier = find_paths(node, parents, (name,)), _qualifier(node)
+            paths = find_paths(node, parents, (name,)) + find_element_paths(node, parents, (name,))
+            qualifier = _qualifier(node)
         elif isinstance(node, ast.JoinExpr):
             paths, qualifier = [Path((each.sval,)) for each in node.usingClause or ()], None
         else:

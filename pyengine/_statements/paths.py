@@ -6,6 +6,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 import msgspec
 from pglast import ast
+from pglast.enums import A_Expr_Kind
 
 from pyengine._statements.tree import (
     Placed,
@@ -24,6 +25,7 @@ _MOST_STEPS: Final = 20
 # In a JSON path: a key that is no method, or a subscript.
 _ACCESSOR: Final = r'\s*(?:\.(?:(\w++)(?!\s*\()|"([^"\\]*)")|\[[^\]$@]*\])'
 _ACCESSORS: Final = rf"(?:{_ACCESSOR})*"
+_PLAIN_JSON_PATH: Final = re.compile(rf"\s*(?:lax|strict)?\s*\$({_ACCESSORS})\s*")
 _STRING_OR_START: Final = re.compile(rf'"(?:[^"\\]|\\.)*"|([$@])(?!\w)({_ACCESSORS})')
 
 
@@ -98,6 +100,84 @@ def find_aliased_paths(
         if names and getattr(names[-1], "sval", None) == target.name and node is not document:
             paths += [path for path in find_paths(node, above, steps) if path.steps != steps]
     return paths
+
+
+def find_element_paths(
+    document: ast.Node, parents: tuple[Any, ...], steps: tuple[Step, ...] = ()
+) -> list[Path]:
+    """Return the paths that continue from the elements of a list, which a function in FROM yields.
+
+    In `jsonb_array_elements(properties -> 'ingress') as rule where rule ->> 'protocol' = ...`,
+    that is ingress[0].protocol. `steps` lead to the document, as for `find_paths`.
+    """
+    node, above = document, list(parents)
+    while (taken := _steps_taken(node, above[-1])) or _replaces_only_null(node, above[-1]):
+        steps += taken
+        node = above.pop()
+    call = above.pop()
+    if not (function_name(call) and call.args and call.args[0] is node):
+        return []
+    json_path = str(constant_of(call.args[-1]))
+    is_lax = function_name(call) == "jsonb_path_query"
+    if is_lax and (plain := _PLAIN_JSON_PATH.fullmatch(json_path)):
+        steps += _accessed(plain[1])
+    elif function_name(call) == "jsonb_array_elements":
+        steps += (0,)
+    else:
+        return []
+
+    paths = []
+    for element, around in _uses_of_result(above):
+        found = find_paths(element, around, steps) + find_element_paths(element, around, steps)
+        paths += [path for path in found if path.steps != steps]
+    if is_lax:
+        # The operator ? may search a list of strings, which a lax path would enter.
+        paths = [_as_lax(path) for path in paths if path.is_compared or not path.is_optional]
+    return [path for path in paths if path.steps]
+
+
+def _replaces_only_null(value: Any, user: Any) -> bool:  # noqa: ANN401
+    """Return whether an expression is coalesce or nullif of a value and a constant."""
+    if isinstance(user, ast.CoalesceExpr):
+        first, *others = user.args or ()
+        return first is value and all(constant_of(other) is not None for other in others)
+    is_nullif = isinstance(user, ast.A_Expr) and user.kind == A_Expr_Kind.AEXPR_NULLIF
+    return is_nullif and user.lexpr is value
+
+
+def _uses_of_result(parents: list[Any]) -> Iterator[Placed]:
+    """Yield the columns that stand for the result of a function in FROM, given the nodes above it.
+
+    An alias that its query defines twice is not followed.
+    """
+    item = parents[-1]
+    if not isinstance(item, ast.RangeFunction) or item.is_rowsfrom or item.alias is None:
+        return
+    alias = item.alias.aliasname
+    depth = max(no for no, parent in enumerate(parents) if isinstance(parent, ast.SelectStmt))
+    nodes = list(walk(parents[depth]))
+    if sum(isinstance(node, ast.Alias) and node.aliasname == alias for node, _ in nodes) > 1:
+        return
+    if item.alias.colnames:
+        column = item.alias.colnames[0].sval
+        spellings = [[alias, column]]
+    else:
+        column = alias
+        spellings = [[alias, "value"]]
+    others = [node for node, _ in nodes if isinstance(node, ast.Alias) and node is not item.alias]
+    if not any(name.sval == column for other in others for name in other.colnames or ()):
+        spellings.append([column])
+
+    for node, around in nodes:
+        fields = node.fields or () if isinstance(node, ast.ColumnRef) else ()
+        is_named = [getattr(field, "sval", None) for field in fields] in spellings
+        if is_named and not any(parent is item for parent in around):
+            yield node, (*parents[:depth], *around)
+
+
+def _as_lax(path: Path) -> Path:
+    keys = tuple(step for step in path.steps if isinstance(step, str))
+    return path._replace(steps=keys, is_lax=True, is_null_test=False)
 
 
 def _is_json(type_name: Any) -> bool:  # noqa: ANN401

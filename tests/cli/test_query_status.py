@@ -13,6 +13,9 @@ AMI = "properties ->> 'ami'"
 ID = "properties ->> 'id'"
 ADDRESS = "properties ->> 'public_ip'"
 
+MOVED = "state_name = 'moved'"  # its history starts today
+LAST_WEEK, TOMORROW = "now() - interval '7 days'", "now() + interval '1 day'"
+
 
 @pytest.fixture(scope="module")
 def server(cluster):
@@ -72,9 +75,14 @@ def test_the_rows_and_the_warning_come_with_the_failure(server, capfdbinary, for
         f"select address from (select * {OLD}) as old where {ID} = 'a'",
         f"select address {SHOP} and {AMI} in ('treetop', '(sensitive value)')",
         "select count(*) from inventory",
+        "select address from inventory where state_name = 'shopp'",
         "select address from resource_changes where state_name = 'opened'",
         "select address from drift where state_name = 'shop'",
-        "select address from inventory where state_name = 'moved' and first_seen_at < now()",
+        f"select address from inventory where {MOVED} and first_seen_at < {LAST_WEEK}",
+        f"select min(first_seen_at) from inventory where {MOVED} and first_seen_at < {TOMORROW}",
+        f"select address from resource_changes where {MOVED} and created_at > {LAST_WEEK}",
+        f"select serial from state_versions where {MOVED} and {LAST_WEEK} <= created_at",
+        f"select from state_versions where {MOVED} and created_at between '2020-01-01' and now()",
     ],
 )
 def test_a_result_that_may_be_wrong_fails(query, sql):
@@ -98,6 +106,8 @@ def test_a_result_that_may_be_wrong_fails(query, sql):
         "select * from inventory where state_name = 'opened'",
         "select max(created_at) from state_versions where state_name = 'moved'",
         "select address from resource_changes where state_name = 'moved'",
+        f"select address from resource_changes where {MOVED} and created_at > {TOMORROW}",
+        f"select * from inventory where {MOVED} and changed_at < {TOMORROW} order by changed_at",
     ],
 )
 def test_a_gap_that_the_result_shows_is_only_a_warning(query, sql):

@@ -343,3 +343,38 @@ def with_gaps(newest_cluster: Cluster) -> Iterator[Server]:
 )
 def test_constant_conditions_narrow_the_other_warnings(with_gaps, sql, is_named):
     assert ("legacy" in " ".join(warnings_of(with_gaps, sql))) is is_named
+
+
+@pytest.mark.parametrize(
+    ("elements", "element"),
+    [
+        ("jsonb_array_elements(properties -> 'metadata_options') as o", "o"),
+        ("jsonb_array_elements(coalesce(properties -> 'metadata_options', '[]')) o", "o.value"),
+        ("jsonb_array_elements(properties -> 'metadata_options') as o (item)", "item"),
+        ("jsonb_path_query(properties, '$.metadata_options[*]') as o", "o"),
+    ],
+)
+def test_the_keys_of_a_lists_elements_are_checked(server, elements, element):
+    def audit(key):
+        condition = f"type = 'aws_instance' and {element} ->> '{key}' = 'optional'"
+        sql = f"select address from inventory, {elements} where {condition}"
+        return server.client.post("/v1/query", json={"sql": sql}).json()
+
+    assert "warnings" not in audit("http_tokens")
+    assert audit("http_token")["incomplete"]
+    assert audit("http_token")["warnings"][0].endswith("the nearest name is http_tokens")
+
+
+def test_a_search_in_an_elements_list_is_no_mistake(server):
+    rules = "jsonb_path_query(properties, '$.ingress[*]') as rule"
+    condition = "type = 'aws_security_group' and rule -> 'cidr_blocks' ? '0.0.0.0/0'"
+    assert warnings_of(server, f"select address from inventory, {rules} where {condition}") == []
+
+
+def test_a_mistyped_state_is_named_but_no_deleted_one(server):
+    server.backend("gone").post(state(1)).raise_for_status()
+    server.backend("gone").delete().raise_for_status()
+    sql = "select from inventory_history where state_name in ('gone', 'old', 'shopp')"
+    assert warnings_of(server, sql) == [
+        "no state has the state_name shopp; the nearest name is shop"
+    ]
