@@ -16,6 +16,7 @@ from psycopg.types.json import set_json_loads
 from sanic import Request
 
 from pyengine import _statements, db
+from pyengine._query_file import QueryFile
 from pyengine.errors import KilolockError
 from pyengine.places import Places
 from pyengine.query import QueryDoor
@@ -56,12 +57,7 @@ class Reader:
         `share` is the fraction of KL_QUERY_SECONDS that the query may take. It is positional, so
         that a value of the query can have any name.
         """
-        seconds = share * self._request.app.ctx.settings.query_seconds
-        if seconds != self._seconds:
-            # A page about one version must fail without it (history/queried_version.sql).
-            settings = {"statement_timeout": f"{seconds:g}s", "kl.exact_versions": "on"}
-            await db.apply_settings(self._conn, settings)
-            self._seconds = seconds
+        seconds = await self._limit_time(share)
         cursor = self._conn.cursor(row_factory=namedtuple_row)
         set_json_loads(load_json, cursor)
         try:
@@ -72,6 +68,11 @@ class Reader:
                 f"a query took longer than {seconds:g} s; try again, or raise KL_QUERY_SECONDS",
             ) from exc
         return await cursor.fetchall()
+
+    async def export(self, query: str) -> QueryFile:
+        """Return all rows of a query without placeholders, within the limits of kl query."""
+        await self._limit_time(1)
+        return await self.query_runner.export_in(self._conn, query)
 
     async def rows_everywhere(
         self, query: str, share: float = 1, /, *, complete: bool = False, **values: object
@@ -126,6 +127,16 @@ class Reader:
         if not rows:
             raise KilolockError("state_not_found", f'state "{name}" has not been written yet')
         return rows[0]
+
+    async def _limit_time(self, share: float) -> float:
+        """Give the next statements a share of KL_QUERY_SECONDS, and return their seconds."""
+        seconds: float = share * self._request.app.ctx.settings.query_seconds
+        if seconds != self._seconds:
+            # A page about one version must fail without it (history/queried_version.sql).
+            settings = {"statement_timeout": f"{seconds:g}s", "kl.exact_versions": "on"}
+            await db.apply_settings(self._conn, settings)
+            self._seconds = seconds
+        return seconds
 
 
 async def with_reader(

@@ -83,12 +83,6 @@ def render(
     return HTTPResponse(body, status, headers, content_type="text/html; charset=utf-8")
 
 
-def download(name: str, content: str, content_type: str) -> HTTPResponse:
-    """Return a file for the browser to save."""
-    headers = {"Cache-Control": "no-store", "Content-Disposition": f'attachment; filename="{name}"'}
-    return HTTPResponse(content, headers=headers | HEADERS, content_type=content_type)
-
-
 def show_error(request: Request, error: Exception) -> HTTPResponse:
     """Return the page for an error. Without a valid token, return the sign-in form."""
     if isinstance(error, KilolockError) and error.code == "unauthenticated":

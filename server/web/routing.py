@@ -9,6 +9,7 @@ from sanic import HTTPResponse, Request
 from server.bodies import read_body
 from server.readers import ReaderPool
 from server.web.compression import compressed
+from server.web.download import Download, send_download
 from server.web.reader import Reader, with_reader
 from server.web.rendering import render
 
@@ -29,25 +30,28 @@ Arguments = dict[str, str]
 Page = tuple[str, dict[str, Any]]
 # A view can defer slow work that needs no Reader until after the transaction.
 DeferredPage = Callable[[], Awaitable[Page]]
-# A view returns a finished response for a download.
-Result = Page | DeferredPage | HTTPResponse
+Result = Page | DeferredPage | Download
 View = Callable[[Reader, Arguments], Awaitable[Result]]
 
 
-def route(view: View) -> Callable[[Request], Coroutine[Any, Any, HTTPResponse]]:
+def route(view: View) -> Callable[[Request], Coroutine[Any, Any, HTTPResponse | None]]:
     """Return the handler of a view."""
 
-    async def handle(request: Request) -> HTTPResponse:
+    async def handle(request: Request) -> HTTPResponse | None:
         readers: ReaderPool = request.app.ctx.readers
         arguments = await read_arguments(request)
-        return await readers.run(_respond(readers, view, request, arguments))
+        response = await readers.run(_respond(readers, view, request, arguments))
+        if isinstance(response, Download):  # only the server's event loop may send
+            await send_download(request, response)
+            return None
+        return response
 
     return handle
 
 
 async def _respond(
     readers: ReaderPool, view: View, request: Request, arguments: Arguments
-) -> HTTPResponse:
+) -> HTTPResponse | Download:
     async def read(reader: Reader) -> tuple[Result, Any]:
         if state is None:  # otherwise the view checks the permission for that state
             await reader.rows(_REQUIRE_VIEW)
@@ -55,8 +59,8 @@ async def _respond(
 
     state = arguments.get("state") or arguments.get("name") or None
     page, header = await with_reader(readers, request, state, read)
-    if isinstance(page, HTTPResponse):
-        return await compressed(request, page)
+    if isinstance(page, Download):
+        return page
     template, values = await page() if callable(page) else page
     shared = {
         "caller": header.person or header.token_name,

@@ -2,10 +2,8 @@
 
 from typing import Any, Final, NamedTuple
 
-from sanic import HTTPResponse
-
-from pyengine import _csv
 from pyengine.errors import KilolockError
+from server.web.download import Download
 from server.web.inventory.growth import read_growth
 from server.web.inventory.selection import (
     ANY,
@@ -17,13 +15,11 @@ from server.web.inventory.selection import (
     valid_filters,
 )
 from server.web.reader import Reader
-from server.web.rendering import download
 from server.web.routing import Arguments, Page
 from server.web.text import read_number
 
 _PAGE_ROWS: Final = 100
 _MOST_VALUES: Final = 200  # of one facet
-_MOST_EXPORTED: Final = 200_000
 _EXPORTED: Final = (
     *("state_name", "address", "deposed_key", "type", "resource_id"),
     *("account", "region", "tags", "first_seen_at", "changed_at", "age_known"),
@@ -111,7 +107,7 @@ class Facet(NamedTuple):
     lacking_url: str | None
 
 
-async def show_inventory(reader: Reader, arguments: Arguments) -> Page | HTTPResponse:
+async def show_inventory(reader: Reader, arguments: Arguments) -> Page | Download:
     """Count and list the selected objects, or return all of them as CSV."""
     try:
         selection = Selection.read(arguments)
@@ -147,7 +143,7 @@ async def show_inventory(reader: Reader, arguments: Arguments) -> Page | HTTPRes
         "state_names": dict(await reader.rows(_STATE_NAMES, ids=state_ids)),
         "charted": charted,
         "growth": await read_growth(reader, charted),
-        "sql": f"{selection.select(', '.join(_EXPORTED))}\n{_ORDER}",
+        "sql": _sql_of(selection),
         "skipped": skipped,
         "page_rows": _PAGE_ROWS,
     }
@@ -169,22 +165,16 @@ def _facet(selection: Selection, name: str, counts: list[dict[str, Any]]) -> Fac
     return Facet(name.capitalize(), choices, omitted, None)
 
 
-async def _export(reader: Reader, selection: Selection) -> HTTPResponse:
-    """Return the rows of the page's SQL, formatted as kl query -format csv does."""
-    columns = ", ".join(f"to_jsonb({name}) #>> '{{}}' as {name}" for name in _EXPORTED)
-    query = f"{selection.subquery(columns)} {_ORDER} limit {_MOST_EXPORTED + 1}"
-    with reader.collecting_warnings() as warnings:
-        rows = await reader.rows(query)
-    if len(rows) > _MOST_EXPORTED:
-        message = f"a CSV file can have {_MOST_EXPORTED:,} objects; choose an account or a type"
-        raise KilolockError("invalid_request", message)
-    lines = [",".join(map(_csv_field, row)) + "\n" for row in (_EXPORTED, *rows)]
+def _sql_of(selection: Selection) -> str:
+    return f"{selection.select(', '.join(_EXPORTED))}\n{_ORDER}"
+
+
+async def _export(reader: Reader, selection: Selection) -> Download:
+    """Return the rows of the page's SQL."""
+    result = await reader.export(_sql_of(selection))
+    gaps = await reader.find_gaps(history=selection.day is not None)
     name = f"inventory-{selection.day}" if selection.day else "inventory"
     # CSV has no comments, and a spreadsheet would count a row with the warning as an object.
-    if warnings or await reader.find_gaps(history=selection.day is not None):
+    if gaps or result.read_summary().incomplete:
         name += "-incomplete"
-    return download(f"{name}.csv", "".join(lines), "text/csv; charset=utf-8")
-
-
-def _csv_field(text: str | None) -> str:
-    return "" if text is None else _csv.quoted(_csv.without_formula(text))
+    return Download(f"{name}.csv", _EXPORTED, result)
