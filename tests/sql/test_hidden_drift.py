@@ -9,7 +9,8 @@ UNKNOWN = {"(unknown)": True}
 
 
 def thing(**changed):
-    return aws(THING, **{"size": 1, "access": "closed", "status": "ok", "etag": "1"} | changed)
+    usual = {"size": 1, "access": "closed", "iops": 100, "status": "ok", "etag": "1"}
+    return aws(THING, **usual | changed)
 
 
 @pytest.fixture
@@ -21,6 +22,7 @@ def team(backend):
         attributes=[
             {"name": "size", "type": "number", "optional": True},
             {"name": "access", "type": "string", "optional": True, "computed": True},
+            {"name": "iops", "type": "number", "optional": True, "computed": True},
             {"name": "status", "type": "string", "computed": True},
             {"name": "etag", "type": "string", "computed": True},
         ]
@@ -52,6 +54,17 @@ def test_noise_is_planned_once(team):
     assert team.sort(lambda start: start, changes_from_live=False) == {THING: "settled"}
     team.refresh(thing(etag="3"))
     assert team.call("findings_to_plan") == []
+
+
+def test_noise_is_no_input_of_the_plan_for_other_drift(team):
+    def digest_after(found):
+        team.refresh(found)
+        [row] = team.call("findings_to_plan")
+        return row["stored_digest"]
+
+    first = digest_after(thing(access="open", etag="2"))
+    assert digest_after(thing(access="open", etag="3")) == first
+    assert digest_after(thing(access="public", etag="4")) != first
 
 
 @pytest.mark.variant
@@ -91,10 +104,16 @@ def test_a_plain_apply_hides_no_drift_of_an_unset_argument(team):
     assert team.findings() == []
 
 
+def test_an_update_hides_no_drift_of_an_unset_argument(team):
+    team.apply(thing(size=2, access="open", iops=200))
+    team.refresh()
+    assert team.findings() == ['access "closed" -> "open"']
+
+
 @pytest.mark.variant
 @pytest.mark.parametrize(
     ("arguments", "written"),
-    [(["size", "access"], thing(access="open")), (["size"], thing(size=2, access="open"))],
+    [(["size", "access"], thing(access="open")), (["size"], thing(size=2, iops=200))],
     ids=["the block sets it", "a side effect"],
 )
 def test_an_edit_of_the_block_is_no_drift(team, arguments, written):

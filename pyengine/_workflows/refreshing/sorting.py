@@ -7,14 +7,13 @@ the plans, and keeps a digest of their inputs. A block is planned again only if 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from functools import cache, cached_property
-from typing import Any
+from typing import Any, Self
 
 from msgspec import Raw, Struct
 from msgspec.structs import replace
 
 from pyengine._workflows.configuration.addresses import Node, node_of
 from pyengine._workflows.configuration.fingerprints import Fingerprints, with_values
-from pyengine._workflows.configuration.graph import ALL
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.caching.receipts import locked_providers, surroundings_of
 from pyengine._workflows.refreshing.configured.drifted_blocks import (
@@ -41,6 +40,7 @@ class _ToPlan(Struct):
     live: dict[str, Raw] | None
     earlier: dict[str, Raw]
     inputs: str | None
+    stored_digest: str | None
 
 
 class _Sorted(Struct):
@@ -57,6 +57,13 @@ class _Inputs(Struct, frozen=True):
     # None if the inputs cannot be listed.
     digest: str | None
     reads_data: bool = False
+
+    def for_object(self, row: _ToPlan) -> Self:
+        """Return the inputs of one instance, which include its stored values."""
+        if self.digest is None:
+            return self
+        stored = (row.stored_digest or "").encode()
+        return replace(self, digest=with_values(self.digest.encode(), [stored]).hex())
 
 
 def sort_findings(
@@ -137,7 +144,7 @@ class _Sorting:
         wanted = []
         for row in rows:
             block = node_of(row.address)
-            inputs = inputs_of(block)
+            inputs = inputs_of(block).for_object(row)
             if inputs.digest is not None and inputs.digest == row.inputs:
                 continue
             wanted.append(row)
@@ -157,7 +164,7 @@ class _Sorting:
         return None
 
     def _read_inputs(self, block: Node) -> _Inputs:
-        """Hash the configuration, the objects and the stored values that a block reads.
+        """Hash the configuration of a block, and the stored values that it reads.
 
         The same goes for its dependencies with findings, because those are planned with it.
         """
@@ -172,7 +179,7 @@ class _Sorting:
             if fingerprint.volatile:
                 return _Inputs(None)
             parts.append(fingerprint.digest)
-            parts += [self._state.digest(*read) for read in ((planned, ALL), *fingerprint.reads)]
+            parts += [self._state.digest(*read) for read in fingerprint.reads]
             reads_data = reads_data or any(node.kind == "data" for node, _ in fingerprint.reads)
         return _Inputs(with_values(b"", parts).hex(), reads_data)
 

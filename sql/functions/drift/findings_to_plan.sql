@@ -3,7 +3,9 @@
 -- before the drift. This file selects the objects and those values. sort_findings.sql evaluates the
 -- plans. A finding is "adopted" if the configuration now matches the drift.
 create or replace function kl.findings_to_plan(p_state text, p_slice text default '')
-returns table (address text, reading bigint, live jsonb, earlier jsonb, inputs text)
+returns table (
+    address text, reading bigint, live jsonb, earlier jsonb, inputs text, stored_digest uuid
+)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
@@ -26,7 +28,8 @@ begin
                 -- plan ends it.
                 and not (finding.plan_verdict = 'adopted' and finding.id = any (object.applied))
             )
-        )
+        ),
+        kl_internal.digest_without_noise(v_state_id, (object.findings[1]).path)
     from kl_internal.objects_to_plan(v_state_id, p_slice) as object;
 end;
 $$;
@@ -38,9 +41,27 @@ Call it after a refresh in the root module, and pass the plans to kl.sort_findin
 to pass back, so that stale plans are skipped. live: the drifted arguments as their provider
 returned them, or null if no plan from those is needed. earlier: their values before the drift.
 inputs: the digest of the last plan''s inputs. Plan again if your digest differs, or if this one is
-null. Nothing is masked, so this needs the permission to write.
+null. stored_digest: the part of your digest that stands for the stored object.
+Nothing is masked, so this needs the permission to write.
 Raises: KL001, KL101, KL102, KL201, KL205, KL206.
 Tags: private.';
+
+-- The digest of a stored object, without the attributes whose changes are only computed. Those get
+-- their own verdict (computed_verdicts.sql), and some change at every read, such as an ETag.
+create or replace function kl_internal.digest_without_noise(p_state_id uuid, p_path text)
+returns uuid
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select kl_internal.text_digest((attributes - array(
+        select finding.argument
+        from kl_internal.watched_findings(p_state_id, p_path) as finding
+        group by finding.argument
+        having bool_and(finding.kind = 'computed')
+    ))::text)
+    from kl_internal.open_object(p_state_id, p_path) as stored
+    cross join kl_internal.real_attributes(p_state_id, stored.id) as attributes;
+$$;
 
 -- The open findings that a plan can classify, grouped by object.
 -- reading: the highest row ID of kl_internal.objects that the findings refer to. kl.sort_findings

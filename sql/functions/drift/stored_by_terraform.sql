@@ -2,15 +2,19 @@
 -- and keeps a drifted value if the block does not set the argument. A later refresh then finds no
 -- difference. So a refresh in the root module also examines the writes since the previous one.
 --
--- If a write has changed only arguments that the block set neither then nor now, the edit did not
--- come from the block. The write counts as a reading, and its findings are older from the start. If
--- the provider has derived the value from something else, the plans of sort_findings.sql show that,
--- and end the finding as adopted.
+-- If a write has changed an argument that the block set neither then nor now, the value did not
+-- come from the block. The write counts as a reading of that argument, and its findings are older
+-- from the start. If the provider has derived the value from something else, the plans of
+-- sort_findings.sql show that, and end the finding as adopted.
+--
+-- An update can also change an unset argument as a side effect. The state cannot tell that from
+-- drift, so it is a finding, too, unless kl_internal.is_side_effect knows the argument.
 --
 --     the block sets  an apply stores                          finding
 --     size            policy: closed -> open                   policy
 --     size, policy    policy: closed -> open                   none: the block was edited
---     size            size: 1 -> 2, and version: 7 -> 8        none: an update has side effects
+--     size            size: 1 -> 2, policy: closed -> open     policy
+--     size            size: 1 -> 2, etag: 7 -> 8               none: a known side effect
 
 -- Open the findings for those writes. It must run before p_blocks is recorded, which has the
 -- arguments that each block sets today.
@@ -116,14 +120,16 @@ declare
         where known.type = kl_internal.type_of(v_state_id, p_written_id)
     );
 begin
-    if v_changed = '{}' or v_changed && p_set_names or v_with.schema is null then
+    if v_changed <@ p_set_names or v_with.schema is null then
         return '{}';
     end if;
     return array(
         select name
         from unnest(v_changed) as name
         cross join kl_internal.member_schema(v_with.schema, name) as described (schema)
-        where case
+        where name <> all (p_set_names)
+            and not (v_changed && p_set_names and kl_internal.is_side_effect(name))
+            and case
                 -- Any update changes a reporting field.
                 when name = any (v_reports) then v_changed <@ v_reports
                 -- Terraform resets an unset attribute, unless the provider may compute it.
@@ -142,4 +148,19 @@ begin
             )
     );
 end;
+$$;
+
+-- Whether an unset argument of this name is known to follow the arguments that an update changes.
+create or replace function kl_internal.is_side_effect(p_name text)
+returns boolean
+language sql immutable
+as $$
+    select p_name in (
+        -- These follow the content of a file, a function or a parameter.
+        'etag', 'source_code_hash', 'code_sha256', 'value', 'insecure_value',
+        -- This follows the latest version of a launch template.
+        'default_version',
+        -- These follow the size and the type of a disk.
+        'iops', 'throughput', 'storage_throughput'
+    );
 $$;
