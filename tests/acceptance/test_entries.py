@@ -82,7 +82,7 @@ def test_the_oldest_binaries_skip_and_reject(binary, tmp_path, service):
 @pytest.mark.parametrize(
     ("value", "reason"),
     [
-        ("values(T.user)[*].input", "a change may reach"),
+        ("values(T.user)[*].input", "user: the probe skipped 5 of its entries"),
         ("lookup(T.user, each.key, null).id", "a change may reach"),
         ('local.users["a b"]', "an input outside its for_each was edited"),
         ("timestamp()", "terraform_data.other is always planned"),
@@ -106,6 +106,10 @@ def loop(name, value, more=""):
     return f'R "{name}" {{\n for_each = local.users\n input = {value}\n {more}\n}}\n'
 
 
+# The edit changes this value, so all instances that read it are probed.
+EDITED = "local.users.u0"
+
+
 def probe_many_users(terraform, more):
     """Edit one of 30 users. Return the number of skipped entries by unit, and all notices."""
     write_version(terraform, MANY_USERS + more, 1)
@@ -124,7 +128,7 @@ def test_a_block_with_many_planned_readers_is_probed_whole(terraform):
     skipped, notices = probe_many_users(
         terraform,
         loop("team", "T.user[each.key].id")
-        + loop("grant", "[T.team[each.key].id, local.users[each.key]]")
+        + loop("grant", f"[T.team[each.key].id, {EDITED}]")
         + loop("mailbox", "[T.user[each.key].id, each.value]"),
     )
     assert skipped == {"mailbox": 29}
@@ -137,8 +141,8 @@ def test_only_direct_references_of_planned_instances_count_as_readers(terraform)
         terraform,
         "locals { ids = { for name, user in T.user : name => user.id } }\n"
         + loop("mailbox", "T.user[each.key].id")
-        + loop("indirect", "[local.ids[each.key], local.users[each.key]]")
-        + loop("waiting", "local.users[each.key]", "depends_on = [T.user]"),
+        + loop("indirect", f"[local.ids[each.key], {EDITED}]")
+        + loop("waiting", EDITED, "depends_on = [T.user]"),
     )
     assert skipped == {"user": 29, "mailbox": 29}
 
@@ -147,7 +151,7 @@ def test_only_direct_references_of_planned_instances_count_as_readers(terraform)
 def test_skipped_module_instances_still_read_but_cost_nothing_to_read(terraform):
     skipped, _ = probe_many_users(
         terraform,
-        loop("grant", "[module.home[each.key].id, local.users[each.key]]")
+        loop("grant", f"[module.home[each.key].id, {EDITED}]")
         + HOMES.replace("each.value", "T.user[each.key].id")
         + ROLE
         + 'output "id" { value = T.directory.id }',
@@ -158,7 +162,7 @@ def test_skipped_module_instances_still_read_but_cost_nothing_to_read(terraform)
 @pytest.mark.costly
 def test_a_probe_that_could_skip_little_skips_nothing(terraform):
     few = 'R "few" { for_each = toset([for name in ["a", "b"] : name if local.users != {}]) }\n'
-    grants = loop("grant", "[T.user[each.key].id, local.users[each.key]]")
+    grants = loop("grant", f"[T.user[each.key].id, {EDITED}]")
     skipped, notices = probe_many_users(terraform, few + grants)
     assert skipped == {}
     assert "because too few of its objects could be skipped" in notices

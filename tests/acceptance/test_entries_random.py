@@ -35,6 +35,24 @@ R "link" {
   for_each = local.grants
   input    = try(module.site[each.key].%s, "none")
 }
+R "rule" {
+  for_each = T.repo
+  input    = [each.value.id, try(local.sites[each.key].value, "none"), local.settings.level]
+}
+R "alert" {
+  for_each = { for k, v in T.rule : k => v.id if try(local.grants[k].generation, 1) == 0 }
+  input    = each.value
+}
+module "mirror" {
+  source   = "./site"
+  for_each = { for name, repo in T.repo : name => repo.id if can(local.sites[name]) }
+  size     = contains(local.named, each.key) ? local.repos[each.key].value : null
+  repo     = each.value
+}
+locals {
+  named    = [for grant in local.grants : grant.repo]
+  settings = { level = local.shared, repos = local.repos }
+}
 output "sites" { value = { for name, site in module.site : name => site.id } }
 output "grants" { value = length(local.grants) }
 -- site/main.tf --

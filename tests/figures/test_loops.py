@@ -17,7 +17,6 @@ from tests.support.terraform import Terraform, programs
 
 pytestmark = pytest.mark.bench
 
-# The loops over the repositories and the one that reads the data file by key cannot be skipped.
 _ORGANIZATION = """
 locals {
   org = yamldecode(file("organization.yml"))

@@ -14,7 +14,7 @@ from pyengine._workflows.configuration.expressions import (
     LOCATION,
     template_code,
 )
-from pyengine._workflows.configuration.file_reads import File, Unknown
+from pyengine._workflows.configuration.file_reads import COMPUTED_PATH, File, Unknown
 from pyengine._workflows.configuration.file_sets import Listing
 from pyengine._workflows.configuration.named_files import content_digest
 
@@ -27,6 +27,8 @@ class FileHashes:
         # For each hashed file, its `stamp` at that time and the items that read it.
         self._files: dict[Path, tuple[object, set[Node]]] = {}
         self.read_by_function: set[Path] = set()
+        # The items whose hashes lack a file for another reason than a function's computed path.
+        self.with_other_gaps: set[Node] = set()
         # The hashed results of each item's calls of `fileset`.
         self._listings: dict[Node, list[Listing]] = {}
 
@@ -38,6 +40,8 @@ class FileHashes:
         for read in reads:
             if isinstance(read, Unknown):
                 gaps.append(f"{show(node)} {read.reason}")
+                if read.reason != COMPUTED_PATH or not read.has_pattern:
+                    self.with_other_gaps.add(node)
             elif isinstance(read, Listing):
                 listings.append(read)
                 paths = read.paths
@@ -50,6 +54,7 @@ class FileHashes:
                 inputs.append((os.fsencode(name), self._digest_of(read.path)))
             elif gap := self._add_content(node, read, inputs):
                 gaps.append(gap)
+                self.with_other_gaps.add(node)
         if listings:
             self._listings[node] = listings
         return next(iter(gaps), None)

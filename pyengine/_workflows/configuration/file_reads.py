@@ -40,6 +40,7 @@ _FILE_ARGUMENTS: Final = {"okta_app_oauth": "logo"}
 _OTHER_PATH_NAMES: Final = frozenset(
     ("background_image", "config_bundle", "favicon", "keyring", "logo", "repository")
 )
+COMPUTED_PATH: Final = "reads a computed path that kl cannot evaluate"
 _URL: Final = re.compile(r'\s*"(?:https?|oci|s3|gs)://')
 
 
@@ -170,7 +171,7 @@ class FileReads:
     ) -> Iterator[File | Unknown]:
         for function, path in paths:
             if ANY in path:
-                yield Unknown("reads a computed path that kl cannot evaluate", has_pattern)
+                yield Unknown(COMPUTED_PATH, has_pattern)
             else:
                 yield File(literal_path(self._configuration, node.module, path), function)
 

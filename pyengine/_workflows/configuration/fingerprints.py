@@ -27,6 +27,7 @@ from msgspec import Struct
 
 from pyengine._workflows.configuration.addresses import Node, enclosing, parent, show
 from pyengine._workflows.configuration.always_planned import ALWAYS_PLANNED
+from pyengine._workflows.configuration.expressions import ANY
 from pyengine._workflows.configuration.file_hashes import FileHashes
 from pyengine._workflows.configuration.file_reads import FileReads
 from pyengine._workflows.configuration.graph import ORDER, Configuration, Edge
@@ -114,15 +115,16 @@ class Fingerprints:
             intermediates += self._statements.about(self._statements.connected([block]))
         return _combine(self._common + own.digest, [own, *map(self._chain, intermediates)])
 
-    def of_body(self, members: set[Node], block: Node, body: Item) -> Fingerprint:
-        """Return the fingerprint of a loop's items, with `body` as the text of `block`."""
+    def of_body(self, members: set[Node], bodies: Mapping[Node, list[Item]]) -> Fingerprint:
+        """Return the fingerprint of a loop's items, of which `bodies` replaces some."""
         parts, outside, paths = [], set(), []
         for node in sorted(members):
-            own, intermediates = self._hash_own(node, [body]) if node == block else self._own(node)
+            body = bodies.get(node)
+            own, intermediates = self._hash_own(node, body) if body else self._own(node)
             parts.append(own)
             outside.update(intermediates)
             # Without the `for_each`, nothing else says which files "${each.key}.json" has meant.
-            for item in [body] if node == block else self._configuration.items(node):
+            for item in body or self._configuration.items(node):
                 paths += self._reads.computed_names(node, item)
         return _combine(_hash(self._common, paths), [*parts, *map(self._chain, outside - members)])
 
@@ -130,6 +132,17 @@ class Fingerprints:
         """Return the files among a block's inputs, each with whether a function reads it."""
         files = (each for each in self.editable_inputs(block) if isinstance(each, Path))
         return {path: path in self._hashes.read_by_function for path in files}
+
+    def computed_paths(self, block: Node) -> set[tuple[str, str]]:
+        """Return module and pattern of a block's computed paths, if only they make it volatile."""
+        found: set[tuple[str, str]] = set()
+        for node in self._with_intermediates(block):
+            own, _ = self._own(node)
+            if own.varies or node in self._hashes.with_other_gaps:
+                return set()
+            for item in self._configuration.items(node) if own.gap else ():
+                found.update((node.module, path) for _, path in item.files if ANY in path)
+        return found
 
     def own_text(self, block: Node) -> bytes:
         """Hash a block's own text and its provider's settings, without its other inputs."""

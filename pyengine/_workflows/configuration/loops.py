@@ -16,11 +16,8 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-import msgspec
-
 from pyengine._workflows.configuration.addresses import Node, enclosing, parent, show
-from pyengine._workflows.configuration.blocks import items_of
-from pyengine._workflows.configuration.expressions import ANY, IMPURE_CALL, reference_at
+from pyengine._workflows.configuration.expressions import IMPURE_CALL, reference_at
 from pyengine._workflows.configuration.graph import ORDER, Configuration
 from pyengine._workflows.configuration.items import Item, Reference
 from pyengine._workflows.configuration.syntax import NativeElement, NativeFile
@@ -120,19 +117,6 @@ class Loops:
         found = self.describe(reader)
         return found.whole | found.waits if for_locks else found.whole
 
-    def body(self, unit: Node) -> Item:
-        """Return the item of a unit that has no obstacle, without its `for_each` expression."""
-        block, argument = block_of(unit), self._for_each_of(unit)
-        text, item = self._file_of(block).text, self._configuration.items(block)[0]
-        source = (
-            text[item.start : argument.start] + b"for_each = {}" + text[argument.end : item.end]
-        )
-        body = next(items_of("", NativeFile(source + b"\n").elements()[0]))
-        # A path such as "users/${each.key}" is traced in the real text, with the real `for_each`.
-        is_computed = any(ANY in pattern for _, pattern in body.files)
-        files = item.files if is_computed else body.files
-        return msgspec.structs.replace(body, start=item.start, end=item.end, files=files)
-
     def deciding_keys(self, node: Node) -> set[Node]:
         """Return the items that decide which instances an object's block has.
 
@@ -149,20 +133,21 @@ class Loops:
                 continue
 
             argument = self._argument_of(block, configuration.repetition(block))
-            reader, file = self.reader_of(block), self._file_of(block)
+            reader, file = self.reader_of(block), self.file_of(block)
             keeps_keys = block_of(reader) == block and self.describe(reader).loops_over
             starts = set(file.starts_between(argument.start, argument.end, guesses=True))
             if keeps_keys:
                 starts.discard(argument.same_keys_at())
-            found.update(self._resolve(block, (reference_at(file.text, at) for at in starts)))
+            found.update(self.resolve(block, (reference_at(file.text, at) for at in starts)))
         return found
 
-    def _for_each_of(self, unit: Node) -> NativeElement:
+    def for_each_of(self, unit: Node) -> NativeElement:
+        """Return the `for_each` argument of a unit."""
         return self._argument_of(unit, "for_each")
 
     def _argument_of(self, unit: Node, name: str) -> NativeElement:
         block = block_of(unit)
-        file, start = self._file_of(block), self._configuration.items(block)[0].start
+        file, start = self.file_of(block), self._configuration.items(block)[0].start
         element = self._elements_by_start(file)[start]
         return next(member for member in element.members() if member.name == name)
 
@@ -213,24 +198,27 @@ class Loops:
         if self.repetition(reader) == "count":
             return "has count"
         item, *overrides = configuration.items(block)
-        if overrides or configuration.module(block.module).files_of(block.key)[0].is_json:
+        is_json = configuration.module(block.module).files_of(block.key)[0].is_json
+        if is_json or (
+            overrides and not (reader.kind == "resource" and all(map(_is_constant, overrides)))
+        ):
             return "is in a JSON file or has an override"
-        if _BINDS_FREE_NAME.search(self._file_of(block).text, item.start, item.end):
+        if _BINDS_FREE_NAME.search(self.file_of(block).text, item.start, item.end):
             return "has an iterator with a reserved name, such as each"
-        if block.module and (cause := self._find_unknown([parent(block.module)])):
+        if block.module and (cause := self.find_unknown([parent(block.module)])):
             return f"is in a module that depends on {cause}"
         return configuration.find_uncuttable(block)
 
     def _add_for_each(self, reader: Node, found: Reader) -> None:
         if not self.repetition(reader):
             return
-        argument = self._for_each_of(reader)
-        inputs = self._resolve(reader, [*argument.references(), *argument.guesses()])
+        argument = self.for_each_of(reader)
+        inputs = self.resolve(reader, [*argument.references(), *argument.guesses()])
         if unit := self._find_looped_unit(reader):
             source = self.describe(unit)
             found.for_each, found.loops_over = source.for_each, unit
             found.inputs.update(source.inputs)
-        elif cause := self._find_unknown(inputs, argument.text()):
+        elif cause := self.find_unknown(inputs, argument.text()):
             found.obstacle = f"has a for_each that depends on {cause}"
         else:
             found.for_each = argument.expression
@@ -238,9 +226,9 @@ class Loops:
 
     def _find_looped_unit(self, reader: Node) -> Node | None:
         """Return the unit whose keys a reader's `for_each` keeps, if those can be evaluated."""
-        start = self._for_each_of(reader).same_keys_at()
-        text = self._file_of(block_of(reader)).text
-        named = [] if start is None else self._resolve(reader, [reference_at(text, start)])
+        start = self.for_each_of(reader).same_keys_at()
+        text = self.file_of(block_of(reader)).text
+        named = [] if start is None else self.resolve(reader, [reference_at(text, start)])
         if not named:
             return None
         unit = self.reader_of(named[0])
@@ -251,7 +239,7 @@ class Loops:
 
     def _add_waits(self, reader: Node, found: Reader) -> None:
         for item in self._configuration.items(block_of(reader)):
-            for unit in map(self.reader_of, self._resolve(reader, item.waits_for)):
+            for unit in map(self.reader_of, self.resolve(reader, item.waits_for)):
                 if self.repetition(unit):
                     is_order = self._waits_only_for_order(reader) and not self._needs_files(unit)
                     reasons = found.waits if is_order else found.whole
@@ -279,13 +267,13 @@ class Loops:
     def _add_references(self, reader: Node, found: Reader) -> None:
         """Sort each reference to a keyed unit into `by_key` or `whole`."""
         block = block_of(reader)
-        file, item = self._file_of(block), self._configuration.items(block)[0]
-        looped_at = self._for_each_of(reader).same_keys_at() if found.loops_over else None
+        file, item = self.file_of(block), self._configuration.items(block)[0]
+        looped_at = self.for_each_of(reader).same_keys_at() if found.loops_over else None
         waits = self._argument_of(reader, "depends_on") if found.waits else None
         for start in file.starts_between(item.start, item.end, guesses=True):
             if waits and waits.start <= start < waits.end:
                 continue
-            named = self._resolve(reader, [reference_at(file.text, start)])
+            named = self.resolve(reader, [reference_at(file.text, start)])
             if not named or not self.repetition(unit := self.reader_of(named[0])):
                 continue
             if start == looped_at:
@@ -302,10 +290,10 @@ class Loops:
 
     def _add_key(self, reader: Node, found: Reader, unit: Node, key: tuple[int, int]) -> str | None:
         """Add the key in a range of the reader's file, or return why it cannot be evaluated."""
-        file = self._file_of(block_of(reader))
+        file = self.file_of(block_of(reader))
         text, starts = file.text[slice(*key)], file.starts_between(*key)
-        inputs = self._resolve(reader, (reference_at(file.text, start) for start in starts))
-        if cause := self._find_unknown(inputs, text):
+        inputs = self.resolve(reader, (reference_at(file.text, start) for start in starts))
+        if cause := self.find_unknown(inputs, text):
             return f"with a key that depends on {cause}"
         if not all(_FREE_NAME.match(file.text, start) for start in starts):
             return "with a key from a for expression, a dynamic block or a module"
@@ -315,7 +303,7 @@ class Loops:
         found.inputs.update(inputs)
         return None
 
-    def _find_unknown(self, inputs: Iterable[Node], expression: bytes = b"") -> str | None:
+    def find_unknown(self, inputs: Iterable[Node], expression: bytes = b"") -> str | None:
         """Name a dependency of an expression that needs a provider, or varies between plans."""
         if call := IMPURE_CALL.search(expression):
             return f"{call[1].decode()}()"
@@ -327,7 +315,8 @@ class Loops:
                     return f"{item.impure_calls[0]}()"
         return None
 
-    def _resolve(self, reader: Node, references: Iterable[Reference | None]) -> list[Node]:
+    def resolve(self, reader: Node, references: Iterable[Reference | None]) -> list[Node]:
+        """Return the items that some references in a reader's block name."""
         module = block_of(reader).module
         return [
             node
@@ -335,7 +324,8 @@ class Loops:
             for node, _ in self._configuration.resolve(module, reference)
         ]
 
-    def _file_of(self, block: Node) -> NativeFile:
+    def file_of(self, block: Node) -> NativeFile:
+        """Return the first file that has an item, which must be in native syntax."""
         directory = self._configuration.module(block.module)
         return self._parse(directory.sources[directory.files_of(block.key)[0].name])
 
@@ -349,6 +339,12 @@ class Loops:
 def block_of(reader: Node) -> Node:
     """Return the item with a reader's `for_each`. For a module, that is its call."""
     return reader if reader.key else parent(reader.module)
+
+
+def _is_constant(override: Item) -> bool:
+    """Return whether an override leaves a block's keys as they are, and refers to nothing."""
+    has_references = override.needs or override.guesses or override.waits_for
+    return not has_references and override.fact("for_each") is None
 
 
 def _index_elements(file: NativeFile) -> dict[int, NativeElement]:

@@ -35,6 +35,7 @@ _FUNCTION: Final = re.compile(rb"(?:core\s*::\s*)?(\w*)")
 _ALIGNED: Final = re.compile(rb"(?m)^([\w-]+)[ \t]+=[ \t]*")
 _INDEXED: Final = re.compile(rb"[\w-]+\.[\w-]+\[")
 _LOOKUP: Final = re.compile(rb"lookup\(\s*([\w-]+\.[\w-]+)\s*,")
+_ATTRIBUTE: Final = re.compile(rb"\.[A-Za-z_][\w\x80-\xff-]*")
 _NAMED: Final = re.compile(rb"[\w-]+\.[\w-]+")
 _SAME_KEYS: Final = re.compile(
     rb"\{\s*for\s+([\w-]+)\s*,\s*(?!\1\s)[\w-]+\s+in\s+([\w-]+\.[\w-]+)\s*:\s*\1\s*=>"
@@ -78,6 +79,27 @@ class NativeFile:
     def call_starts(self) -> list[int]:
         """Return the offsets at which a function call begins."""
         return sorted(node.start_byte for node in self._found.get("call", ()))
+
+    def calls_between(self, start: int, end: int) -> list[tuple[int, int]]:
+        """Return the ranges of the function calls in a range."""
+        calls = (
+            self._enclosing(at, "function_call") for at in _between(self.call_starts, start, end)
+        )
+        return [call.byte_range for call in calls if call]
+
+    def step_ends_at(self, start: int) -> Iterator[int]:
+        """Yield the end of each `.name` and `[KEY]` that follows the name at an offset."""
+        variable = self.variable_at(start)
+        end = variable.end_byte if variable else len(self.text)
+        # This follows the text, since the parser may attach an operand's steps to its operation.
+        while True:
+            if attribute := _ATTRIBUTE.match(self.text, end):
+                end = attribute.end()
+            elif (index := self._enclosing(end, "new_index")) and index.start_byte == end:
+                end = index.end_byte
+            else:
+                return
+            yield end
 
     def index_key_at(self, start: int) -> tuple[int, int] | None:
         """Return the range of KEY, if `x.y[KEY]` begins at an offset."""

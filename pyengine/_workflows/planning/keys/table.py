@@ -15,6 +15,7 @@ from pyengine._workflows.configuration.addresses import Node, show
 from pyengine._workflows.configuration.cut import Scope, cut
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.configuration.loops import Loops, block_of
+from pyengine._workflows.configuration.rows import Rows
 from pyengine._workflows.planning.keys.cells import Cell, has_unknown, read_cells
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.round_options import RoundOptions
@@ -28,6 +29,10 @@ from pyengine._workflows.terraform.plan_file import UNREADABLE
 _NEEDS_ESCAPE: Final = re.compile(r'["\\]|[$%]\{')
 # If a key fails, as in the unused branch of a conditional, its reference reads no instance.
 _KEY: Final = "try(tostring(%s\n), null)"
+# A row can fail, too, which differs from every value.
+_ROW: Final = "try([%s\n], [])"
+# The loop of a column with one cell.
+_ONCE: Final = "{ only = null }"
 _RESOURCE: Final = """
 resource "terraform_data" "%s" {
   triggers_replace = { for kl_key, kl_value in (%s
@@ -74,16 +79,23 @@ class Table:
         self._root = root
         self._flags = [flag for flag in flags if flag.startswith("-var")]
         self.loops = Loops(root.configuration)
+        self.rows = Rows(root.configuration, self.loops)
         # The cells by key, or None after a failure.
         self._columns: dict[_Column, dict[str, Cell] | None] = {}
 
     def evaluate(self, readers: Iterable[Node], with_entries: Iterable[Node] = ()) -> None:
         """Evaluate the keys of some readers and the entries of some units, in at most one run."""
-        columns = {self._column(unit, "each.value"): unit for unit in with_entries}
+        columns: dict[_Column, set[Node]] = {}
+        for unit in with_entries:
+            inputs = self.loops.describe(unit).inputs.union(
+                *(row.inputs for row in self.rows.of(unit))
+            )
+            columns |= dict.fromkeys((self._entry_column(unit), self._shared_column(unit)), inputs)
         for reader in sorted(readers):
             for keys in self.loops.by_key(reader, for_locks=False).values():
-                columns |= {self._column(reader, _KEY % key): reader for key in keys}
-        new = {column: reader for column, reader in columns.items() if column not in self._columns}
+                inputs = self.loops.describe(reader).inputs
+                columns |= {self._column(reader, _KEY % key): inputs for key in keys}
+        new = {column: inputs for column, inputs in columns.items() if column not in self._columns}
         if not new:
             return
 
@@ -95,9 +107,14 @@ class Table:
             raise KeyboardInterrupt
 
     def entries(self, unit: Node) -> dict[str, Cell] | None:
-        """Return `each.value` by key, or None if a key is unknown or needs escaping."""
-        cells = self._columns.get(self._column(unit, "each.value"))
+        """Return each key's value and rows, or None if a key is unknown or needs escaping."""
+        cells = self._columns.get(self._entry_column(unit))
         return cells if cells is not None and all(map(_is_plain, cells)) else None
+
+    def shared(self, unit: Node) -> Cell | None:
+        """Return the rows that all entries of a unit share, if they have been evaluated."""
+        cells = self._columns.get(self._shared_column(unit))
+        return cells["only"] if cells else None
 
     def reads(self, reader: Node, unit: Node) -> dict[str, set[str]] | None:
         """Return the instances of a unit that each instance of a reader reads, if that is known.
@@ -131,14 +148,24 @@ class Table:
             instance_address(reader, key): cell for key, cell in cells.items() if _is_plain(key)
         }
 
+    def _entry_column(self, unit: Node) -> _Column:
+        # The values of a loop over a block are objects, which its entries read by key.
+        value = [] if self.loops.describe(unit).loops_over else ["each.value"]
+        rows = [_ROW % row.expression for row in self.rows.of(unit) if not row.is_shared]
+        return self._column(unit, f"[{', '.join(value + rows)}]")
+
+    def _shared_column(self, unit: Node) -> _Column:
+        rows = [_ROW % row.expression for row in self.rows.of(unit) if row.is_shared]
+        return _Column(block_of(unit).module, _ONCE, f"[{', '.join(rows)}]")
+
     def _column(self, reader: Node, expression: str) -> _Column:
-        for_each = self.loops.describe(reader).for_each or "{ only = null }"
+        for_each = self.loops.describe(reader).for_each or _ONCE
         return _Column(block_of(reader).module, for_each, expression)
 
-    def _plan(self, columns: Mapping[_Column, Node]) -> dict[_Column, dict[str, Cell]]:
-        """Run Terraform for some columns, each of which comes with one of its readers."""
+    def _plan(self, columns: Mapping[_Column, set[Node]]) -> dict[_Column, dict[str, Cell]]:
+        """Run Terraform for some columns, each of which comes with the items that it needs."""
         root = self._root
-        inputs = (self.loops.describe(reader).inputs for reader in columns.values())
+        inputs = columns.values()
         chosen = cut(root.configuration, root.statements, Scope(frozenset().union(*inputs)))
         if any(node.is_object for node in chosen.keep):
             raise FallbackError("the validation of a variable reads an object")

@@ -8,7 +8,7 @@ from pyengine._workflows.configuration.graph import ALL
 from pyengine._workflows.configuration.loops import Loops
 from pyengine._workflows.configuration.units import unit_instance
 from pyengine._workflows.planning.caching.drift import find_drift
-from pyengine._workflows.planning.caching.entries.inputs import Loop, Read
+from pyengine._workflows.planning.caching.entries.inputs import Entry, Loop, Read
 from pyengine._workflows.planning.keys.cells import has_unknown
 from pyengine._workflows.planning.rounds.one_round import Round
 
@@ -70,6 +70,26 @@ class Effects:
     def _changes(self, read: Read) -> bool:
         names = self._attributes.get((read.block, read.instance))
         return names is not None and (ALL in names or read.attribute in (ALL, *names))
+
+
+def find_likely_affected(loops: Loops, cached: Mapping[str, Entry], edited: set[str]) -> set[str]:
+    """Return the entries that a change of some instances may well reach. This needs no plan.
+
+    They read such an instance by key, or all attributes of its whole block. A reader of one
+    attribute of a whole block is left out, since that is mostly an ID, which an update keeps.
+    """
+    found: set[str] = set()
+    while edited:
+        units = {loops.reader_of(node_of(address)) for address in edited}
+        reached = set()
+        for address in cached.keys() - found:
+            for block, attribute, instance in cached[address].reads:
+                reads_all = instance is None and attribute == ALL
+                if instance in edited or (reads_all and loops.reader_of(block) in units):
+                    reached.add(address)
+        found |= reached
+        edited = reached
+    return found
 
 
 def find_readers_of_new_keys(

@@ -2,7 +2,7 @@
 
 import os
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
@@ -17,6 +17,8 @@ from pyengine._workflows.configuration.fingerprints import with_values
 from pyengine._workflows.configuration.graph import Edge
 from pyengine._workflows.configuration.loops import block_of
 from pyengine._workflows.configuration.named_files import NamedFiles, content_digest
+from pyengine._workflows.planning.caching.entries.computed_files import ComputedFiles
+from pyengine._workflows.planning.caching.examined import find_unexamined, is_assumed
 from pyengine._workflows.planning.caching.receipts import Receipts
 from pyengine._workflows.planning.keys.cells import Cell, has_unknown
 from pyengine._workflows.planning.keys.table import Table, instance_address
@@ -57,8 +59,11 @@ class Loop:
 class EntryInputs:
     """Describes the loops of one root module."""
 
-    def __init__(self, root: RootModule, receipts: Receipts, table: Table) -> None:
+    def __init__(
+        self, root: RootModule, receipts: Receipts, table: Table, computed_files: ComputedFiles
+    ) -> None:
         self._root, self._receipts, self._table, self._loops = root, receipts, table, table.loops
+        self._computed_files, self._unexamined = computed_files, find_unexamined(root)
         self._created_first = find_created_first(root.configuration, guesses=True)
         self._find_files = cache(NamedFiles(root.configuration).find)
         self._content = cache(content_digest)
@@ -68,10 +73,10 @@ class EntryInputs:
         """Return why no entry of a keyed unit can have a receipt, as far as the text shows."""
         if obstacle := self._loops.describe(unit).obstacle:
             return f"it {obstacle}"
-        if source := self._loops.describe(unit).loops_over:
-            return f"it has a for_each that depends on {show(source)}"
-        if volatile := self._receipts.always_planned.keys() & self._loops.members(unit):
-            return f"{show(min(volatile))} is always planned"
+        for node in sorted(self._receipts.always_planned.keys() & self._loops.members(unit)):
+            is_unexamined = node in self._unexamined and not is_assumed(self._root, node)
+            if is_unexamined or not self._computed_files.watch(node):
+                return f"{show(node)} is always planned"
         if unit in self._loops.closure(self._loops.needs(unit)):
             return "its instances may read one another"
         if show(unit) in self._named_by_statements(unit):
@@ -80,20 +85,20 @@ class EntryInputs:
 
     def _describe(self, unit: Node) -> Loop | None:
         """Return the loop of a unit without an obstacle, or None if the table lacks its entries."""
-        cells = self._table.entries(unit)
+        cells, fingerprints = self._table.entries(unit), self._receipts.fingerprints
         members = {node for node in self._loops.members(unit) if node.kind != "check"}
-        body = self._receipts.fingerprints.of_body(members, block_of(unit), self._loops.body(unit))
-        if cells is None or body.volatile:
+        body = fingerprints.of_body(members, self._table.rows.bodies(unit))
+        shared_rows = self._hash_shared_rows(unit)
+        if cells is None or shared_rows is None or body.volatile:
             return None
 
-        files = self._receipts.fingerprints.files_behind(block_of(unit))
+        inputs = (node for row in self._table.rows.of(unit) for node in row.inputs)
+        files = self._files_behind({block_of(unit), *inputs})
         # Only a provider can read such a file, and kl cannot tell for which entry.
         unread = sorted(path for path, is_read in files.items() if not is_read)
         order = [show(node).encode() for node in sorted(members & self._created_first)]
-        shared = with_values(body.digest, [*order, *map(self._hash_file, unread)])
-        by_stem = defaultdict(list)
-        for path in files:
-            by_stem[_stem(path.name)].append(path)
+        shared = with_values(body.digest, [shared_rows, *order, *map(self._hash_file, unread)])
+        by_stem = _group_by_stem(files)
 
         edges = [edge for edge in body.reads if edge[0] not in members]
         resource_reads = [edge for edge in edges if edge[0].kind == "resource"]
@@ -101,14 +106,33 @@ class EntryInputs:
         entries = {}
         for key, cell in cells.items():
             address = instance_address(unit, key)
-            own_files = self._files_of_entry(unit, key, cell, by_stem)
-            if address in named or own_files is None or has_unknown(cell.value):
+            own = self._hash_cell(unit, key, cell, by_stem)
+            if address in named or own is None:
                 continue
-            own = [address.encode(), msgpack.packb(cell), *map(self._hash_file, own_files)]
             reads = list(self._reads_of(address, resource_reads, keys))
-            entries[address] = Entry(with_values(shared, own), reads)
+            entries[address] = Entry(with_values(shared, [address.encode(), own]), reads)
         instances = {instance_address(unit, key) for key in cells}
         return Loop(unit, instances, entries, [edge for edge in edges if edge[0].kind == "data"])
+
+    def _hash_shared_rows(self, unit: Node) -> bytes | None:
+        cell, rows = self._table.shared(unit), self._table.rows.of(unit)
+        files = self._files_behind({node for row in rows if row.is_shared for node in row.inputs})
+        return self._hash_cell(unit, "", cell, _group_by_stem(files)) if cell else None
+
+    def _hash_cell(
+        self, unit: Node, key: str, cell: Cell, by_stem: dict[str, list[Path]]
+    ) -> bytes | None:
+        """Hash a cell with the files that it may name, if all of that is known."""
+        files = self._files_of_entry(unit, key, cell, by_stem)
+        if files is None or has_unknown(cell.value):
+            return None
+        return with_values(msgpack.packb(cell), map(self._hash_file, files))
+
+    def _files_behind(self, items: Iterable[Node]) -> dict[Path, bool]:
+        found: dict[Path, bool] = {}
+        for item in items:
+            found |= self._receipts.fingerprints.files_behind(item)
+        return found
 
     def _exact_keys(self, unit: Node) -> dict[Node, dict[str, set[str]]]:
         """Return `Table.reads` for the units whose values reach a unit only through its keys."""
@@ -176,6 +200,13 @@ def first_key(address: str) -> str | None:
     except KilolockError:
         return None
     return next((str(key) for _, key in steps if key is not None), None)
+
+
+def _group_by_stem(files: Iterable[Path]) -> dict[str, list[Path]]:
+    found = defaultdict(list)
+    for path in files:
+        found[_stem(path.name)].append(path)
+    return found
 
 
 def _stem(path: str) -> str:
