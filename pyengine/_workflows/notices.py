@@ -10,6 +10,8 @@ WARNING: Final = "warning: "
 # A summary puts the warnings that start with these words before all others.
 REVERTS_DRIFT: Final = "this plan reverts drift of "
 FREE_INPUTS: Final = "these inputs are free, and may differ in the apply: "
+# A warning that starts with these words must stand right before the notice with that command.
+NEXT_COMMAND: Final = "the next command destroys "
 
 
 class RoutineNotice(str):

@@ -54,6 +54,21 @@ def test_only_a_change_of_the_drifted_key_is_a_revert(repository):
     assert _warnings(summary) == ["terraform_data.a (input changed outside Terraform)"]
 
 
+def test_a_recursive_run_prints_a_warning_once(repository):
+    repository.root("app", 'R "a" { input = "ops" }')
+    repository.apply()
+    state = httpx.get(repository.address("app")).text.replace('"ops"', '"oncall"')
+    drifted = json.loads(state) | {"serial": 100}
+    httpx.post(repository.address("app") + "?source=refresh", json=drifted).raise_for_status()
+
+    planned = repository.plan()
+    assert (planned.out.count("reverts drift"), planned.err.count("reverts drift")) == (0, 1)
+
+    prompted = repository.kl("apply -recursive", answers="yes\n")
+    assert (prompted.out + prompted.err).count("reverts drift") == 1
+    assert prompted.out.index("reverts drift") < prompted.out.index("Do you want")
+
+
 @pytest.mark.costly
 @pytest.mark.parametrize("is_stored", [False, True])
 def test_a_single_plan_and_a_preview_warn(repository, is_stored):

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of
-from pyengine._workflows.notices import as_warning
+from pyengine._workflows.notices import NEXT_COMMAND, as_warning
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.request import ALLOW_REVERTS
 from pyengine._workflows.planning.reverts.last_runs import LastRun, is_same_branch
@@ -120,7 +120,7 @@ def _warn_of_destruction(
         return []
     return [
         as_warning(
-            f"the next command destroys {', '.join(sorted(destroyed))}; an object that was only"
+            f"{NEXT_COMMAND}{', '.join(sorted(destroyed))}; an object that was only"
             " renamed or imported needs kl state mv or kl state rm instead"
         )
     ]

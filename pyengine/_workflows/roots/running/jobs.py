@@ -16,7 +16,7 @@ import os
 import signal
 import tempfile
 import traceback
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from multiprocessing.connection import Connection, Pipe, wait
@@ -24,7 +24,7 @@ from typing import IO, Final, NoReturn
 
 from pyengine._workflows.client.connections import TerminatedError
 from pyengine._workflows.invocation import Invocation
-from pyengine._workflows.notices import as_log_line
+from pyengine._workflows.notices import NEXT_COMMAND, as_log_line, as_warning, is_warning
 from pyengine._workflows.reporter import Reporter
 from pyengine._workflows.roots.outcome import RootOutcome, Status
 from pyengine._workflows.roots.root import DiscoveredRoot
@@ -228,14 +228,36 @@ class _JobReporter(Reporter):
     """The reporter in a job's process, which leaves the real reporter to the main process.
 
     It writes into the job's file, so that kl's notices keep their places in Terraform's output.
+    A warning is printed once: after the table of all roots, or before a prompt that needs it.
     """
 
     def __init__(self, pipe: Connection, output: IO[bytes]) -> None:
         self._pipe = pipe
         # A stream that can also read would move the file offset, which Terraform shares.
         self._output = os.fdopen(output.fileno(), "wb", closefd=False)
+        self._held_warnings: list[str] = []
+        self._logged_warnings: list[str] = []
 
     def notice(self, message: str) -> None:
+        if is_warning(message) and not message.startswith(as_warning(NEXT_COMMAND)):
+            self._held_warnings.append(message)
+        else:
+            self._log(message)
+
+    def conclude(self, outcome: RootOutcome) -> None:
+        """Log the warnings that the outcome lacks, and tell it which ones the log has."""
+        self._log_held_warnings(except_for=outcome.warnings)
+        outcome.logged_warnings = self._logged_warnings
+
+    def _log_held_warnings(self, except_for: Container[str] = ()) -> None:
+        for warning in dict.fromkeys(self._held_warnings):
+            if warning not in except_for:
+                self._log(warning)
+        self._held_warnings.clear()
+
+    def _log(self, message: str) -> None:
+        if is_warning(message):
+            self._logged_warnings.append(message)
         self.output(f"{as_log_line(message)}\n".encode())
 
     def output(self, text: bytes) -> None:
@@ -246,6 +268,7 @@ class _JobReporter(Reporter):
         self.output(text)
 
     def approve(self, *, destroys_all: bool) -> bool:  # noqa: ARG002 - it is only one of the roots
+        self._log_held_warnings()
         self._pipe.send(None)
         return bool(self._pipe.recv())
 
@@ -277,6 +300,7 @@ def _serve(invocation: Invocation, work: RootWork, pipe: Connection, output: IO[
                 "internal error in kl; see the traceback in the output",
                 may_have_changed=True,
             )
+        reporter.conclude(outcome)
         pipe.send(outcome)
     finally:
         os._exit(0)

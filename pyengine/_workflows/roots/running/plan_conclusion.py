@@ -44,7 +44,7 @@ def conclude_plan(task: RootTask, module: RootModule, planned: Planned) -> RootO
         return _stop(task, verdict.refusal.reason)
     for warning in verdict.unreported_warnings:
         outcome.notices.insert(0, as_warning(warning.reason))
-        task.reporter.notice(warning.reason)
+        task.reporter.notice(as_warning(warning.reason))
     return outcome
 
 
