@@ -72,20 +72,21 @@ def test_growth_of_a_move(server, limit_growth):
     limit_growth("objects of a moved module", 300, prepare)
 
 
-@pytest.mark.parametrize(("shape", "layers"), [("six modules", 6), ("one chain", None)])
-def test_growth_of_dependents(server, limit_growth, shape, layers):
-    def count_related(backend, blocks):
+def test_growth_of_dependents(server, limit_growth):
+    def count_related(backend, blocks, layers):
         last = f"terraform_data.r{blocks - 1}"
         for function, address in (("blast_radius", "terraform_data.r0"), ("dependencies_of", last)):
             query = f"select count(*) from kl.{function}(%(name)s, %(address)s)"
             found = server.rows(query, name=backend.name, address=address)
-            assert found == [(blocks - blocks // (layers or blocks),)]
+            assert found == [(blocks - blocks // layers,)]
 
-    def prepare(dependencies):
+    def prepare(modules, dependencies):
         blocks = 6 * round((2 * dependencies) ** 0.5 / 6)
-        return partial(count_related, uploaded(server, layered(blocks, layers or blocks)), blocks)
+        layers = modules or blocks
+        return partial(count_related, uploaded(server, layered(blocks, layers)), blocks, layers)
 
-    limit_growth(f"stored dependencies of {shape}", 18_000, prepare)
+    limit_growth("stored dependencies of six modules", 10_000, partial(prepare, 6))
+    limit_growth("stored dependencies of one chain", 10_000, partial(prepare, None))
 
 
 def test_growth_of_the_overview(server, limit_growth):
