@@ -8,7 +8,7 @@ from tests.support.atlantis import Pull, apply_merged
 from tests.support.branches import Team
 from tests.support.guarded import Guarded
 from tests.support.placing import move_environment
-from tests.support.policies import stored
+from tests.support.policies import queues, stored
 from tests.support.scoped_plans import inputs, run, write_version
 from tests.support.service import running_server
 from tests.support.terraform import Folders, programs
@@ -93,6 +93,29 @@ def test_kl_applies_a_plan_that_terraform_has_saved(backend, terraform):
     run(terraform, "apply saved")
     assert inputs(backend) == {"logs": "private"}
     assert_clean(backend)
+
+
+@pytest.mark.usefixtures("enforced")
+def test_an_apply_that_ends_before_terraform_starts_leaves_no_lock(backend, terraform):
+    # kl cannot tell which server would get the token, and notices that only under its lock.
+    reader = """
+data "terraform_remote_state" "other" {
+  backend = "http"
+  config  = { address = file("address") }
+}
+"""
+    other = backend.server.backend()
+    other.post(queues(a="jobs")).raise_for_status()
+    write(terraform, "private")
+    terraform.write(other.address, "address")
+    terraform.write(reader, "reader.tf")
+    terraform("plan", "-out=saved")
+    terraform.variables["KL_TOKEN"] = Guarded(backend.server).token("state:read", "state:write")
+    terraform.variables["KL_STATE_URL"] = backend.address
+    assert "would send your token" in run(terraform, "apply saved", 1).err
+
+    write(terraform, "public")
+    assert_refused(terraform, "apply -auto-approve")
 
 
 @LANES

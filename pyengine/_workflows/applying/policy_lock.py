@@ -9,8 +9,8 @@ even for a plan that changes no object (sql/functions/locks/enforced_policies.sq
 """
 
 import time
-from collections.abc import Collection, Sequence
-from contextlib import suppress
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import Final
 
@@ -66,6 +66,18 @@ class PolicyLock:
         if self._is_needed and self.locks:
             with suppress(KilolockError):  # the end of the run removes or names a remaining lock
                 self.root.state.call("unlock_state", lock_id=self.apply_id, slice=self.slice)
+
+    @contextmanager
+    def released_on_error(self) -> Iterator[None]:
+        """Release the lock if an error or a signal keeps Terraform from starting.
+
+        Otherwise the server would pass it on to the user's next `terraform apply`, unchecked.
+        """
+        try:
+            yield
+        except BaseException:
+            self.release()
+            raise
 
     @property
     def _enforced(self) -> list[str]:
