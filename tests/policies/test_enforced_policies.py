@@ -5,7 +5,7 @@ import uuid
 import pytest
 
 from tests.support import engine
-from tests.support.documents import lock_info, resource
+from tests.support.documents import encoded, lock_info, resource
 from tests.support.guarded import Guarded
 from tests.support.policies import TAKEN, queues, stored
 
@@ -159,6 +159,30 @@ def test_repairs_by_kl_are_not_marked(shop, kl, sign_in):
         assert done.exit_code == 0, done
     assert shop.versions() == 4
     assert events(shop, "bypass_policy") == []
+
+
+def test_a_push_by_kl_is_marked_unless_it_creates_the_state(shop, kl, sign_in, tmp_path):
+    sign_in("state:read", "state:write")
+    file, new = tmp_path / "outage.tfstate", shop.server.backend(f"{shop.name}-new")
+    file.write_bytes(encoded(queues(2, a="jobs", b="jobs")))
+    for backend in (shop, new):
+        done = kl("state", "push", str(file), f"-state={backend.name}")
+        assert done.exit_code == 0, done
+    assert [each["version_no"] for each in events(shop, "bypass_policy")] == [2]
+    assert events(new, "bypass_policy") == []
+
+
+@variant
+def test_a_migration_by_kl_is_not_marked(shop, kl, sign_in, tmp_path):
+    sign_in("state:read", "state:write")
+    (tmp_path / "old").mkdir()
+    for document in (queues(a="jobs"), queues(2, a="mail")):
+        (tmp_path / "old/app.tfstate").write_bytes(encoded(document))
+        done = kl("migrate", "from", str(tmp_path / "old"), f"-prefix={shop.name}-old")
+        assert done.exit_code == 0, done
+    imported = shop.server.backend(f"{shop.name}-old/app")
+    assert imported.versions() == 2
+    assert events(imported, "bypass_policy") == []
 
 
 @variant

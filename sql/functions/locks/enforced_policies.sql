@@ -117,7 +117,8 @@ begin
         ));
     end if;
     return format(
-        '%s must check every apply, and this one is unchecked; run: kl apply',
+        '%s must check every apply, and this one is unchecked; run: kl apply (with the same options;'
+            ' to destroy, add -destroy)',
         kl_internal.name_enforced(v_enforced)
     );
 end;
@@ -132,8 +133,15 @@ as $$
 declare
     v_enforced text[];
 begin
-    -- Refreshes, imports and repairs by kl.
-    if p_version.source = any ('{refresh,import,move,remove,rollback,edit}') then
+    -- Refreshes and repairs by kl.
+    if p_version.source = any ('{refresh,move,remove,rollback,edit}') then
+        return;
+    end if;
+    -- A state that moves in, or a mirror. Any later kl state push can have the result of an apply,
+    -- such as one during an outage.
+    if p_version.source = 'import'
+        and (p_version.version_no = 1 or p_version.operation = 'migrate')
+    then
         return;
     end if;
     -- The server has granted an apply's lock under the rule. The other commands of Terraform change
