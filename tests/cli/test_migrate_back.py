@@ -133,3 +133,25 @@ def test_a_state_that_has_left_refuses_applies_until_it_returns(run, app, way_ba
     app.lock(lock_info("back", way_back)).raise_for_status()
     app.unlock(lock_info("back", way_back)).raise_for_status()
     assert app.lock(apply).is_success
+
+
+def test_a_repair_in_an_outdated_checkout_does_not_bring_a_state_back(run, app, kl):
+    apply = lock_info("stale checkout", "OperationTypeApply")
+    save(state(1, WEB))
+    assert run("migrate from old") == 0
+    app.lock(apply).raise_for_status()  # so the state is no mirror
+    app.unlock(apply).raise_for_status()
+    assert run("migrate to old") == 0
+
+    for serial, operation in enumerate(["OperationTypeRefresh", "OperationTypeInvalid"], start=2):
+        repair = lock_info(operation, operation)
+        app.lock(repair).raise_for_status()
+        app.post(state(serial, WEB, resource(f"new{serial}")), operation).raise_for_status()
+        app.unlock(repair).raise_for_status()
+        assert app.lock(apply).status_code == 423
+    assert kl("state", "rm", "terraform_data.web", f"-state={app.name}").exit_code == 0
+    assert app.lock(apply).status_code == 423
+
+    save(state(9, WEB, MAIL))
+    assert kl("state", "push", str(FILE), f"-state={app.name}").exit_code == 0
+    assert app.lock(apply).is_success

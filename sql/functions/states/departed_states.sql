@@ -60,8 +60,9 @@ Tags: private, repeatable.';
 -- Return why a state refuses applies, or null if it accepts them. An apply from an outdated
 -- checkout would create objects that the exported file lacks.
 --
--- Any write but a refresh ends the refusal. A state that returns unchanged gets no new version, so
--- the commands that bring it back count, too.
+-- Only the state's return ends the refusal. A refresh or a repair in that outdated checkout, such as
+-- terraform import, does not. A state that returns unchanged gets no new version, so the commands
+-- that bring it back count, too.
 create or replace function kl_internal.departure_refusal(p_state_id uuid)
 returns text
 language plpgsql stable
@@ -78,8 +79,6 @@ begin
     limit 1;
     if not found then
         return null;
-    elsif (kl_internal.last_write(p_state_id)).created_at > v_export.occurred_at then
-        return null;
     elsif exists (
         select
         from kl_internal.events as event
@@ -88,6 +87,16 @@ begin
             or event.kind = 'lock'
                 and event.detail #>> '{lock,Operation}'
                     in ('state-push', 'migration destination state')
+        )
+    ) then
+        return null;
+    elsif exists (
+        select
+        from kl_internal.state_versions as version
+        where version.state_id = p_state_id and version.created_at > v_export.occurred_at and (
+            version.source = 'import'
+            -- Without a lock, a push looks like any other write of Terraform.
+            or version.source = 'http_backend' and version.operation is null
         )
     ) then
         return null;
