@@ -127,7 +127,7 @@ class Pipeline:
         return {path.parent.name for path in found}
 
     def _commit(self) -> None:
-        shell(self.repository.top, "git init -qb main; commit edit")
+        shell(self.repository.top, "git -c init.defaultBranch=main init -q; commit edit")
 
     def _set_release(self, root: str, release: str) -> None:
         self.repository.write(f"{root}/release.tf", f'locals {{ release = "{release}" }}')
