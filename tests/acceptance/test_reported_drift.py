@@ -122,10 +122,12 @@ def test_a_refresh_hides_no_grant_from_the_next_apply(terraform, backend, postgr
     terraform.write(GRANT)
     terraform("init")
     terraform.apply()
-    postgresql.api.execute("grant delete on payments to reader")
-    assert drift(terraform, backend).keys() == {"postgresql_grant.read"}
-
-    kl(terraform)("apply", "-auto-approve")
     may_delete = "select has_table_privilege('reader', 'payments', 'delete')"
-    assert postgresql.api.execute(may_delete).fetchone() == (False,)
-    assert backend.server.call("list_findings", state=backend.name) == []
+    for flags in ([], ["-changed"]):
+        kl(terraform)("plan", "-changed", "-refresh")  # caches that no block has a change
+        postgresql.api.execute("grant delete on payments to reader")
+        assert drift(terraform, backend).keys() == {"postgresql_grant.read"}
+
+        kl(terraform)("apply", "-auto-approve", *flags)
+        assert postgresql.api.execute(may_delete).fetchone() == (False,)
+        assert backend.server.call("list_findings", state=backend.name) == []

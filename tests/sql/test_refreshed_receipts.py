@@ -35,8 +35,8 @@ class Receipts:
                 "record_receipts", version_no=version_no, receipts=[receipt], refreshed=refreshed
             )
 
-    def refresh(self, slice_name="", **results):
-        """Commit a refresh that changes nothing.
+    def refresh(self, slice_name="", resources=(), **results):
+        """Commit a refresh that finds `resources`, and the others unchanged.
 
         Each keyword in `results` names a list that will hold t.a, except `dry_run`, which is set to
         true.
@@ -46,7 +46,7 @@ class Receipts:
             " where state_id = kl.state_id(%(name)s) and address = 't.a' and closed_no is null",
             name=self.backend.name,
         )
-        arguments = {"gone": [], "upgraded": [], "checked": 2, "resources": []}
+        arguments = {"gone": [], "upgraded": [], "checked": 2, "resources": list(resources)}
         arguments |= {name: list(ids[0]) if name != "dry_run" else True for name in results}
         run_id = self.call("begin_refresh", slice=slice_name)["run_id"]
         self.call("commit_refresh", run_id=run_id, **arguments)
@@ -105,6 +105,15 @@ def test_a_refresh_confirms_only_what_it_has_read_and_stored(receipts, result):
     results = {"gone": True, "doubtful": True} if result == "doubtful" else {result: True}
     receipts.refresh(**results)
     assert receipts.counting() == set()
+
+
+def test_no_receipt_counts_while_the_state_lacks_the_drift_of_an_object(receipts):
+    receipts.record(refreshed=True)
+    drifted = resource("a", instance({"id": "a", "value": "by hand"}), type="t")
+    receipts.refresh(resources=[drifted], unsteady=True)
+    assert receipts.counting() == set()
+    receipts.refresh()
+    assert receipts.counting() == {"block", "root"}
 
 
 @pytest.mark.variant

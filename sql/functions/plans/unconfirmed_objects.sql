@@ -43,20 +43,28 @@ as $$
         from kl_internal.last_stored_refreshes(p_state_id) as run
         where run.confirmed is not null
     ),
-    missing as materialized (
+    -- The objects with drift that a refresh has found, but not stored: a deletion, or a value that
+    -- only an unstored object has (drift/unstored_objects.sql). Only another read shows it.
+    outdated as materialized (
         select drift.path
         from kl_internal.drift as drift
-        where drift.watched_state = p_state_id and drift.kind = 'deleted'
+        where drift.watched_state = p_state_id and (
+            drift.kind = 'deleted' or drift.kind = 'changed' and exists (
+                select
+                from kl_internal.object_of(p_state_id, drift.after_id) as live
+                where live.opened_no = 0
+            )
+        )
     )
     select
         object.address, object.path, object.block,
-        -- If a refresh did not find the object, use the largest bigint, so that no receipt counts.
-        case when lookup.is_missing then 9223372036854775807 else object.opened_no end
+        -- For an outdated object, use the largest bigint, so that no receipt counts.
+        case when lookup.is_outdated then 9223372036854775807 else object.opened_no end
     from kl_internal.open_objects(p_state_id, p_paths) as object
     cross join lateral (
-        select object.path in (select missing.path from missing)
-    ) as lookup (is_missing)
-    where lookup.is_missing or not exists (
+        select object.path in (select outdated.path from outdated)
+    ) as lookup (is_outdated)
+    where lookup.is_outdated or not exists (
         select
         from last_refreshes as run
         -- The refresh must have read this address (confirmed). The object's row must either date
