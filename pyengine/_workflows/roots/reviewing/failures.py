@@ -3,8 +3,7 @@
 A reader, a root that reads another root's outputs, is planned before that upstream root is applied.
 Its plan may fail only because an output, a state or an object does not exist yet.
 `PendingUpstream.explain` recognizes that, so that the reader counts as incomplete instead of
-failed. While an upstream root changes objects, that may be the cause of any error, except those
-that `is_incurable` recognizes.
+failed. awaiting.py judges the other errors.
 
 The reasons are kl's own sentences, because a provider's error may quote a secret.
 """
@@ -20,7 +19,7 @@ from pyengine._workflows.planning.reporting.unfinished_runs import (
     name_blocking_lock,
 )
 from pyengine._workflows.terraform import flags as terraform_flags
-from pyengine._workflows.terraform.errors import read_errors
+from pyengine._workflows.terraform.errors import ReportedError, read_errors
 
 _UNKNOWN_VALUE: Final = re.compile(r"(?:until|after) apply|unknown|not yet known")
 _MISSING_VALUE: Final = re.compile(r"Unsupported attribute|Invalid index")
@@ -30,12 +29,6 @@ _OF_DATA_SOURCE: Final = re.compile(
 )
 # OpenTofu adds this to the error of each failed read.
 _REPEATED: Final = re.compile(r"\S+: Unable to read remote state")
-_NEEDS_OTHER_STEP: Final = re.compile(
-    r"Error acquiring the state lock|No value for required variable"
-    r"|(?:Resource i|I)nstance cannot be destroyed"
-)
-# An expression that fails on an output shows the output's value.
-_ON_OUTPUT: Final = re.compile(r"├─+ .*\bdata\.terraform_remote_state\.")
 # The summaries of errors that are known to quote no value.
 _HARMLESS_SUMMARIES: Final = (
     "API did not recognize GroupVersionKind from manifest (CRD may not be installed)",
@@ -69,8 +62,12 @@ class PendingUpstream:
 
     def explain(self, output: bytes) -> str | None:
         """Return why a plan failed, if the pending applies explain every one of its errors."""
-        reasons = [self._explain_error(error) for error in _errors(output)]
+        reasons = [self._explain_error(error.text) for error in _errors(output)]
         return reasons[0] if reasons and all(reasons) else None
+
+    def find_unexplained(self, output: bytes) -> list[ReportedError]:
+        """Return the errors of a plan that the pending applies do not explain."""
+        return [error for error in _errors(output) if not self._explain_error(error.text)]
 
     def _explain_error(self, error: str) -> str | None:
         if _MISSING_VALUE.match(error):
@@ -98,14 +95,6 @@ class PendingUpstream:
         )
 
 
-def is_incurable(output: bytes) -> bool:
-    """Return whether a plan has failed in a way that no new object of another root can end."""
-    errors = _errors(output)
-    return not errors or any(
-        _NEEDS_OTHER_STEP.match(error) or _ON_OUTPUT.search(error) for error in errors
-    )
-
-
 def quote_error(output: bytes) -> str:
     """Return the summary of a plan's first error if it is safe to post, or else where it is."""
     summary = next((error.summary for error in read_errors(output)), "")
@@ -125,10 +114,9 @@ def find_cause(output: bytes, state: StateClient, flags: Sequence[str]) -> str |
 
 def find_failed_lookups(output: bytes) -> set[Node]:
     """Return the data sources with an error. Their modules are left out, as keys may be secret."""
-    matches = (_OF_DATA_SOURCE.search(error) for error in _errors(output))
+    matches = (_OF_DATA_SOURCE.search(error.text) for error in _errors(output))
     return {Node("", match[1]) for match in matches if match}
 
 
-def _errors(output: bytes) -> list[str]:
-    """Return each error as one line, without colors and frames."""
-    return [error.text for error in read_errors(output) if not _REPEATED.match(error.text)]
+def _errors(output: bytes) -> list[ReportedError]:
+    return [error for error in read_errors(output) if not _REPEATED.match(error.text)]

@@ -87,7 +87,7 @@ def lookups_of(configuration: Configuration, plan: Plan) -> list[Lookup]:
     """
     deferred = {change.address for change in plan.changes if change.actions == ("read",)}
     found = []
-    for node in _lookup_blocks(configuration):
+    for node in lookup_blocks(configuration):
         for address, values in plan.state.instances(node):
             if address not in deferred:
                 found.append(Lookup.of(node, values))
@@ -97,16 +97,17 @@ def lookups_of(configuration: Configuration, plan: Plan) -> list[Lookup]:
 def has_lookups(configuration: Configuration) -> bool:
     """Return whether a root may look up any object, also in a module that is not downloaded."""
     is_partial = isinstance(configuration, Checkout) and bool(configuration.remote)
-    return is_partial or bool(_lookup_blocks(configuration))
+    return is_partial or bool(lookup_blocks(configuration))
+
+
+def lookup_blocks(configuration: Configuration) -> list[Node]:
+    """Return the data sources and ephemeral resources that may find another root's objects."""
+    return [node for node in find_lookups(configuration) if node.type not in _OF_THE_CALLER]
 
 
 def finds_type(data_type: str, resource_type: str) -> bool:
     """Return whether a data source is for a type of resource, as aws_subnets is for aws_subnet."""
     return _stem(data_type) == _stem(resource_type)
-
-
-def _lookup_blocks(configuration: Configuration) -> list[Node]:
-    return [node for node in find_lookups(configuration) if node.type not in _OF_THE_CALLER]
 
 
 @cache

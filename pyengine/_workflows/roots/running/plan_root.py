@@ -6,7 +6,7 @@ copy that reads the *planned* outputs (reviewing/preview.py).
 
 If a preview is impossible, for example because `count` needs a value that is still unknown, the
 root is planned on the stored outputs after all. It is then incomplete. So is a root whose plan
-fails while an upstream root has changes. It *waits*, and no apply of this review changes it.
+may have failed for lack of an upstream change. It *waits*, and no apply of this review changes it.
 """
 
 from collections.abc import Callable
@@ -100,7 +100,7 @@ class RootPlan:
             self.task.reporter.output(exc.output if planned else b"")
             if reason := self.upstream.explain_failure(exc.output, None):
                 return self._wait(reason, exc.output)
-            return self._wait_or_fail(exc.output, "the plan failed")
+            return self._wait_or_fail(exc.output, None, "the plan failed")
 
         outcome = conclude_plan(task, module, planned)
         if preview_error and outcome.status is not Status.STOPPED:
@@ -170,11 +170,14 @@ class RootPlan:
         if reason:
             raise _NoPreviewError(reason)
         names = name_roots(self.task.writers)
-        return self._wait_or_fail(output, f"the plan failed on the planned outputs of {names}")
+        failure = f"the plan failed on the planned outputs of {names}"
+        return self._wait_or_fail(output, states, failure)
 
-    def _wait_or_fail(self, output: bytes, failure: str) -> RootOutcome:
+    def _wait_or_fail(
+        self, output: bytes, states: dict[str, PlannedState] | None, failure: str
+    ) -> RootOutcome:
         """Return the outcome of a plan whose errors do not point to an upstream root."""
-        if names := self.upstream.name_awaited(output):
+        if names := self.upstream.name_awaited(output, states):
             return self._wait(f"it may need the changes of {names}", output)
         return conclude_failure(self.task, self.module, failure)
 

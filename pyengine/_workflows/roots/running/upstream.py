@@ -11,7 +11,8 @@ from pyengine._workflows.configuration.evaluation import UNKNOWN
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.configuration.remote_state_urls import reading_blocks
 from pyengine._workflows.planning.preparing.root_module import RootModule
-from pyengine._workflows.roots.reviewing.failures import PendingUpstream, is_incurable
+from pyengine._workflows.roots.reviewing.awaiting import may_need_objects
+from pyengine._workflows.roots.reviewing.failures import PendingUpstream
 from pyengine._workflows.roots.reviewing.lookups import find_changing
 from pyengine._workflows.roots.reviewing.preview import PlannedState
 from pyengine._workflows.roots.root import DiscoveredRoot, name_roots
@@ -77,6 +78,26 @@ class Upstream:
 
         `states` has the planned outputs of a preview, and is None for a plan on stored outputs.
         """
+        pending = self._find_pending(states)
+        return pending.explain(output) if pending else None
+
+    def name_awaited(self, output: bytes, states: dict[str, PlannedState] | None) -> str:
+        """Name the upstream roots whose new objects a failed plan may need, or return "".
+
+        Only a provider knows what it needs, such as the definition of a custom resource. So any of
+        its errors counts, if the configuration is valid in itself.
+        """
+        task, module = self.task, self.module
+        names = name_roots(find_changing(task.root, task.order, task.outcomes))
+        pending = self._find_pending(states)
+        errors = pending.find_unexplained(output) if names and pending else []
+        if not (errors and all(may_need_objects(error, module.configuration) for error in errors)):
+            return ""
+        is_invalid = module.binary.run(["validate"], stdin=DEVNULL, stdout=DEVNULL, stderr=DEVNULL)
+        return "" if is_invalid else names
+
+    def _find_pending(self, states: dict[str, PlannedState] | None) -> PendingUpstream | None:
+        """Return what a failed plan has lacked, or None if no upstream root can be the cause."""
         task = self.task
         changing = find_changing(task.root, task.order, task.outcomes)
         names = name_roots([*task.writers, *self.unfinished] or changing)
@@ -94,17 +115,4 @@ class Upstream:
             in_provider=self.reaches_provider(),
             outputs=None if unplanned else self.changed_outputs(unseen),
             lacks_state=any(not heads[writer].version_no for writer in unseen if writer in heads),
-        ).explain(output)
-
-    def name_awaited(self, output: bytes) -> str:
-        """Name the upstream roots whose new objects a failed plan may need, or return "".
-
-        Only a provider knows what it needs, such as the definition of a custom resource. So any
-        error counts, if the configuration is valid in itself.
-        """
-        task, binary = self.task, self.module.binary
-        names = name_roots(find_changing(task.root, task.order, task.outcomes))
-        if not names or binary.interrupts or task.request.is_destroy or is_incurable(output):
-            return ""
-        is_invalid = binary.run(["validate"], stdin=DEVNULL, stdout=DEVNULL, stderr=DEVNULL)
-        return "" if is_invalid else names
+        )

@@ -1,0 +1,73 @@
+"""Tell the error of a plan that waits for an upstream root's objects from a mistake.
+
+Only a provider sees objects. So a new object can cure an error that a provider reports, or one in
+an argument that reads what a provider has looked up. Any other error would be the same after the
+upstream apply, such as a mistyped key, or a variable that fails its validation.
+"""
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+from pyengine import hcl
+from pyengine._workflows.configuration.addresses import Node, show
+from pyengine._workflows.configuration.function_reads import Untraced
+from pyengine._workflows.configuration.graph import Configuration
+from pyengine._workflows.configuration.items import OBJECTS
+from pyengine._workflows.configuration.value_flow import Read, ValueFlow, native_texts
+from pyengine._workflows.configuration.value_leaves import members_of, name_of
+from pyengine._workflows.configuration.value_parts import WHOLE, Part
+from pyengine._workflows.roots.reviewing.lookup_matching import lookup_blocks
+from pyengine._workflows.terraform.errors import ReportedError
+
+# Terraform's own errors have a place after their summary. A provider's have "with ADDRESS," there.
+_PLACE: Final = re.compile(r" on (.+?) line (\d+)")
+_NEEDS_OTHER_STEP: Final = re.compile(
+    r"Error acquiring the state lock|(?:Resource i|I)nstance cannot be destroyed"
+)
+# The kinds of items whose expressions may read a data source.
+_READERS: Final = (
+    *OBJECTS,
+    *("ephemeral", "provider", "import", "var", "local", "output", "module", "argument"),
+)
+
+
+def may_need_objects(error: ReportedError, configuration: Configuration) -> bool:
+    """Return whether a new or changed object of another root may cure an error."""
+    if _NEEDS_OTHER_STEP.match(error.text):
+        return False
+    place = _PLACE.match(error.text.removeprefix(error.summary))
+    if place is None:
+        return True
+    if configuration.unreadable:
+        return False
+    sources = _find_sources(configuration, Path(place[1]), int(place[2]))
+    return not set(map(show, lookup_blocks(configuration))).isdisjoint(sources)
+
+
+def _find_sources(configuration: Configuration, path: Path, line: int) -> Iterator[str]:
+    """Yield the addresses of the items at a line, and of the blocks that they read there."""
+    flow = ValueFlow(configuration)
+    for node in configuration.nodes_at(path, line):
+        if node.kind not in _READERS:
+            continue
+        yield show(node)  # a postcondition reads `self`
+        for read in flow.reads(node, _part_at(configuration, node, line)):
+            if isinstance(read, Read):
+                yield show(read.node)
+            elif isinstance(read, Untraced):
+                yield read.name
+
+
+def _part_at(configuration: Configuration, node: Node, line: int) -> Part:
+    """Return the argument or nested block of an item that has a line, or else all of the item."""
+    texts = native_texts(configuration, node)
+    if len(texts) != 1:
+        return WHOLE
+    row = line - int(configuration.location(node).rpartition(":")[2])
+    (top,) = members_of(hcl.syntax_tree(texts[0] + b"\n"))
+    for member in members_of(top):
+        if member.type != "comment" and member.start_point.row <= row <= member.end_point.row:
+            return Part((name_of(member),))
+    return WHOLE
