@@ -7,7 +7,7 @@ import pytest
 
 from tests.figures.table import SizeTable
 from tests.support.costs import cpu_seconds, postmaster
-from tests.support.measuring import IS_LARGE, process_of
+from tests.support.measuring import IS_LARGE, process_of, settle
 from tests.support.monorepo import Monorepo
 from tests.support.terraform import Terraform, programs
 
@@ -65,6 +65,7 @@ def test_values(server, tmp_path, capsys, workload):
         return children + sum(map(cpu_seconds, processes))
 
     def merge(repository, flag, tag):
+        settle(server.superuser)  # or the indexing of the last apply counts as part of this plan
         start = used()
         repository.plan(f"{flag} -out ../review.json -summary ../plan.md", TF_VAR_tag=tag)
         planned = used()
