@@ -117,8 +117,8 @@ begin
         ));
     end if;
     return format(
-        '%s must check every apply, and this one is unchecked; run: kl apply (with the same options;'
-            ' to destroy, add -destroy)',
+        '%s must check every apply, and this one is unchecked; run: kl apply (with the same'
+            ' options; to destroy, add -destroy)',
         kl_internal.name_enforced(v_enforced)
     );
 end;

@@ -60,9 +60,9 @@ Tags: private, repeatable.';
 -- Return why a state refuses applies, or null if it accepts them. An apply from an outdated
 -- checkout would create objects that the exported file lacks.
 --
--- Only the state's return ends the refusal. A refresh or a repair in that outdated checkout, such as
--- terraform import, does not. A state that returns unchanged gets no new version, so the commands
--- that bring it back count, too.
+-- Only the state's return ends the refusal. A refresh or a repair in that outdated checkout, such
+-- as terraform import, does not. A state that returns unchanged gets no new version, so the
+-- commands that bring it back count, too.
 create or replace function kl_internal.departure_refusal(p_state_id uuid)
 returns text
 language plpgsql stable
