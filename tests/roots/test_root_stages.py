@@ -99,6 +99,14 @@ def test_a_root_waits_only_if_the_failed_argument_reads_a_lookup(
     assert done.results == {"base": "changes", "app": result}
 
 
+@pytest.mark.usefixtures("review")
+def test_a_root_waits_for_a_file_that_an_upstream_apply_may_write(repository):
+    repository.root(
+        "app", 'variable "top" { default = ".." }\nR "a" { input = file("${var.top}/generated") }'
+    )
+    assert repository.plan().results == {"base": "changes", "app": "incomplete"}
+
+
 def test_a_failure_without_an_upstream_change_fails_the_review(repository, review):
     repository.root("app", APP)
     assert repository.plan(f"-exclude base -out {review}", 1).results == {"app": "failed"}

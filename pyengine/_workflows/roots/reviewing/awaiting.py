@@ -1,8 +1,9 @@
 """Tell the error of a plan that waits for an upstream root's objects from a mistake.
 
 Only a provider sees objects. So a new object can cure an error that a provider reports, or one in
-an argument that reads what a provider has looked up. Any other error would be the same after the
-upstream apply, such as a mistyped key, or a variable that fails its validation.
+an argument that reads what a provider has looked up. An apply can also write a missing file. Any
+other error would be the same after it, such as a mistyped key, or a variable that fails its
+validation.
 """
 
 import re
@@ -26,6 +27,7 @@ _PLACE: Final = re.compile(r" on (.+?) line (\d+)")
 _NEEDS_OTHER_STEP: Final = re.compile(
     r"Error acquiring the state lock|(?:Resource i|I)nstance cannot be destroyed"
 )
+_LACKS_FILE: Final = re.compile(r"no file exists at|\bfileexists\(")
 # The kinds of items whose expressions may read a data source.
 _READERS: Final = (
     *OBJECTS,
@@ -38,7 +40,7 @@ def may_need_objects(error: ReportedError, configuration: Configuration) -> bool
     if _NEEDS_OTHER_STEP.match(error.text):
         return False
     place = _PLACE.match(error.text.removeprefix(error.summary))
-    if place is None:
+    if place is None or _LACKS_FILE.search(error.text):
         return True
     if configuration.unreadable:
         return False
