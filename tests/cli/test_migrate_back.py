@@ -155,3 +155,19 @@ def test_a_repair_in_an_outdated_checkout_does_not_bring_a_state_back(run, app, 
     save(state(9, WEB, MAIL))
     assert kl("state", "push", str(FILE), f"-state={app.name}").exit_code == 0
     assert app.lock(apply).is_success
+
+
+@variant
+def test_a_state_with_an_apply_after_its_export_is_still_in_use(run, app):
+    apply = lock_info("later", "OperationTypeApply")
+    save(state(1, WEB))
+    assert run("migrate from old") == 0
+    app.lock(apply).raise_for_status()  # so the state is no mirror
+    app.unlock(apply).raise_for_status()
+    assert run("migrate to old") == 0
+
+    recover = lock_info("recover", "OperationTypeApply") | {"Info": "kl recover"}
+    app.lock(recover).raise_for_status()
+    app.post(state(2, MAIL, WEB), "recover").raise_for_status()
+    app.unlock(recover).raise_for_status()
+    assert app.lock(apply).is_success

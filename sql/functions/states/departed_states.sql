@@ -94,7 +94,8 @@ begin
         select
         from kl_internal.state_versions as version
         where version.state_id = p_state_id and version.created_at > v_export.occurred_at and (
-            version.source = 'import'
+            -- A stored apply shows that the state is still in use here.
+            version.source in ('import', 'apply')
             -- Without a lock, a push looks like any other write of Terraform.
             or version.source = 'http_backend' and version.operation is null
         )
