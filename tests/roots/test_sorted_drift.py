@@ -41,6 +41,16 @@ def test_a_change_that_the_plan_leaves_is_drift_and_each_value_is_news(app):
     ] * 2
 
 
+@pytest.mark.costly
+def test_noise_beside_drift_costs_no_further_plan(app):
+    app.create(item("a"))
+    app.change("a", policy="open", etag="2")
+    assert plans_of_refresh(app) == 2
+    app.change("a", etag="3")
+    assert plans_of_refresh(app) == 0
+    assert app.left_by_plans() == {"a"}
+
+
 def test_a_plan_runs_no_program(app):
     witness = app.disk / "ran"
     program = json.dumps(["sh", "-c", f"touch {witness}; echo '{{}}'"])
