@@ -21,6 +21,7 @@ call. A node is an item's address.
   `helm_releases` finds the releases that are exempt from that list.
   planning/caching/receipts.py supplies the inputs outside the files, such as the environment.
 - Keys: `units` groups blocks by their first key, and `loops` finds the references by key.
+  `rows` finds the parts of shared values that each instance of a loop reads.
 - Reads: `value_flow` follows an argument to its inputs, with `value_leaves`, `value_parts` and
   `function_reads`. `secret_flow` follows secrets with it. `attribute_reads` finds the attributes
   of a resource that nothing reads, with `whole_objects`.
