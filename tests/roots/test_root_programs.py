@@ -41,3 +41,12 @@ def test_a_directory_of_opentofu_stops_at_a_state_of_terraform(repository, fresh
     assert done.exit_code == 1
     assert "Terraform has written the state" in done.out + done.err
     repository.client(KL_IAC_BIN="tofu")(*APPLY)
+
+
+@pytest.mark.slow
+def test_one_apply_without_a_change_converts_a_state(repository, fresh_checkout):
+    fresh_checkout("terraform")
+    repository.edit("app/main.tf", "2", "1")
+    repository.client(KL_IAC_BIN="tofu")(*APPLY, "-changed")
+    done = repository.client(KL_IAC_BIN="").attempt(*APPLY)
+    assert done.exit_code == 0, done

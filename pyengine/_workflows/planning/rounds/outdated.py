@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from pyengine._workflows.configuration.addresses import Node, node_of
 from pyengine._workflows.configuration.cut import find_created_first
 from pyengine._workflows.configuration.provider_graph import ProviderAddress
+from pyengine._workflows.planning.preparing.program import is_of_other_program
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.terraform import flags as terraform_flags
 from pyengine._workflows.terraform.plan import Plan
@@ -67,8 +68,10 @@ def _with_other_provider(root: RootModule, plan: Plan, slice_name: str) -> set[N
     found = set()
     for row in rows:
         stored = ProviderAddress.parse(row["provider"])
+        is_converted = is_of_other_program(root, row["provider"])
         for node in map(node_of, row["blocks"]):
-            if (planned_provider(root, plan, node) or stored) != stored:
+            planned = planned_provider(root, plan, node)
+            if planned and (planned != stored or is_converted):
                 found.add(node)
     return found
 
