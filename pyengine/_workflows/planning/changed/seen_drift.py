@@ -4,10 +4,12 @@ An edit that adopts a manual change gives an empty plan, so the state keeps the 
 edit is reverted, the block matches its earlier receipt again, although the real object differs.
 """
 
+from pyengine._workflows.configuration.addresses import addresses, node_of
 from pyengine._workflows.planning.caching.drift import find_drift
 from pyengine._workflows.planning.changed.unused_drift import UnusedDrift
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.preparing.state_client import bookkeeping
+from pyengine._workflows.planning.reverts.last_runs import is_encrypted
 from pyengine._workflows.planning.rounds.one_round import Round
 
 
@@ -22,5 +24,7 @@ def require_refresh_of_drift(root: RootModule, last: Round) -> None:
             # `show -json` lists the drifted objects only in the plan.
             candidates = state.stored_addresses(node) or last.plan.instances
             drifted.update(filter(state.has_drifted, candidates))
+        if is_encrypted(root):  # the server must learn no instance key
+            drifted = set(addresses(map(node_of, drifted)))
         if drifted:
             root.state.call("forget_readings", blocks=sorted(drifted))
