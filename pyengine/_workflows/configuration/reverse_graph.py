@@ -32,22 +32,31 @@ class Dependents:
                 self._reverse_file(module, file)
         return self._edges[node]
 
-    def reach(self, start: Iterable[Node], *, through_resources: bool = False) -> Iterator[Node]:
+    def reach(
+        self, start: Iterable[Node], *, through_resources: bool = False, order: bool = False
+    ) -> Iterator[Node]:
         """Yield the direct and indirect dependents that use the values of these nodes.
 
         The search yields the nearest resources, and continues past them only with
-        `through_resources`. It ignores edges that carry no value, such as `depends_on`.
+        `through_resources`. Only with `order` does it follow edges that carry no value, such as
+        `depends_on`.
         """
         todo = list(start)
         found = set(todo)
         while todo:
             for dependent, attribute in self.of(todo.pop()):
-                if attribute != ORDER and dependent not in found:
+                if (order or attribute != ORDER) and dependent not in found:
                     found.add(dependent)
                     yield dependent
                     kind = dependent.kind
                     if kind not in STATEMENTS and (through_resources or kind != "resource"):
                         todo.append(dependent)
+
+    def is_waited_for(self, block: Node) -> bool:
+        """Return whether a `depends_on` names a block, or a value that is computed from it."""
+        values = (node for node in self.reach([block]) if node.kind != "resource")
+        edges = (edge for node in (block, *values) for edge in self.of(node))
+        return any(attribute == ORDER for _, attribute in edges)
 
     def _reverse_file(self, module: str, file: File) -> None:
         for key in file.all_keys:

@@ -18,6 +18,7 @@ class Reason(Enum):
     UNREAD = "no refresh has read it since it was last written"
     SETTINGS = "no plan has refreshed it with the current settings of its provider"
     PLACE = "its provider has not found the objects that it has read"
+    RESTORED = "it depends on an object that was deleted outside Terraform"
     # A review is the saved result of `kl plan -recursive`, which its apply plans again.
     REVIEWED = "the review has a change for it"
     DATA = "a data source that it reads has new values"

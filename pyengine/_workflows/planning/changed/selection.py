@@ -14,6 +14,7 @@ from pyengine._workflows.planning.changed.current_scope import CurrentScope
 from pyengine._workflows.planning.changed.instances import InstanceChoice, needs_large_block
 from pyengine._workflows.planning.changed.probing import Phase
 from pyengine._workflows.planning.changed.readings import Readings
+from pyengine._workflows.planning.changed.restored import find_restored
 from pyengine._workflows.planning.changed.surprises import find_surprise
 from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.rounds.one_round import Round
@@ -32,6 +33,8 @@ class Selection:
     def __init__(self, scope: CurrentScope, cache: CachedResults, request: Request) -> None:
         self.scope, self.cache, self._request = scope, cache, request
         self.root, self._receipts = scope.root, cache.receipts
+        # The blocks with a restored object (restored.py) whose dependents were considered.
+        self._restored: set[Node] = set()
 
     def choose(self) -> bool:
         """Fill the scope for the first round. Return False if no results are cached."""
@@ -67,10 +70,11 @@ class Selection:
     def _add_unexamined(self) -> None:
         """Add the blocks of unexamined providers, which a plan with a refresh only probes."""
         scope, sources = self.scope, self._receipts.unexamined
-        blocks = scope.locked.without_waiting(sources.keys() - scope.causes.keys())
-        scope.unexamined = {node: PlanCause(Reason.UNEXAMINED, sources[node]) for node in blocks}
+        blocks = sources.keys() - scope.causes.keys() - scope.locked.left_out.keys()
+        causes = {node: PlanCause(Reason.UNEXAMINED, sources[node]) for node in blocks}
+        scope.unexamined = scope.locked.filter(self._receipts, causes)
         scope.causes.add(scope.unexamined)
-        if blocks:
+        if scope.unexamined:
             scope.probing.start()
 
     def _probe_if_worthwhile(self) -> None:
@@ -189,9 +193,25 @@ class Selection:
         provider_of = configuration.providers.of
         lost = {provider_of(node) for node in witnesses if node in configuration}
         blocks = [node for node in skipped if provider_of(node) in lost] if lost else []
+        return self._refresh_whole(blocks, PlanCause(Reason.PLACE))
+
+    def add_dependents_of_restored(self, last: Round) -> bool:
+        """Refresh the skipped blocks that wait for a restored object. Return if there are any."""
+        dependents = self.root.dependents
+        restored = {change.node for change in find_restored(self.root, last.plan)} - self._restored
+        self._restored |= restored
+        parents = list(filter(dependents.is_waited_for, restored))
+        if not parents:
+            return False
+        exposed = dependents.reach(parents, through_resources=True, order=True)
+        blocks = self.find_skipped(last).intersection(exposed)
+        return self._refresh_whole(blocks, PlanCause(Reason.RESTORED))
+
+    def _refresh_whole(self, blocks: Collection[Node], cause: PlanCause) -> bool:
+        """Add blocks that only a refresh can judge. Return whether there are any."""
         if blocks:
             self.scope.probing.stop()
-            self._add(self.scope.locked.without_waiting(blocks), PlanCause(Reason.PLACE))
+            self._add(self.scope.locked.without_waiting(blocks), cause)
         return bool(blocks)
 
     def _add_precautions(self, dependents: Iterable[Node]) -> None:
