@@ -28,7 +28,10 @@ from pyengine._workflows.planning.rounds.one_round import Round
 from pyengine._workflows.planning.scoping.orphans import Orphans
 
 # With these reasons, a plan has found the block unchanged with the same inputs.
-_UNEDITED: Final = (Reason.STATE, Reason.READS, Reason.UNREAD, Reason.SETTINGS, Reason.DATA)
+_UNEDITED: Final = (
+    *(Reason.STATE, Reason.READS, Reason.UNREAD, Reason.SETTINGS, Reason.DATA),
+    Reason.UNEXAMINED,
+)
 # These data sources read local files that their receipts do not cover.
 _READ_FILES: Final = ("data.archive_file.", "data.external.", "data.local_")
 
