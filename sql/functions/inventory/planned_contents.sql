@@ -9,14 +9,11 @@ set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
 as $$
 begin
-    if (p_version.run_id ~ '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$') is not true then
-        return null;
-    end if;
     return (
         select run.id
         from kl_internal.apply_runs as run
-        where run.state_id = p_version.state_id and run.id = p_version.run_id::uuid
-            and run.replaced_ids is not null
+        where run.state_id = p_version.state_id and run.replaced_ids is not null
+            and run.id = kl_internal.uuid_or_null(p_version.run_id)
     );
 end;
 $$;

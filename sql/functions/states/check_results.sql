@@ -157,7 +157,7 @@ begin
         from kl_internal.apply_runs as run
         join kl_internal.slices as slice
             on slice.state_id = run.state_id and slice.name = run.root_slice
-        where run.state_id = p_state_id and run.id::text = p_run_id
+        where run.state_id = p_state_id and run.id = kl_internal.uuid_or_null(p_run_id)
     ), ''))).writes;
     return kl_internal.merge_check_results(p_rest, (
         select '{"check_results":[' || coalesce(string_agg(format(
