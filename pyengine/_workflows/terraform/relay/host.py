@@ -25,7 +25,6 @@ from msgspec import Struct
 from pyengine._workflows.terraform.relay.plugins import Plugin
 from pyengine._workflows.terraform.signals import STOP_SIGNALS
 
-
 _TO_KL: Final = 1  # the descriptor of the host's standard output
 
 
