@@ -6,6 +6,7 @@ import pytest
 
 from tests.support.branches import APPLY, PAUSE, SKIP, Team
 from tests.support.disk import SharedDisk
+from tests.support.documents import state
 
 pytestmark = pytest.mark.slow
 
@@ -115,6 +116,21 @@ def test_uncommitted_edits_of_a_running_apply_stop_only_their_own_rollback(folde
         bob.commit("main.tf", "old-banner", "new-banner")
         bob.kl(APPLY)
     assert "ann is still applying an earlier version of terraform_data.release" in printed
+
+
+def test_a_running_apply_of_another_slice_is_no_rollback(folder, backend):
+    backend.post(state(1)).raise_for_status()
+    blog, rest = backend.slice("blog", "terraform_data.post"), backend.slice("rest")
+    team = Team(folder, rest, RELEASES)
+    team.main.commit("releases.yml", "shop-1", "shop-2")
+    bob = team.clone("bob")
+    bob.edit("backend.tf", rest.address, blog.address)
+    bob.shell("rm main.tf; touch main.tf")
+    bob.commit("main.tf", "", 'R "post" { input = "first-post" }')
+    bob.terraform("init", "-reconfigure")
+    with team.main.applying():
+        bob.kl(APPLY)
+    assert "first-post" in blog.get().text
 
 
 def generate_variables(job):

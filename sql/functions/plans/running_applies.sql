@@ -9,7 +9,7 @@
 -- - Bob rolls back the running apply itself. His checkout has had its edits, but has other inputs
 --   for a block that it changes (kl.running_applies and kl.differing_inputs).
 
-create or replace function kl.running_applies(p_state text)
+create or replace function kl.running_applies(p_state text, p_slice text default '')
 returns table (run_id uuid, actor text, git_commit text, source json, blocks text[])
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -22,6 +22,7 @@ begin
     from kl_internal.apply_runs as run
     where run.state_id = v_state_id and run.awaits_finish and run.status = 'running'
         and run.git_commit is not null and run.source is not null and run.inputs is not null
+        and (p_slice = '' or coalesce(run.root_slice, '') in ('', p_slice))
         and exists (
             select
             from kl_internal.reservations as held
@@ -31,9 +32,10 @@ begin
 end;
 $$;
 
-comment on function kl.running_applies(text) is
+comment on function kl.running_applies(text, text) is
 'List the runs of kl apply that hold or await their lock, and have recorded their source.
 
+p_slice: leave out the runs of other slices, whose blocks belong to other root modules.
 source: as in kl.last_runs. blocks: the blocks and outputs that the run''s plan changes.
 Raises: KL001, KL101, KL102, KL201, KL206.
 Tags: private.';

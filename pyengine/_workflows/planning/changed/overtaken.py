@@ -58,9 +58,9 @@ def name_overtaken(root: RootModule, outline: Outline, flags: Sequence[str]) -> 
     tree = root.work_tree
     if not outline.applying or tree is None:
         return None
-    runs = msgspec.convert(root.state.call("running_applies"), list[_Running])
+    rows = root.state.call("running_applies", slice=root.state.slice_name)
     variables = Variables(root.directory, flags)
-    for run in runs:
+    for run in msgspec.convert(rows, list[_Running]):
         blocks = _find_comparable_blocks(root, variables, tree, run)
         if not blocks:
             continue
