@@ -38,12 +38,12 @@ def page(server, path):
 class Apply:
     """The requests of one kl apply, with a token that has these permissions."""
 
-    def __init__(self, backend, *permissions):
+    def __init__(self, backend, *permissions, objects=None):
         self.backend, self.id = backend, str(uuid.uuid4())
         self.guarded = Guarded(backend.server)
         self.token = self.guarded.token("state:read", "state:write", *permissions)
-        begun = self.call("begin_scoped_apply", lane="full-trunk-fallback", actor="ann", who="ann")
-        begun.raise_for_status()
+        run = {"lane": "full-trunk-fallback", "actor": "ann", "who": "ann", "objects": objects}
+        self.call("begin_scoped_apply", **run).raise_for_status()
 
     def call(self, function, **arguments):
         body = {"state": self.backend.name, "apply_id": self.id, "slice": ""} | arguments
@@ -143,6 +143,14 @@ def test_other_commands_work_and_are_marked_if_they_can_add_objects(shop, operat
     assert shop.lock(lock_info("plain", operation)).is_success
     assert shop.post(queues(2, a="jobs", b="mail"), "plain").is_success
     assert bypassed(shop) == expected
+
+
+def test_a_replacement_with_an_equal_object_is_not_marked(shop):
+    apply = Apply(shop, objects=[{"address": "queue.a", "actions": ["delete", "create"]}])
+    apply.admit(passed=["names"]).raise_for_status()
+    shop.server.call("finish_scoped_apply", state=shop.name, apply_id=apply.id, status="committed")
+    assert shop.versions() == 2
+    assert events(shop, "bypass_policy") == []
 
 
 @variant
