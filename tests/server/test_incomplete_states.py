@@ -263,9 +263,14 @@ def test_pages_tell_a_hidden_value_from_a_secret(newest_cluster: Cluster) -> Non
                 "sensitive_attributes": [[{"type": "get_attr", "value": "pin"}]],
             }
             server.backend("old").post(document, source=source).raise_for_status()
-        for page in ("changes?name=old", "drift", "resource?state=old&address=acme_widget.a"):
+        labels = ["sensitive", "hidden: no schema"]
+        for page, expected in {
+            "changes?name=old": labels,
+            "drift": labels,
+            "resource?state=old&address=acme_widget.a": [*labels, *labels],  # also in the history
+        }.items():
             text = server.client.get(f"/ui/{page}").text
-            assert re.findall(r'"mask"><span>(.*?)<', text) == ["sensitive", "hidden: no schema"]
+            assert re.findall(r'"mask"><span>(.*?)<', text) == expected
             assert not re.search("xyzzy|plugh", text)
         assert "kl provider import" in text
 
