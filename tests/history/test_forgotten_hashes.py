@@ -73,3 +73,14 @@ def test_a_prune_forgets_those_of_the_pruned_period(backend):
         backend.server.call("prune_state", state=backend.name, keep="0 seconds", apply=True)
         assert HASH not in str(stored_run(backend, old))
         assert confirms_guess(backend, recent)
+
+
+def test_a_prune_forgets_those_of_a_run_whose_expiry_was_stored_late(backend):
+    run = record_run(backend)
+    change = "update kl_internal.apply_runs set status = %s, finished_at = %s where id = %s"
+    ended = stored_run(backend, run)["finished_at"]
+    for serial, status, finished_at in ((2, "running", None), (3, "expired", ended)):
+        backend.server.superuser.execute(change, (status, finished_at, run))
+        save(backend, serial, f"sunshine{serial}")
+        backend.server.call("prune_state", state=backend.name, keep="0 seconds", apply=True)
+    assert HASH not in str(stored_run(backend, run))

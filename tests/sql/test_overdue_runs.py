@@ -48,6 +48,29 @@ def test_kl_has_a_minute_to_report_after_terraform_unlocks(backend):
     assert backend.server.call("state_status", state=backend.name)["failed_apply"] is None
 
 
+def test_a_repaired_failure_does_not_return(backend):
+    begin(backend)
+    backend.lock(lock_info("killed")).raise_for_status()
+    backend.post(state(1, resource("a")), "killed").raise_for_status()
+    backend.server.call("force_unlock", state=backend.name, lock_id="killed")
+    assert backend.server.call("state_status", state=backend.name)["failed_apply"]
+
+    backend.server.call("finish_scoped_apply", **begin(backend), status="committed")
+    move_back(backend, "apply_runs", "started_at", "11 min")
+    backend.lock(lock_info("later", Who="bob@laptop")).raise_for_status()
+    assert backend.server.call("state_status", state=backend.name)["failed_apply"] is None
+
+
+def test_the_next_lock_does_not_expire_a_long_apply(backend):
+    begin(backend)
+    backend.lock(lock_info("own")).raise_for_status()
+    backend.post(state(1, resource("a")), "own").raise_for_status()
+    move_back(backend, "apply_runs", "started_at", "11 min")
+    backend.unlock(lock_info("own")).raise_for_status()
+    backend.lock(lock_info("waited", Who="bob@laptop")).raise_for_status()
+    assert results(backend) == [("running", "running")]
+
+
 def test_a_run_that_never_locked_expires(backend):
     backend.post(state(1, resource("a"))).raise_for_status()
     begin(backend)

@@ -5,7 +5,8 @@
 -- guard that compares it stops, where a missing hash could let a stale plan pass.
 
 -- Forget the hashes of the variables and blocks of the runs that have ended between two times.
--- A null time sets no limit.
+-- A null time sets no limit. p_from does not apply to an expired run, because its end is stored
+-- later than it occurred, possibly after a prune that has covered that time.
 create or replace function kl_internal.forget_run_hashes(
     p_state_id uuid,
     p_from     timestamptz,
@@ -20,8 +21,18 @@ as $$
         block_texts = kl_internal.without_hashes(run.block_texts),
         shared_values = kl_internal.without_hashes(run.shared_values)
     where run.state_id = p_state_id
-        and run.finished_at >= coalesce(p_from, '-infinity')
-        and run.finished_at < coalesce(p_until, 'infinity')
+        and run.id = any (array(
+            select ended.id
+            from kl_internal.apply_runs as ended
+            where ended.state_id = p_state_id
+                and ended.finished_at >= coalesce(p_from, '-infinity')
+                and ended.finished_at < coalesce(p_until, 'infinity')
+            union all
+            select expired.id
+            from kl_internal.apply_runs as expired
+            where expired.state_id = p_state_id and expired.status = 'expired'
+                and expired.finished_at < coalesce(p_until, 'infinity')
+        ))
         and num_nonnulls(run.inputs, run.block_texts, run.shared_values) > 0;
 $$;
 
