@@ -211,6 +211,23 @@ def test_a_killed_apply_is_listed_as_failed(visitor, server):
     expect(row).to_contain_text("expired")
     visitor.open(f"/ui/state?name={backend.name}")
     expect(visitor.page.get_by_role("heading", name="The last apply failed")).to_be_visible()
+    visitor.open("/ui/activity?author=killed-job")
+    expect(row).to_contain_text("expired")
+
+
+def test_an_object_is_not_removed_in_the_middle_of_an_apply(visitor, server):
+    backend, lock = server.backend(), lock_info("long")
+
+    def sized(serial):
+        return state(serial, resource("a", instance({"id": "a", "size": serial})))
+
+    backend.post(sized(1)).raise_for_status()
+    backend.lock(lock).raise_for_status()
+    for serial in (2, 3):
+        backend.post(sized(serial), lock["ID"]).raise_for_status()
+    backend.unlock(lock).raise_for_status()
+    visitor.open(f"/ui/resource?state={backend.name}&address=terraform_data.a&at=v2")
+    expect(visitor.page.locator(".facts")).to_contain_text("attributes before that apply")
 
 
 def test_a_past_inventory_opens_the_attributes_of_its_date(visitor, server):

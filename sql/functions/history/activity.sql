@@ -198,7 +198,18 @@ begin
     from kl_internal.state_versions as version
     cross join lateral kl_internal.author_of(version) as author
     left join lateral (
-        select coalesce(nullif(run.info ->> 'invocation', ''), run.id::text), run.status
+        select
+            coalesce(nullif(run.info ->> 'invocation', ''), run.id::text),
+            case
+                when run.status <> 'running' then run.status
+                when exists (
+                    select
+                    from kl_internal.overdue_runs as overdue
+                    where overdue.state_id = run.state_id and overdue.id = run.id
+                    offset 0  -- reads only this run
+                ) then 'expired'
+                else 'running'
+            end
         from kl_internal.apply_runs as run
         where run.state_id = p_state_id and run.id = kl_internal.uuid_or_null(version.run_id)
             and version.source <> 'edit'  -- kl.apply_runs omits edits
