@@ -1,4 +1,4 @@
-"""On real Vault, a review binds a write-only value, and what selects an ephemeral one."""
+"""On real Vault, a review binds write-only values and settings, but frees credentials."""
 
 import pytest
 
@@ -49,3 +49,45 @@ def test_a_write_only_value_is_bound_except_for_its_ephemeral_part(terraform, ba
     copy = vault.api.get("/v1/secret/data/review/copy").json()["data"]["data"]
     assert copy == {"pin": "kiwi", "key": "second"}
     assert "already applied" in repository.kl(APPLY, TF_VAR_pin="kiwi").err
+
+
+GATEWAY = """
+data "vault_kv_secret_v2" "gateway" {
+  mount = "secret"
+  name  = "review/gateway"
+}
+provider "vault" {
+  alias   = "gated"
+  address = data.vault_kv_secret_v2.gateway.data.address
+  headers {
+    name  = "X-Gateway"
+    value = data.vault_kv_secret_v2.gateway.data.ticket
+  }
+}
+resource "vault_policy" "gated" {
+  provider = vault.gated
+  name     = "review-gated"
+  policy   = "# empty"
+}
+"""
+
+
+def test_an_argument_that_only_the_schema_calls_sensitive_is_a_credential(
+    terraform, backend, vault
+):
+    def store(address, ticket):
+        data = {"address": address, "ticket": ticket}
+        vault.api.post("/v1/secret/data/review/gateway", json={"data": data})
+
+    vault.configure(terraform, with_blocks=False)
+    repository = Monorepo(terraform, backend.server.url, backend.name)
+    repository.root("app", vault.blocks + GATEWAY)
+    store(vault.link.url, "first")
+    repository.plan("-out ../review.json -summary ../plan.md")
+    assert "data.vault_kv_secret_v2.gateway.data.ticket (credentials)" in summary(repository)
+
+    store(str(vault.api.base_url), "second")
+    detail = repository.kl(APPLY, 1).table["app"][1]
+    assert "ones: data.vault_kv_secret_v2.gateway.data.address;" in detail
+    store(vault.link.url, "third")
+    assert repository.kl(APPLY).results == {"app": "applied"}

@@ -5,14 +5,12 @@ the large providers. Any other provider is started once for each build, without 
 The server's schemas would not do: only `kl refresh` stores them, and any token could change them.
 """
 
-import asyncio
 import logging
 from collections.abc import Collection
 from typing import Final, NamedTuple
 
 from pyengine._workflows.configuration.provider_graph import ProviderAddress, without_default_host
 from pyengine._workflows.planning.preparing.root_module import RootModule
-from pyengine._workflows.terraform.relay.plugins import find_plugins
 from pyengine.codec.schema import Attribute
 from pyengine.errors import KilolockError
 
@@ -36,19 +34,13 @@ def read_arguments(
         return {}
     from pyengine._workflows.terraform.relay import schemas  # gRPC takes time to import
 
-    binary, found = root.binary, {}
-    environ = binary.environment()
     sources = {provider: _source_of(provider) for provider, _ in kinds}
+    installed = schemas.read_installed(root.binary, root.configuration, set(sources.values()))
+    found = {}
     try:
-        plugins = find_plugins(
-            binary, binary.directory, lambda: root.configuration, set(sources.values())
-        )
-        for plugin in plugins:
-            cached = schemas.read_cached(plugin, environ)
-            cached = cached or asyncio.run(schemas.fetch(plugin, binary.directory, environ))
+        for source, cached in installed:
             for provider, name in kinds:
-                is_own = sources[provider] == without_default_host(plugin.source)
-                if is_own and (attributes := cached.attributes(name)):
+                if sources[provider] == source and (attributes := cached.attributes(name)):
                     found[provider, name] = _classify(attributes)
     except (KilolockError, OSError, ValueError) as exc:  # the apply then takes more turns
         _LOG.info("no schema: %s", exc)

@@ -54,6 +54,7 @@ def bind_inputs(
         planned.changes,
         outcome.hidden_arguments,
         unbound,
+        reads_schemas=True,
     )
     outcome.inputs = inputs.record(key, binds_secrets=task.options.binds_secrets)
 

@@ -1,10 +1,14 @@
 """Tell the settings of a provider, which a review binds, from its credentials, which may differ.
 
 A *credential* is the result of a data source in an argument for logging in, such as a token from
-EKS or Vault. Terraform's own marks cannot tell: an address from a secret store is sensitive, too,
-and many providers do not mark their `token`. So the argument's name decides.
+EKS or Vault. The mark of the value cannot tell: an address from a secret store is sensitive, too.
+So the argument decides: by its flag in the provider's schema, or by its name, because many
+providers do not flag their `token`.
+
+Only the plan needs the schema. The apply compares no more inputs than the review has recorded.
 """
 
+import logging
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -15,14 +19,24 @@ from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.provider_graph import without_default_host
 from pyengine._workflows.configuration.remote_states import without_comments
-from pyengine._workflows.configuration.value_flow import Read, Reads, ValueFlow, native_texts
+from pyengine._workflows.configuration.value_flow import (
+    AnyRead,
+    Read,
+    Reads,
+    ValueFlow,
+    native_texts,
+)
 from pyengine._workflows.configuration.value_leaves import members_of, name_of
 from pyengine._workflows.configuration.value_parts import Part
+from pyengine._workflows.terraform.binary import TerraformBinary
+from pyengine.codec.schema import SchemaBlock
+from pyengine.errors import KilolockError
 from pyengine.provider.lockfile import read_lock_file
 
 if TYPE_CHECKING:
     from tree_sitter import Node as Syntax
 
+_LOG: Final = logging.getLogger("kilolock.review")
 # The parts of a login that are not named like a secret, but change with each lease.
 _LOGIN: Final = re.compile(
     r"(?i)user(?:name)?|(?:aws_)?access_key(?:_id)?|client_(?:id|key|certificate)|secret_id|jwt"
@@ -40,9 +54,16 @@ class ProviderReads(NamedTuple):
 
 
 def read_provider(
-    configuration: Configuration, flow: ValueFlow, provider: Node, unbound: Sequence[str]
+    configuration: Configuration,
+    flow: ValueFlow,
+    provider: Node,
+    unbound: Sequence[str],
+    binary: TerraformBinary | None = None,
 ) -> ProviderReads:
-    """Return the reads of a provider block. One that is also a setting is not a credential."""
+    """Return the reads of a provider block. One that is also a setting is not a credential.
+
+    With a `binary`, the schema of its installed provider counts, too.
+    """
     omitted = set()
     for entry in unbound:
         name, dot, below = entry.partition(".")
@@ -55,10 +76,11 @@ def read_provider(
         logins.update(_login_paths(block))
 
     every = _reads_without(flow, provider, omitted)
-    only_logins = every - _reads_without(flow, provider, omitted | logins)
-    credentials: Reads = {
-        read for read in only_logins if isinstance(read, Read) and read.node.kind == "data"
-    }
+    others = _reads_without(flow, provider, omitted | logins)
+    if binary and any(map(_is_result, others)):
+        logins |= _find_sensitive(binary, configuration, provider)
+        others = _reads_without(flow, provider, omitted | logins)
+    credentials = set(filter(_is_result, every - others))
     return ProviderReads(every - credentials, credentials)
 
 
@@ -66,6 +88,36 @@ def provider_versions(configuration: Configuration) -> dict[str, str]:
     """Return the version of each provider that `init` has selected, by its source."""
     locked = read_lock_file(configuration.directory) or {}
     return {without_default_host(source): entry.version for source, entry in locked.items()}
+
+
+def _is_result(read: AnyRead) -> bool:
+    return isinstance(read, Read) and read.node.kind == "data"
+
+
+def _find_sensitive(
+    binary: TerraformBinary, configuration: Configuration, provider: Node
+) -> set[str]:
+    """Return the paths that a provider's schema flags as sensitive, if kl can read that schema."""
+    from pyengine._workflows.terraform.relay import schemas  # gRPC takes time to import
+
+    source = configuration.providers.source_of(provider)
+    try:
+        installed = schemas.read_installed(binary, configuration, {source})
+        return {path for _, each in installed for path in _sensitive_paths(each.provider_block())}
+    except (KilolockError, OSError, ValueError) as exc:  # the review then binds more
+        _LOG.info("no schema: %s", exc)
+        return set()
+
+
+def _sensitive_paths(block: SchemaBlock) -> Iterator[str]:
+    inner = {nested.type_name: nested.block for nested in block.block_types}
+    for attribute in block.attributes:
+        if attribute.sensitive:
+            yield attribute.name
+        elif attribute.nested_type:
+            inner[attribute.name] = SchemaBlock(attribute.nested_type.attributes)
+    for name, nested in inner.items():
+        yield from (f"{name}.{path}" for path in _sensitive_paths(nested))
 
 
 def _login_paths(outer: "Syntax") -> Iterator[str]:

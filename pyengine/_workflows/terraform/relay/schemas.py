@@ -13,7 +13,7 @@ import asyncio
 import hashlib
 import re
 import zlib
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any, Final
@@ -21,8 +21,11 @@ from typing import Any, Final
 import msgspec
 from msgspec import Struct
 
-from pyengine._workflows.terraform.relay.plugins import Plugin
-from pyengine.codec.schema import Attribute, Schema
+from pyengine._workflows.configuration.graph import Configuration
+from pyengine._workflows.configuration.provider_graph import without_default_host
+from pyengine._workflows.terraform.binary import TerraformBinary
+from pyengine._workflows.terraform.relay.plugins import Plugin, find_plugins
+from pyengine.codec.schema import Attribute, Schema, SchemaBlock
 from pyengine.provider._turns import taking_turns
 from pyengine.provider.client import Provider
 from pyengine.provider.discovery import user_cache
@@ -82,8 +85,11 @@ class PluginSchemas:
         message = self._schema.resource_schemas.get(resource_type)
         if message is None:
             return []
-        text = schema_json(tfplugin.Schema.FromString(message), self.protocol)
-        return list(msgspec.json.decode(text, type=Schema).block.attributes)
+        return self._block_of(tfplugin.Schema.FromString(message)).attributes
+
+    def provider_block(self) -> SchemaBlock:
+        """Return the arguments of the provider itself."""
+        return self._block_of(self._schema.provider)
 
     def cut(self, texts: Iterable[bytes]) -> None:
         """Remove the types that no text names. Functions and unknown protobuf fields stay.
@@ -115,8 +121,25 @@ class PluginSchemas:
             found["GetResourceIdentitySchemas"] = self._identities.SerializeToString()
         return found
 
+    def _block_of(self, schema: object) -> SchemaBlock:
+        return msgspec.json.decode(schema_json(schema, self.protocol), type=Schema).block
+
     def _names(self, text: bytes) -> set[str]:
         return {name.decode() for name in set(self._type.findall(text))}
+
+
+def read_installed(
+    binary: TerraformBinary, configuration: Configuration, sources: Container[str]
+) -> Iterator[tuple[str, PluginSchemas]]:
+    """Yield some providers of a root module with their schemas. Start those that are not cached.
+
+    Raises KilolockError, OSError and ValueError.
+    """
+    environ = binary.environment()
+    for plugin in find_plugins(binary, binary.directory, lambda: configuration, sources):
+        found = read_cached(plugin, environ)
+        found = found or asyncio.run(fetch(plugin, binary.directory, environ))
+        yield without_default_host(plugin.source), found
 
 
 def read_cached(plugin: Plugin, environ: Mapping[str, str]) -> PluginSchemas | None:
