@@ -35,9 +35,9 @@ def read_arguments(
     from pyengine._workflows.terraform.relay import schemas  # gRPC takes time to import
 
     sources = {provider: _source_of(provider) for provider, _ in kinds}
-    installed = schemas.read_installed(root.binary, root.configuration, set(sources.values()))
     found = {}
     try:
+        installed = schemas.read_installed(root.binary, root.configuration, set(sources.values()))
         for source, cached in installed:
             for provider, name in kinds:
                 if sources[provider] == source and (attributes := cached.attributes(name)):
