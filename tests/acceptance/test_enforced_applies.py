@@ -205,7 +205,7 @@ def test_a_slice_is_enforced(backend, folder):
 
 
 @pytest.mark.usefixtures("enforced")
-def test_many_root_modules_apply(backend, terraform):
+def test_many_root_modules_apply_and_destroy(backend, terraform):
     addresses = "\n".join(
         f'{kind}address = "{backend.address}"' for kind in ("", "lock_", "unlock_")
     )
@@ -214,6 +214,9 @@ def test_many_root_modules_apply(backend, terraform):
     terraform("init", "-reconfigure")
     run(terraform, "apply -recursive -auto-approve")
     assert inputs(backend) == {"logs": "private"}
+    run(terraform, "plan -recursive -destroy -out review.json")
+    run(terraform, "apply -recursive review.json")
+    assert inputs(backend) == {}
     assert_clean(backend)
 
 
