@@ -39,7 +39,7 @@ def output(ctx: click.Context, name: str | None, slice_name: str | None, *, raw:
     """Print the outputs of a state, or the value of the output NAME, as terraform output does.
 
     The list hides sensitive values. With NAME, the value is printed even if it is sensitive.
-    If several slices have an output of one name, the command fails for it, unless you add -slice.
+    If several slices have different values for an output, the command fails for it without -slice.
 
     Examples:
       kl output
@@ -51,7 +51,7 @@ def output(ctx: click.Context, name: str | None, slice_name: str | None, *, raw:
             "-raw needs the NAME of one output, and cannot be combined with -json", ctx
         )
     state, slice_name = slice_of(ctx, None, slice_name)
-    found = call(ctx, "read_outputs", state=state, slice=slice_name)
+    found = call(ctx, "stored_outputs", state=state, slice=slice_name)
     outputs = msgspec.convert(found, dict[str, _Output])
     if name is None:
         _print_all(state, outputs, as_json=as_json)

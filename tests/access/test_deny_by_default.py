@@ -44,7 +44,7 @@ SLICE = {
     "record_inventory", "changes_since_review", "current_version_id", "record_apply_result",
     "overlapping_changes", "plan_conflicts", "same_objects", "secret_outputs",
     "drift_news", "reverted_drift", "record_checkout", "last_runs", "clean_commits",
-    "moved_away", "later_runs", "turn_holders", "place_evidence",
+    "moved_away", "later_runs", "turn_holders", "place_evidence", "stored_outputs",
     "differing_inputs", "output_authors", "policy_basis", "record_run_inputs", "unwritten_outputs",
 }  # fmt: skip
 PUBLIC = (

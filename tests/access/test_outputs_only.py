@@ -79,6 +79,23 @@ def test_a_slice_token_exports_its_slice(guarded):
     assert read(guarded, [READ | MINE], "/v1/states/apps/web?version=current&slice=mine") == "state"
 
 
+def test_a_reader_of_outputs_is_refused_while_slices_disagree(guarded):
+    whole = guarded.server.backend("apps/split")
+    whole.post(state(1, resource("mine"), outputs=OUTPUTS)).raise_for_status()
+    mine = whole.slice("mine", "terraform_data.mine")
+    document = mine.get().json()
+    other = {"vpc": {"value": "vpc-2", "type": "string"}}
+    mine.post(document | {"serial": document["serial"] + 1, "outputs": other}).raise_for_status()
+
+    reader = token(guarded, READ_OUTPUTS)
+    refused = guarded.request(reader, "GET", "/v1/states/apps/split")
+    assert refused.status_code == 400
+    assert "different values for the output vpc" in refused.json()["message"]
+    own = guarded.request(reader, "GET", "/v1/states/apps/split?slice=mine")
+    assert own.json()["outputs"] == other
+    assert whole.get().json()["outputs"] == OUTPUTS
+
+
 def test_a_writer_still_reads_the_outputs(guarded):
     writer = token(guarded, WRITE, READ_OUTPUTS)
     assert guarded.request(writer, "GET", "/v1/outputs/apps/web?output=vpc").json() == "vpc-1"

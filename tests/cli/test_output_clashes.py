@@ -38,9 +38,6 @@ def test_a_clashing_output_needs_a_slice(server, kl, monkeypatch):
     listing = run()
     assert (listing.exit_code, listing.lines) == (1, ['vpc = "of rest"', 'zone = "a"'])
 
-    # The whole state lacks the output until its slice saves again.
     save(whole.slice("rest"), zone=output("a"))
-    assert "vpc of slice net" in run().err
-    save(net, vpc=output("of net"))
     listing = run()
     assert (listing.exit_code, listing.lines) == (0, ['vpc = "of net"', 'zone = "a"'])

@@ -25,7 +25,7 @@ def save(part, **outputs):
 
 def values(part):
     """Return the outputs of the document, which must be those of kl output too."""
-    found = part.server.call("read_outputs", state=part.name, slice=part.slice_name)
+    found = part.server.call("stored_outputs", state=part.name, slice=part.slice_name)
     stored = {name: body["value"] for name, body in part.get().json()["outputs"].items()}
     assert stored == {name: body["value"] for name, body in found.items()}
     return stored
@@ -73,6 +73,29 @@ def test_renaming_the_output_ends_the_clash(backend, network):
     save(network, vpc_id=output("of network"))
     assert (values(network), clashes(backend)) == ({"vpc_id": "of network"}, [])
     assert values(backend) == {"vpc": "of rest", "vpc_id": "of network"}
+
+
+def test_the_outputs_of_the_whole_state_are_refused_while_values_differ(backend, network):
+    def read(**params):
+        return backend.server.client.get(f"/v1/outputs/{backend.name}", params=params)
+
+    save(network, vpc=output("of network"), zone=output("a"))
+    assert read().status_code == 400
+    assert "different values for the output vpc" in read().json()["message"]
+    assert read(output="zone").json() == "a"
+    assert read(slice="network").json()["vpc"]["value"] == "of network"
+
+    save(network, vpc=output("of rest"))
+    assert read().json()["vpc"]["value"] == "of rest"
+
+
+def test_an_output_that_moves_to_a_slice_is_never_missing(backend, network):
+    save(network, vpc=output("of rest"))
+    assert values(backend) == {"vpc": "of rest"}
+    save(backend.slice("rest"))
+    assert values(backend) == {"vpc": "of rest"}
+    assert values(backend.slice("rest")) == {}
+    assert backend.server.call("read_outputs", state=backend.name, output="vpc") == "of rest"
 
 
 @pytest.mark.variant

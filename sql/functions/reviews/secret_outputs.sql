@@ -5,8 +5,8 @@ set search_path = pg_catalog, pg_temp
 set jit = off
 as $$
 declare
-    -- kl.read_outputs also checks the caller's permission, and refuses an encrypted state.
-    v_outputs constant jsonb := kl_internal.whole_jsonb(kl.read_outputs(p_state, null, p_slice));
+    -- kl.stored_outputs also checks the caller's permission, and refuses an encrypted state.
+    v_outputs constant jsonb := kl_internal.whole_jsonb(kl.stored_outputs(p_state, p_slice));
     v_state   constant kl_internal.states := kl_internal.find_state(
         p_state, 'outputs:read', p_slice
     );

@@ -3,7 +3,9 @@
 --
 -- Example: the slice net owns the output id, and the slice app uploads an output id too. The whole
 -- state keeps net's value. app's value is stored in app's row of the table slices, where it has no
--- history and only app reads it.
+-- history. If net gives up the name, as when an output moves to another slice, the whole state's
+-- readers get app's value. Until then, a request for the whole state's outputs alone fails, unless
+-- the two values are equal.
 create or replace view kl.output_clashes
 with (security_barrier)
 as
@@ -13,7 +15,7 @@ join kl_internal.slices as slice on slice.state_id = state.id
 cross join unnest(slice.clashing) as clash (name);
 
 comment on view kl.output_clashes is
-'The outputs of slices that kl.outputs and the whole state lack, because another slice had the name.
+'The outputs of slices that kl.outputs lacks, because another slice had the name.
 
 Each slice still reads its own value. Rename one of the outputs, and apply its slice.';
 
@@ -26,19 +28,72 @@ declare
     v_state_id constant uuid := (kl_internal.find_state(p_state, 'outputs:read')).id;
 begin
     return query
-    select clash.name, own.name
-    from kl_internal.slices as own
-    cross join unnest(own.clashing) as clash (name)
-    where own.state_id = v_state_id
-    order by 1, 2;
+    select disputed.name, disputed.slice from kl_internal.disputed_outputs(v_state_id) as disputed;
 end;
 $$;
 
 comment on function kl.list_output_clashes(text) is
-'List the rows of kl.output_clashes for one state. The permission outputs:read is enough.
+'List the outputs of slices for which the whole state has another value.
 
+The permission outputs:read is enough.
 Raises: KL001, KL101, KL102, KL201, KL206.
 Tags: private.';
+
+-- The outputs of slices for which the whole state has another value.
+create or replace function kl_internal.disputed_outputs(p_state_id uuid)
+returns table (name text, slice text)
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if not exists (
+        select
+        from kl_internal.slices as own
+        where own.state_id = p_state_id and own.clashing <> '{}'
+    ) then
+        return;
+    end if;
+    return query
+    select clash.name, own.name
+    from kl_internal.states as state
+    join kl_internal.slices as own on own.state_id = state.id
+    cross join lateral unnest(own.clashing, own.clashing_bodies) as clash (name, body)
+    cross join lateral kl_internal.visible_outputs(state.id, state.version_no, '', '{(,)}') as whole
+    where state.id = p_state_id and whole.name = clash.name collate "C"
+        and whole.body::text <> clash.body::text
+    order by 1, 2;
+end;
+$$;
+
+-- Refuse to pass one slice's value off as the whole state's. p_output: the only output that the
+-- caller reads, or null for all. Raises: KL001.
+create or replace function kl_internal.require_undisputed(
+    p_state_id uuid,
+    p_state    text,
+    p_output   text default null
+)
+returns void
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_name constant text := (
+        select min(disputed.name)
+        from kl_internal.disputed_outputs(p_state_id) as disputed
+        where p_output is null or disputed.name = p_output
+    );
+begin
+    if v_name is not null then
+        raise exception using
+            errcode = 'KL001', detail = json_build_object('output', v_name),
+            message = format(
+                'slices of state %s have different values for the output %s; name a slice, or'
+                    ' rename one of the outputs',
+                p_state, v_name
+            );
+    end if;
+end;
+$$;
 
 -- Return p_changes, the summary of what an upload to p_slice changes. On entry, its field skipped
 -- names the uploaded outputs that other slices own. For a permanent slice, move those names to the
@@ -83,15 +138,34 @@ as $$
         from kl_internal.slices as s
         cross join lateral unnest(s.clashing, s.clashing_bodies) as c (name, body)
         where s.state_id = p_state_id and s.name = p_slice and s.serial_no <= p_version_no
+    ),
+    stored as materialized (
+        select b.name, o.body
+        from kl_internal.objects_at(
+            p_state_id, p_version_no, p_paths * kl_internal.paths_below('{output}')
+        ) as o
+        cross join lateral kl_internal.block_of(o.state_id, o.block) as b
+    ),
+    -- The clashing outputs whose owner has given up the name. Their slice takes the name only with
+    -- its next save, and Terraform does not save an unchanged state. They have no history, so only
+    -- the current version shows them.
+    unowned as (
+        select distinct on (c.name) c.name, c.body
+        from kl_internal.slices as s
+        cross join lateral unnest(s.clashing, s.clashing_bodies) as c (name, body)
+        where s.state_id = p_state_id and p_slice = ''
+            and p_version_no = (
+                select state.version_no from kl_internal.states as state where state.id = s.state_id
+            )
+            and p_paths @> kl_internal.address_path('output.' || c.name)
+            and c.name not in (select stored.name from stored)
+        order by c.name, s.name
     )
-    select b.name, o.body
-    from kl_internal.objects_at(
-        p_state_id, p_version_no, p_paths * kl_internal.paths_below('{output}')
-    ) as o
-    cross join lateral kl_internal.block_of(o.state_id, o.block) as b
-    where b.name not in (select c.name from own as c)
+    select stored.name, stored.body from stored where stored.name not in (select own.name from own)
     union all
-    select c.name, c.body from own as c;
+    select own.name, own.body from own
+    union all
+    select unowned.name, unowned.body from unowned;
 $$;
 
 -- The output names that a slice has written although another slice owns them now. owner: the slice

@@ -23,55 +23,19 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_state   kl_internal.states%rowtype := kl_internal.find_state(
-        p_state, 'outputs:read', p_slice
-    );
-    v_outputs text;
+    v_outputs constant json := kl.stored_outputs(p_state, p_slice);
     v_value   json;
 begin
-    if (
-        select v.encrypted
-        from kl_internal.state_versions as v
-        where v.state_id = v_state.id and v.version_no = v_state.version_no
-    ) then
-        raise exception using
-            errcode = 'KL002', detail = json_build_object('state', p_state),
-            message = format('state %s is encrypted by its client; use: tofu output', p_state);
+    if p_slice = '' then
+        perform kl_internal.require_undisputed(
+            (kl_internal.find_state(p_state, 'outputs:read')).id, p_state, p_output
+        );
     end if;
-
-    if p_slice = '' and p_output is not null and exists (
-        select from kl.list_output_clashes(p_state) as clash where clash.name = p_output
-    ) then
-        raise exception using
-            errcode = 'KL001', detail = json_build_object('output', p_output),
-            message = format(
-                'several slices of state %s have written the output %s; name a slice',
-                p_state, p_output
-            );
-    end if;
-
-    select
-        string_agg(
-            format(
-                '%s:{"sensitive":%s,"type":%s,"value":%s}', to_json(o.name),
-                to_json(kl_internal.projected(o.body) @> '{"sensitive": true}'),
-                coalesce(kl_internal.json_member(o.body, 'type'), '"dynamic"'),
-                coalesce(kl_internal.json_member(o.body, 'value'), 'null')
-            ),
-            ',' order by o.name collate "C"
-        ),
-        (
-            array_agg(kl_internal.json_member(o.body, 'value')) filter (where o.name = p_output)
-        )[1]
-    into v_outputs, v_value
-    from kl_internal.find_slice(v_state.id, p_slice) as s
-    cross join lateral kl_internal.visible_outputs(
-        v_state.id, v_state.version_no, p_slice, s.writes + s.reads + s.seen
-    ) as o;
-
     if p_output is null then
-        return format('{%s}', v_outputs);
-    elsif v_value is null then
+        return v_outputs;
+    end if;
+    v_value := kl_internal.json_member(kl_internal.json_member(v_outputs, p_output), 'value');
+    if v_value is null then
         raise exception using
             errcode = 'KL203', detail = json_build_object('output', p_output),
             message = format('state %s has no output %s', p_state, p_output);
@@ -83,10 +47,58 @@ $$;
 comment on function kl.read_outputs(text, text, text) is
 'Read the outputs of a state as terraform output -json prints them, including sensitive values.
 
-p_output: only the value of this output. If it is in kl.output_clashes, p_slice is required. The
-permission outputs:read is enough. The server offers the result at /v1/outputs/STATE, too.
+p_output: only the value of this output. p_slice is required if slices have different values for an
+output that is read. The permission outputs:read is enough. The server offers the result at
+/v1/outputs/STATE, too.
 Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL203, KL205, KL206.
 Tags: public.';
+
+create or replace function kl.stored_outputs(p_state text, p_slice text default '')
+returns json
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_state   kl_internal.states%rowtype := kl_internal.find_state(
+        p_state, 'outputs:read', p_slice
+    );
+    v_outputs text;
+begin
+    if (
+        select v.encrypted
+        from kl_internal.state_versions as v
+        where v.state_id = v_state.id and v.version_no = v_state.version_no
+    ) then
+        raise exception using
+            errcode = 'KL002', detail = json_build_object('state', p_state),
+            message = format('state %s is encrypted by its client; use: tofu output', p_state);
+    end if;
+
+    select
+        string_agg(
+            format(
+                '%s:{"sensitive":%s,"type":%s,"value":%s}', to_json(o.name),
+                to_json(kl_internal.projected(o.body) @> '{"sensitive": true}'),
+                coalesce(kl_internal.json_member(o.body, 'type'), '"dynamic"'),
+                coalesce(kl_internal.json_member(o.body, 'value'), 'null')
+            ),
+            ',' order by o.name collate "C"
+        )
+    into v_outputs
+    from kl_internal.find_slice(v_state.id, p_slice) as s
+    cross join lateral kl_internal.visible_outputs(
+        v_state.id, v_state.version_no, p_slice, s.writes + s.reads + s.seen
+    ) as o;
+    return format('{%s}', v_outputs);
+end;
+$$;
+
+comment on function kl.stored_outputs(text, text) is
+'Read the outputs in the document of a state or slice, in the format of kl.read_outputs.
+
+Unlike that function, it succeeds if slices have different values for an output.
+Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL205, KL206.
+Tags: private.';
 
 -- Return a field of a json value exactly as it was written. The operator -> fails if a NUL or half
 -- a surrogate pair is anywhere in the text, so \u escapes are disguised first and restored

@@ -243,7 +243,7 @@ class Repository:
             return {}
         try:
             found = self.servers.call(
-                root, "read_outputs", state=address.state, slice=address.slice
+                root, "stored_outputs", state=address.state, slice=address.slice
             )
         except KilolockError as exc:
             if exc.code not in ("state_not_found", "slice_not_found", "environment_not_found"):
