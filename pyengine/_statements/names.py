@@ -105,6 +105,13 @@ def find_scans(nodes: Sequence[Placed]) -> list[Scan]:
     return scans
 
 
+def find_outputs(nodes: Sequence[Placed]) -> list[str] | None:
+    """Return the only names that the scans of the view outputs allow, or None for any."""
+    queries = [(node, parents) for node, parents in nodes if isinstance(node, ast.SelectStmt)]
+    items = [item for query in queries for item in _items_of(*query)]
+    return _union([item.required("name") for item in items if item.source == "outputs"])
+
+
 def find_types(nodes: Sequence[Placed]) -> set[str]:
     """Return the constants that a statement compares with a column of resource types."""
     scans = find_scans(nodes)

@@ -18,6 +18,7 @@ from pyengine._statements.names import (
     NamedPath,
     Scan,
     find_named_paths,
+    find_outputs,
     find_scans,
     find_typed_paths,
     find_types,
@@ -53,6 +54,8 @@ class Reads(Struct):
     types: set[str] = set()
     paths: list[NamedPath] = []
     typed_paths: list[NamedPath] = []
+    # The only outputs that its conditions allow. None means any.
+    outputs: list[str] | None = None
     # kl.name_notices checks only for paths that miss the wrapper of a planned value.
     only_planned_wrappers: bool = False
     # kl.query_notices returns only the warnings that make a result incomplete (deciding.py).
@@ -71,6 +74,7 @@ def find_reads(statement: ast.Node) -> Reads:
         types=find_types(nodes),
         paths=find_named_paths(nodes, scans),
         typed_paths=find_typed_paths(nodes, scans),
+        outputs=find_outputs(nodes),
     )
     rows = {name for node, _ in nodes if (name := _name_of_rows(node))}
     passed_on = [ref for node, _ in nodes for ref in _passed_on(node)]

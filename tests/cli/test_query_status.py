@@ -3,12 +3,13 @@
 import pytest
 
 from tests.support.client import Kl
-from tests.support.documents import ENCRYPTED, state, without_schema
+from tests.support.documents import ENCRYPTED, output, state, without_schema
 from tests.support.old_states import block
 from tests.support.service import running_server
 
 SHOP = "from inventory where state_name = 'shop'"
 OLD = "from inventory where state_name = 'old'"
+OUTPUTS = "from outputs where state_name = 'shop'"
 AMI = "properties ->> 'ami'"
 ID = "properties ->> 'id'"
 ADDRESS = "properties ->> 'public_ip'"
@@ -23,7 +24,8 @@ def server(cluster):
     marked["instances"][0]["sensitive_attributes"] = [[{"type": "get_attr", "value": "ami"}]]
     older = block("aws_instance", {"id": "i-2", "ami": "ami-2"}, "b")
     with cluster.clone() as database, running_server(database) as server:
-        server.backend("shop").post(state(1, marked, older)).raise_for_status()
+        outputs = {"zone": output("north"), "login": output("treetop", sensitive=True)}
+        server.backend("shop").post(state(1, marked, older, outputs=outputs)).raise_for_status()
         server.backend("old").post(without_schema("a")).raise_for_status()
         server.backend("opened").post(ENCRYPTED).raise_for_status()
         opened = state(50, block("aws_vpc", {"id": "vpc-2"}))
@@ -83,6 +85,12 @@ def test_the_rows_and_the_warning_come_with_the_failure(server, capfdbinary, for
         f"select address from resource_changes where {MOVED} and created_at > {LAST_WEEK}",
         f"select serial from state_versions where {MOVED} and {LAST_WEEK} <= created_at",
         f"select from state_versions where {MOVED} and created_at between '2020-01-01' and now()",
+        f"select from resource_changes where {MOVED} and created_at::date = current_date - 3",
+        f"select from resource_changes where {MOVED} and now() - created_at < interval '7 days'",
+        f"select from resource_changes where {MOVED} and age(created_at) < interval '7 days'",
+        f"select address {SHOP} and properties::text like '%treetop%'",
+        f"select name {OUTPUTS} and value::text like '%treetop%'",
+        "select from inventory join states as s using (state_id) where s.state_name = 'shopp'",
     ],
 )
 def test_a_result_that_may_be_wrong_fails(query, sql):
@@ -108,6 +116,9 @@ def test_a_result_that_may_be_wrong_fails(query, sql):
         "select address from resource_changes where state_name = 'moved'",
         f"select address from resource_changes where {MOVED} and created_at > {TOMORROW}",
         f"select * from inventory where {MOVED} and changed_at < {TOMORROW} order by changed_at",
+        f"select from resource_changes where {MOVED} and created_at::time > '18:00'",
+        f"select from inventory where {MOVED} and changed_at::date > current_date + 2",
+        f"select from inventory where {MOVED} and now() - first_seen_at < interval '-1 day'",
     ],
 )
 def test_a_gap_that_the_result_shows_is_only_a_warning(query, sql):
@@ -115,6 +126,20 @@ def test_a_gap_that_the_result_shows_is_only_a_warning(query, sql):
     assert "kl: warning" in done.err
     assert done.exit_code == 0
     assert b'"incomplete":' not in done.out
+
+
+@pytest.mark.variant
+@pytest.mark.parametrize(
+    "sql",
+    [
+        f"select name {OUTPUTS} and name = 'zone' and value::text like '%north%'",
+        f"select name {OUTPUTS} and not sensitive and value::text like '%north%'",
+        f"select address from inventory where {MOVED} and properties::text like '%vpc%'",
+    ],
+)
+def test_a_search_that_meets_no_secret_passes(query, sql):
+    done = query(sql)
+    assert (done.exit_code, done.err) == (0, "")
 
 
 def test_selecting_a_masked_value_is_no_failure(query):
