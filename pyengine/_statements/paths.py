@@ -117,6 +117,9 @@ def find_element_paths(
     call = above.pop()
     if not (function_name(call) and call.args and call.args[0] is node):
         return []
+    if function_name(call) == "jsonb_to_recordset" and steps:
+        columns = getattr(above[-1], "coldeflist", None) or ()
+        return [Path((*steps, 0, column.colname)) for column in columns]
     json_path = str(constant_of(call.args[-1]))
     is_lax = function_name(call) == "jsonb_path_query"
     if is_lax and (plain := _PLAIN_JSON_PATH.fullmatch(json_path)):

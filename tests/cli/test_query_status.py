@@ -31,7 +31,7 @@ def server(cluster):
         opened = state(50, block("aws_vpc", {"id": "vpc-2"}))
         server.backend("opened").post(opened).raise_for_status()
         server.backend("vault").post(ENCRYPTED).raise_for_status()
-        moved = state(40, block("aws_vpc", {"id": "vpc-1"}))
+        moved = state(40, block("aws_security_group", {"id": "sg-1", "ingress": [{"to_port": 22}]}))
         server.backend("moved").post(moved, source="import").raise_for_status()
         yield server
 
@@ -134,12 +134,20 @@ def test_a_gap_that_the_result_shows_is_only_a_warning(query, sql):
     [
         f"select name {OUTPUTS} and name = 'zone' and value::text like '%north%'",
         f"select name {OUTPUTS} and not sensitive and value::text like '%north%'",
-        f"select address from inventory where {MOVED} and properties::text like '%vpc%'",
+        f"select address from inventory where {MOVED} and properties::text like '%sg-1%'",
     ],
 )
 def test_a_search_that_meets_no_secret_passes(query, sql):
     done = query(sql)
     assert (done.exit_code, done.err) == (0, "")
+
+
+@pytest.mark.variant
+@pytest.mark.parametrize(("column", "status"), [("to_port", 0), ("toport", 1)])
+def test_the_columns_of_a_recordset_are_checked(query, column, status):
+    rules = f"jsonb_to_recordset(properties -> 'ingress') as rule ({column} int)"
+    done = query(f"select address from inventory, {rules} where {MOVED} and {column} = 22")
+    assert done.exit_code == status
 
 
 def test_selecting_a_masked_value_is_no_failure(query):
