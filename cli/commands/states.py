@@ -133,8 +133,11 @@ def _print_activity(found: dict[str, Any]) -> None:
     """Print the locks, the requests that wait for a lock, the reservations and the runs."""
     locks = []
     for lock in found["locks"]:
-        holder = f"{lock['who']} ({operation(lock['operation'])}, {age(lock['age_seconds'])})"
-        line = f"{holder}: {lock['lock_id']}"
+        details = [operation(lock["operation"]), age(lock["age_seconds"])]
+        # The system user names the machine on which to check whether the run is still alive.
+        if lock["who"] and lock["who"] != lock["author"]:
+            details.append(f"as {lock['who']}")
+        line = f"{lock['author']} ({', '.join(details)}): {lock['lock_id']}"
         if lock["slice"]:
             line += f", {name_part(lock['addresses'], lock['slice'])}"
         if lock.get("reason"):
@@ -143,7 +146,7 @@ def _print_activity(found: dict[str, Any]) -> None:
     print_list("locks", locks, "-json")
 
     waiting = [
-        f"{request['who']} ({operation(request['operation'])}) for"
+        f"{request['author']} ({operation(request['operation'])}) for"
         f" {name_part(request['addresses'], request['slice'])}; keeps its queue position for"
         f" {age(request['seconds_left'])}"
         for request in found["waiting"]

@@ -2,6 +2,8 @@
 
 import json
 import os
+import re
+import uuid
 from pathlib import Path
 from urllib.parse import quote
 
@@ -37,6 +39,22 @@ def test_list_and_status(at: Kl, name: str, place: Place, put: Put) -> None:
     assert lines[4].endswith(f": {LOCK['ID']}")
     assert lines[5] == "running:"
     assert at("status", name, "-json").json["apply_runs"][0]["apply_id"] == run
+
+
+def test_a_lock_is_shown_under_its_author(
+    kl: Kl, service: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("KL_STATE_URL", service.url)
+    backend = service.backend()
+    backend.post(state(1, resource("a"))).raise_for_status()
+    run = {"lane": "full-trunk-fallback", "slice": "", "actor": "ann", "who": "root@runner"}
+    service.call("begin_scoped_apply", state=backend.name, apply_id=str(uuid.uuid4()), **run)
+    backend.lock(lock_info("held", Who="root@runner")).raise_for_status()
+    lines = kl("status", backend.name).lines
+    assert re.fullmatch(r"  ann \(apply, [^,]+, as root@runner\): held", lines[4])
+    assert kl("list", backend.name, "-json").json[0]["locked_by"] == "ann"
+    query = f"select author from state_locks where state_name = '{backend.name}'"
+    assert kl("query", query, "-json").json["rows"] == [["ann"]]
 
 
 @pytest.mark.variant

@@ -31,8 +31,8 @@ select
         select scope.address from kl_internal.held_scopes(held.writes, '{}') as scope
     ) as addresses,
     held.created_at as acquired_at, now() - held.created_at as age,
-    kl_internal.lock_reason(held.info) as reason
-from kl_internal.reservations as held
+    kl_internal.lock_reason(held.info) as reason, held.author
+from kl_internal.credited_reservations as held
 join kl_internal.visible_states as state on state.id = held.state_id
 where not held.waits and (held.slice is not null or held.writes <> '{}')
     and (held.expires_at is null or held.expires_at > clock_timestamp());
@@ -42,7 +42,7 @@ comment on view kl.state_locks is
 
 kind: "terraform", or "native" for a run that has a write reservation from kl.acquire_reservations
 or kl.acquire_native_lock. addresses: the addresses reserved for writing; "*" is everything.
-kl.holders also shows those reserved for reading.
+kl.holders also shows those reserved for reading. who, author: as in kl.holders.
 A Terraform lock lasts until it is released, so a high age suggests that it was forgotten, unless
 it has a reason. Only the locks of kl lock have one.';
 

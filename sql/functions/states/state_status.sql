@@ -53,7 +53,8 @@ begin
             select coalesce(json_agg(w order by w.since), '[]')
             from (
                 select
-                    h.who, h.operation, h.slice, h.writes || h.reads as addresses, h.since,
+                    h.who, h.author, h.operation, h.slice, h.writes || h.reads as addresses,
+                    h.since,
                     extract(epoch from h.expires_at - clock_timestamp())::bigint as seconds_left
                 from kl.holders as h
                 where h.state_id = v_state_id and h.waits

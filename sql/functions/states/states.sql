@@ -87,7 +87,7 @@ begin
     select
         s.short_name, s.state_id, s.version_no,
         s.serial, s.object_count, s.source, s.actor, s.updated_at, s.encrypted, (
-            select string_agg(coalesce(nullif(l.who, ''), l.lock_id), ', ' order by l.acquired_at)
+            select string_agg(coalesce(l.author, l.lock_id), ', ' order by l.acquired_at)
             from kl.state_locks as l
             where l.state_id = s.state_id
         )
