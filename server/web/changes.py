@@ -23,14 +23,21 @@ _IS_PRUNED: Final = """
     where v.state_id = kl.state_id(%(name)s) and v.version_no = %(before)s and v.pruned
 """
 _FROM_NO: Final = "select kl.version_no(%(name)s, %(from)s) as no"
+# A change is listed under its last save, which is after the range if its run was still going on.
 _AUTHORS: Final = """
     select
         change.author as person, count(*) as changes,
         case when bool_and('person' = any (change.proven)) then '{person}' else '{}'::text[] end
             as proven
     from kl.activity as change
-    where change.state_id = %(state_id)s
-        and change.version_no > %(low)s and change.version_no <= %(high)s
+    where change.state_id = %(state_id)s and change.version_no > %(low)s and (
+        change.version_no <= %(high)s or change.run_id = any (array(
+            select distinct save.run_id
+            from kl.state_versions as save
+            where save.state_id = %(state_id)s
+                and save.version_no > %(low)s and save.version_no <= %(high)s
+        ))
+    )
     group by change.author
     order by min(change.version_no)
 """
@@ -84,7 +91,7 @@ async def show_changes(reader: Reader, arguments: Arguments) -> Page:
         run_id = version.run_id if is_one_run else None
         replaced = await replaced_paths(reader, state.state_id, low, high, run_id)
     authors = []
-    if from_no != before:
+    if given["from"] != own and not is_one_run:
         authors = await reader.rows(_AUTHORS, state_id=state.state_id, low=low, high=high)
 
     repeated, groups = fold(rows, replaced)

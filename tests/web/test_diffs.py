@@ -94,6 +94,8 @@ def test_instances_of_a_module_keep_their_keys(visitor):
         ("# clean up", "# clean\nup", ["- # clean up"], ["+ # clean", "+ up"]),
         ("a\nb", "a\nb\n", [], ["+ "]),
         ("a\nb", "a\r\nb", ["- a"], ["+ a\\r"]),
+        ("<i>\na", "<i>\n<b>a", ["- a"], ["+ <b>a"]),
+        ("<i>a", "<i><b>a", ["<i>a"], ["<i><b>a"]),
         ("a b", "a\tb", ["a b"], ["a\\tb"]),
         ("a b", "a  b", ["a b"], ["a  b"]),
         ("a", "a ", ['"a"'], ['"a "']),
@@ -142,6 +144,18 @@ def test_a_secret_is_added_removed_or_changed(visitor, old, new, shown):
     assert "treetop" not in visitor.page.content()
 
 
+def test_changed_lines_show_no_hidden_word(visitor):
+    old, new = "k7Qx9Lm2Vb8Rt4Zp6Hn3", "p2Wd7Yc4Ks9Fj3Gu8Ea5"
+    name = write(
+        visitor, one(script=f"listen 80\njoin {old}"), one(script=f"listen 81\njoin {new}")
+    )
+    for path in ("changes?name", "resource?address=terraform_data.a&at=v2&state"):
+        visitor.open(f"/ui/{path}={name}")
+        assert texts(visitor, ".lines ins") == ["+ listen 81", "+ join (new sensitive value)"]
+        assert old not in visitor.page.content()
+        assert new not in visitor.page.content()
+
+
 def test_a_replacement_is_not_an_update(visitor):
     def pair(replaced_id, size):
         updated = resource("updated", instance({"id": "same", "size": size}))
@@ -173,6 +187,25 @@ def test_a_comparison_names_all_authors(visitor):
     )
     visitor.open(f"/ui/changes?name={name}&from=v3&to=v1")
     expect(visitor.page.locator(".facts")).to_contain_text("by bob and eve.")
+
+
+def test_a_comparison_names_the_authors_of_concurrent_applies(visitor):
+    backend = visitor.server.backend()
+    backend.post(state(1, resource("bob"), resource("eve"))).raise_for_status()
+    slices = {who: backend.slice(who, f"terraform_data.{who}") for who in ("bob", "eve")}
+    for who, client in slices.items():
+        client.lock(lock_info(who, Who=who)).raise_for_status()
+    for size, who in enumerate(("bob", "eve", "bob")):
+        document = slices[who].get().json()
+        document["serial"] += 1
+        document["resources"] = [resource(who, instance({"id": who, "size": size}))]
+        slices[who].post(document, who).raise_for_status()
+
+    for version in ("v3", "v4"):
+        visitor.open(f"/ui/changes?name={backend.name}&from=v1&to={version}")
+        expect(visitor.page.locator(".facts")).to_contain_text(f"v1 and {version}, by eve and bob.")
+    visitor.open(f"/ui/changes?name={backend.name}")  # only the saves of the last run
+    expect(visitor.page.locator(".facts")).not_to_contain_text("eve")
 
 
 def test_an_old_diff_opens_the_object_of_its_version(visitor):
