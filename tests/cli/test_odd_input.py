@@ -70,6 +70,13 @@ def test_a_huge_file_is_not_pushed(small_server, tmp_path):
     assert "KL_MAX_BODY" in with_little_memory(small_server, "state", "push", file, "-state=huge")
 
 
+def test_a_large_file_below_the_limit_is_pushed(served, service, tmp_path):
+    file, backend = tmp_path / "large.tfstate", service.backend()
+    file.write_bytes(encoded(state(1, resource("a"))) + b" " * (17 << 20))
+    assert served("state", "push", str(file), f"-state={backend.name}").exit_code == 0
+    assert backend.get().json()["resources"][0]["name"] == "a"
+
+
 def test_a_mirror_goes_on_after_a_huge_file(small_server, tmp_path):
     write_huge(tmp_path / "huge.tfstate")
     (tmp_path / "small.tfstate").write_bytes(encoded(state()))
