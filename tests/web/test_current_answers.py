@@ -5,7 +5,7 @@ from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from playwright.sync_api import expect
+from playwright.sync_api import Error, expect
 
 from tests.support.browsing import Visitor
 from tests.support.documents import instance, lock_info, resource, state
@@ -88,6 +88,17 @@ def test_the_sql_survives_a_reload_and_back_without_another_result(visitor):
         expect(page.locator("#result")).to_be_empty()
 
 
+def test_the_sql_survives_a_reload_during_an_outage(visitor):
+    page = visitor.page
+    visitor.open("/ui/ask")
+    page.locator("textarea").fill("select 'mine'")
+    page.route("**/ui/ask", lambda route: route.abort(), times=1)
+    with page.expect_event("load"), pytest.raises(Error):
+        page.reload()
+    page.reload()
+    expect(page.locator("textarea")).to_have_value("select 'mine'")
+
+
 def test_a_failure_of_the_server_replaces_the_result(visitor, server):
     visitor.open("/ui/ask")
     expect(run(visitor, "select 'first' as a")).to_contain_text("first")
@@ -113,6 +124,7 @@ def test_an_unreachable_server_replaces_the_result(visitor, server):
         ("select 1 as hub, '{}'::jsonb as depends_on, true as state_name", ["1", "{}", "true"]),
         ("select null as state_name, 'a.b' as address", ["null", "a.b"]),
         ("select 2027 as year, 8080 as port", ["2027", "8080"]),
+        ("select 1 as q, '<b>a</b>' as type", ["1", "<b>a</b>"]),
     ],
 )
 def test_a_cell_shows_its_value_whatever_its_column_is_called(visitor, sql, cells):
@@ -151,6 +163,13 @@ def test_the_policies_of_all_environments_count(visitor, server):
     visitor.page.get_by_role("link", name="default/default").click()
     expect(visitor.page.locator("h1")).to_have_text("No policy violations in default/default")
 
+    everywhere = "select state_name, address, 'no' as message from resources"
+    server.superuser.execute("select kl.add_policy('wide', %s)", (everywhere,))
+    server.superuser.execute("select kl.add_policy('broken', %s)", (statement.format("1 / 0 = 1"),))
+    visitor.page.reload()
+    expect(visitor.page.locator("h1")).to_contain_text("At least")
+    expect(visitor.page.locator("main")).to_contain_text("1 violation in other environments")
+
 
 def test_a_server_without_states_shows_its_first_lock_and_its_outage(visitor, empty_database):
     page = visitor.page
@@ -177,6 +196,18 @@ def test_the_locks_return_after_a_failed_poll(visitor, server):
     page.clock.run_for(POLL_MILLISECONDS)
     expect(page.locator("#locks")).to_contain_text("No active locks")
     expect(page.get_by_role("alert")).to_have_count(0)
+
+
+def test_a_page_of_a_proxy_is_no_list_of_locks(visitor):
+    page = visitor.page
+    page.clock.install()
+    visitor.open("/ui")
+    page.route("**/ui/held", lambda route: route.fulfill(body="<h1>Maintenance</h1>"), times=1)
+    page.clock.run_for(POLL_MILLISECONDS + 100)
+    expect(page.get_by_role("alert")).to_contain_text("The locks are unknown")
+    page.clock.run_for(POLL_MILLISECONDS)
+    expect(page.locator("#locks")).to_contain_text("No active locks")
+    assert visitor.complaints == []
 
 
 def test_the_map_follows_an_apply(visitor, server):

@@ -11,13 +11,16 @@ function note(text, isError) {
 // htmx polls the active locks, and leaves the list as it is if a poll fails.
 document.addEventListener("htmx:finally:request", ({ target: section, detail: { ctx } }) => {
   if (section.id !== "locks" || ctx.sourceElement !== section) return
-  const heading = section.querySelector("h2")
-  if (ctx.status !== "swapped" || ctx.response.status !== 200) {
+  // A proxy can respond with a page of its own, which has no digest.
+  const digest = section.querySelector("#locks-title")?.dataset.digest
+  if (ctx.status !== "swapped" || ctx.response.status !== 200 || !digest) {
     if (section.querySelector("[role=alert]")) return // a screen reader would repeat it
     const cause = ctx.response ? `responded with status ${ctx.response.status}` : "is unreachable"
-    heading.querySelector("small")?.remove()
+    const heading = document.createElement("h2")
+    heading.id = "locks-title"
+    heading.textContent = "Active locks"
     section.replaceChildren(heading, note(`The locks are unknown, because the server ${cause}.`, true))
-  } else if (section.dataset.drawn && section.dataset.drawn !== heading.dataset.digest) {
+  } else if (section.dataset.drawn && section.dataset.drawn !== digest) {
     htmx.ajax("GET", location.href, { target: "main", select: "main", swap: "outerMorph" })
   }
 })
@@ -38,6 +41,17 @@ async function fetchResult(form, signal) {
   }
 }
 
+// The SQL last typed in this tab. It outlasts a reload that fails or leads to the sign-in form,
+// which the history entry does not.
+function draft(sql) {
+  try {
+    if (sql !== undefined) sessionStorage.sql = sql
+    return sessionStorage.sql ?? ""
+  } catch {
+    return "" // the browser blocks session storage
+  }
+}
+
 function runQueriesInPlace(form) {
   const box = form.elements.sql
   const result = document.getElementById("result")
@@ -51,11 +65,12 @@ function runQueriesInPlace(form) {
   }
 
   // The SQL is kept in the browser's history entry. A URL would be too short, and reach logs.
-  box.value = history.state?.sql ?? box.value
+  box.value = history.state?.sql ?? (location.search ? box.value : draft())
   markOutdated()
   box.addEventListener("input", () => {
     markOutdated()
     history.replaceState({ sql: box.value }, "")
+    draft(box.value)
   })
 
   form.addEventListener("submit", async (event) => {
