@@ -155,6 +155,19 @@ def test_a_file_that_a_row_names_is_its_input(terraform):
 
 
 @pytest.mark.costly
+def test_a_directory_that_a_row_names_is_its_input(terraform):
+    text = """
+    locals { source_dir = "src" }
+    R "size" { input = length(file("src/main.py")) }
+    """
+    create(terraform, text + loop("local.source_dir") + "-- src/main.py --\nold\n")
+    close_one(terraform)
+    assert skipping_loops(compare(terraform)) == {"repo", "other"}
+    terraform.write("new", "src/main.py")
+    assert "other: the probe skipped no entry" in compare(terraform)
+
+
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("override", "skipping"),
     [('input = "{{a=>a}}"', {"repo", "other"}), ('input = "{{a=>b}}"', {"repo"})],

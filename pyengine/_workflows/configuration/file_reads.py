@@ -83,6 +83,8 @@ class FileReads:
         self._configuration, self._variables = configuration, variables
         self._computed_paths = ComputedPaths(configuration, variables)
         self._named_files = NamedFiles(configuration)
+        # The strings for which `of_strings` has found files so far.
+        self.naming_files: set[str] = set()
 
     def of_items(self, nodes: Container[Node] | None = None) -> Iterator[tuple[Node, Read]]:
         """Yield every answer for some items, or for all. The other methods give parts of this."""
@@ -119,7 +121,8 @@ class FileReads:
             paths = self._named_files.find(node.module, string)
             if paths is None:
                 yield Unknown("names a directory with too many files to hash", not is_vague(string))
-            else:
+            elif paths:
+                self.naming_files.add(string)
                 yield from map(File, paths)
 
     def of_value(self, variable: Node) -> Iterator[File | Unknown]:

@@ -133,6 +133,10 @@ class Fingerprints:
         files = (each for each in self.editable_inputs(block) if isinstance(each, Path))
         return {path: path in self._hashes.read_by_function for path in files}
 
+    def names_directory(self, text: str) -> bool:
+        """Return whether the fingerprints so far have hashed a directory for this string."""
+        return f"{text}/" in self._reads.naming_files
+
     def computed_paths(self, block: Node) -> set[tuple[str, str]]:
         """Return module and pattern of a block's computed paths, if only they make it volatile."""
         found: set[tuple[str, str]] = set()

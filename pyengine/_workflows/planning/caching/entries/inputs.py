@@ -166,7 +166,9 @@ class EntryInputs:
             found.update(by_stem.get(_stem(text), ()))
             if not text.strip("./") or not text.isprintable():
                 continue
-            path = f"{text}/" if "/" in text or PATH_NAME.search(name) else text
+            # The value of a row such as `local.source_dir` has lost the name that made it a path.
+            is_directory = self._receipts.fingerprints.names_directory(text)
+            path = f"{text}/" if is_directory or "/" in text or PATH_NAME.search(name) else text
             for pattern in (path, f"{MODULE}/{path}") if unit.module else (path,):
                 files = self._find_files(unit.module, pattern)
                 if files is None:
