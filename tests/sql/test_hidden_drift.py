@@ -20,11 +20,13 @@ def team(backend):
     team.apply(thing())
     team.describe(
         attributes=[
+            {"name": "id", "type": "string", "optional": True, "computed": True},
             {"name": "size", "type": "number", "optional": True},
             {"name": "access", "type": "string", "optional": True, "computed": True},
             {"name": "iops", "type": "number", "optional": True, "computed": True},
             {"name": "status", "type": "string", "computed": True},
             {"name": "etag", "type": "string", "computed": True},
+            {"name": "accessor", "type": "string", "computed": True},
         ]
     )
     team.refresh()
@@ -124,6 +126,15 @@ def test_an_edit_of_the_block_is_no_drift(team, arguments, written):
 
 
 @pytest.mark.variant
+def test_the_new_id_of_an_object_that_is_renamed_in_place_is_no_drift(team):
+    team.apply(thing(accessor="kv_0a1b2c3d"))
+    team.refresh()
+    team.apply(thing(accessor="kv_0a1b2c3d", size=2, id="renamed"))
+    team.refresh()
+    assert team.findings() == []
+
+
+@pytest.mark.variant
 def test_a_value_that_the_provider_derives_is_adopted(team):
     team.apply(thing(access="open"))
     team.refresh()
@@ -135,4 +146,19 @@ def test_a_value_that_the_provider_derives_is_adopted(team):
 def test_a_plain_apply_is_not_said_to_have_left_a_kept_deletion(team):
     team.refresh(gone=[THING])
     team.apply(thing(), aws("x_other.b"))
+    assert [row["is_older"] for row in team.call("list_findings")] == [False]
+
+
+@pytest.mark.variant
+def test_a_plain_apply_is_not_said_to_have_left_an_unstored_grant(team):
+    def grant(*privileges):
+        return aws("postgresql_grant.a", privileges=list(privileges))
+
+    team.blocks["postgresql_grant.a"] = ["privileges"]
+    privileges = {"name": "privileges", "type": ["set", "string"], "required": True}
+    team.describe("postgresql_grant", attributes=[privileges])
+    team.apply(grant("SELECT"))
+    (provider,) = team.call("required_providers")
+    team.refresh(grant("DELETE", "SELECT"), unsteady=provider["objects"])
+    team.apply(grant("SELECT"), aws("x_other.b"))
     assert [row["is_older"] for row in team.call("list_findings")] == [False]

@@ -341,7 +341,7 @@ returns boolean
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
-    select not p_finding.is_added and exists (
+    select exists (
         select
         from kl_internal.open_object(p_finding.state_id, p_finding.path) as stored
         where stored.id = p_finding.before_id

@@ -156,6 +156,8 @@ returns boolean
 language sql immutable
 as $$
     select p_name in (
+        -- This follows a name or a path that the provider changes in place.
+        'id',
         -- These follow the content of a file, a function or a parameter.
         'etag', 'source_code_hash', 'code_sha256', 'value', 'insecure_value',
         -- This follows the latest version of a launch template.
