@@ -1,6 +1,12 @@
 """A destruction ends the proof that providers have read the objects that may go with it."""
 
+import re
+
+import pytest
+
 from tests.support.documents import instance, resource, state
+from tests.support.placing import move_environment, outage, run_kld
+from tests.support.service import running_server
 
 
 def _object(name, *dependencies, module=None):
@@ -55,3 +61,32 @@ def test_direct_and_indirect_readers_are_unread(service):
     third.reads(second)
     first.call("forget_dependents", addresses=["t.x"])
     assert [each.unread() for each in (second, third, other)] == [{"t.x"}, {"t.x"}, set()]
+
+
+@pytest.mark.slow
+def test_readers_in_other_databases_are_unread(newest_cluster):
+    with (
+        newest_cluster.clone() as main,
+        newest_cluster.empty_database() as away,
+        running_server(main) as server,
+    ):
+        run_kld(main, "workspace", "create", "acme")
+        far = re.search(r"ws_\w+/env_\w+", run_kld(main, "environment", "create", "acme", "far"))[0]
+        move_environment(main, "acme/far", away)
+        names = ("first", f"{far}/second", "third", f"{far}/other", "near")
+        first, second, third, other, near = (
+            ReadState(server.backend(name), _object("x")) for name in names
+        )
+        second.reads(first)
+        third.reads(second)
+        first.call("forget_dependents", addresses=["t.x"])
+        unread = [each.unread() for each in (first, second, third, other)]
+        assert unread == [set(), {"t.x"}, {"t.x"}, set()]
+
+        near.reads(first)
+        with outage(away):
+            arguments = {"state": "first", "addresses": ["t.x"]}
+            response = server.client.post("/v1/call/forget_dependents", json=arguments)
+        assert response.is_client_error  # so kl does not repeat the call
+        assert "cannot be reached" in response.text
+        assert near.unread() == {"t.x"}

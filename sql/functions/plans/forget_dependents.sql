@@ -24,11 +24,7 @@ begin
         order by affected.id
     loop
         if v_affected = any (v_readers) then
-            perform kl_internal.forget_readings(v_affected, array(
-                select distinct kl_internal.path_address(owner.config_path)
-                from kl_internal.blocks as owner
-                where owner.state_id = v_affected and kl_internal.has_real_objects(owner)
-            ));
+            perform kl_internal.forget_all_readings(v_affected);
         else
             perform kl_internal.forget_readings(
                 v_affected, kl_internal.exposed_dependents(v_affected, p_addresses)
@@ -46,6 +42,60 @@ state, directly or through other states. The caller needs no permission for thos
 nothing about them. p_slice: the slice in the root module''s backend address.
 Raises: KL001, KL101, KL102, KL201, KL206.
 Tags: private, repeatable.';
+
+-- A reader may be in another database. So after kl.forget_dependents has checked the caller, the
+-- server calls this in all databases, and again with the new names, until there are none
+-- (pyengine/calls.py). It trusts p_names, so kl.call must not offer it.
+create or replace function kl.forget_readers(p_names text[])
+returns text[]
+language plpgsql volatile security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_readers constant uuid[] := array(
+        select distinct upstream.state_id
+        from kl_internal.upstreams as upstream
+        where upstream.place || upstream.name = any (p_names)
+        order by upstream.state_id  -- the order of the locks, as in kl.forget_dependents
+    );
+begin
+    perform kl_internal.forget_all_readings(reader.id) from unnest(v_readers) as reader (id);
+    return array(
+        select spelled.name
+        from kl_internal.states as state
+        join kl_internal.environments as environment on environment.id = state.environment_id
+        join kl_internal.workspaces as workspace on workspace.id = environment.workspace_id
+        cross join lateral (
+            select array[
+                workspace.public_id || '/' || environment.public_id || '/' || state.name,
+                case when environment.is_default then state.name end
+            ]
+        ) as own (names)
+        cross join unnest(array_remove(own.names, null)) as spelled (name)
+        where state.id = any (v_readers) or own.names && p_names
+    );
+end;
+$$;
+
+comment on function kl.forget_readers(text[]) is
+'Make kl plan -changed refresh the direct readers of some states (called by the server).
+
+Returns all names of those readers, and of the states in p_names that are in this database. A state
+of the default environment has two names.
+Tags: private, direct.';
+
+-- End the proof that providers have read any object of a state.
+create or replace function kl_internal.forget_all_readings(p_state_id uuid)
+returns void
+language sql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+    select kl_internal.forget_readings(p_state_id, array(
+        select distinct kl_internal.path_address(owner.config_path)
+        from kl_internal.blocks as owner
+        where owner.state_id = p_state_id and kl_internal.has_real_objects(owner)
+    ));
+$$;
 
 -- Return the states that read a state, directly or through others. That includes the state itself
 -- if one of its slices reads another.
