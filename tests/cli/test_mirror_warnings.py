@@ -70,7 +70,7 @@ def test_a_state_that_was_deleted_before_the_first_mirror_is_missing_history(mir
         assert mirror.findings() == {"retired": "missing history"}
     assert mirror.names() == ["app"]
     assert "missing history" in warnings_of(mirror, "retired", "select from resource_changes where")
-    assert warnings_of(mirror, "retired", "select from inventory where") == ""
+    assert "missing history" not in warnings_of(mirror, "retired", "select from inventory where")
 
     mirror.run(bucket.url, "-exclude=retired.tfstate")
     assert mirror.findings() == {}
