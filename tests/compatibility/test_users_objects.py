@@ -29,7 +29,7 @@ CHANGED = [
     *("ack_drift", "commit_refresh", "drift_findings", "drift_history", "drift_origins"),
     *("drift_to_plan", "incomplete_notice", "known_path", "last_applies", "list_current_drift"),
     *("list_states", "name_state", "query_notice", "rollback_resource"),
-    *("begin_scoped_apply", "parent_arguments", "request_turns"),
+    *("begin_scoped_apply", "hidden_object_users", "parent_arguments", "request_turns"),
 ]
 KEPT = "select proname from pg_proc where proname like '% (%'"
 
