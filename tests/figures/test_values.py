@@ -1,6 +1,7 @@
-"""What -values adds to a review and its apply."""
+"""What a review file adds to a plan and its apply, without and with -values."""
 
 import resource
+from collections import defaultdict
 from statistics import median
 
 import pytest
@@ -47,6 +48,7 @@ R "release" {
     ]
   })
 }"""
+REVIEWS = {"-out": "-out ../review.json", "-values": "-values -out ../review.json"}
 WORKLOADS = {
     "upstream": ("objects that read an upstream secret", UPSTREAM, 300),
     "tasks": ("tasks with one secret each", TASKS, 300),
@@ -64,30 +66,31 @@ def test_values(server, tmp_path, capsys, workload):
         children = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
         return children + sum(map(cpu_seconds, processes))
 
-    def merge(repository, flag, tag):
+    def merge(repository, flags, tag):
         settle(server.superuser)  # or the indexing of the last apply counts as part of this plan
         start = used()
-        repository.plan(f"{flag} -out ../review.json -summary ../plan.md", TF_VAR_tag=tag)
+        repository.plan(f"{flags} -summary ../plan.md", TF_VAR_tag=tag)
         planned = used()
-        done = repository.kl("apply -recursive ../review.json", TF_VAR_tag=tag)
+        approval = "../review.json" if "-out" in flags else "-changed -auto-approve"
+        done = repository.kl(f"apply -recursive {approval}", TF_VAR_tag=tag)
         assert done.results == {"app": "applied"}
-        return planned - start, used() - planned
+        return {"plan": planned - start, "apply": used() - planned}
 
-    table = SizeTable(f"with -values against without, CPU time; {title}")
+    table = SizeTable(f"with a review file against without, CPU time; {title}")
     for size in (usual, 10 * usual) if IS_LARGE else (usual,):
-        rounds = 5 if size == usual else 1  # a large round takes minutes
+        rounds = 3 if size == usual else 1  # a large round takes minutes
         terraform = Terraform(tmp_path.resolve() / str(size), programs()["terraform"])
         repository = Monorepo(terraform, server.url, f"{workload}-{size}")
         repository.root("vault", VAULT)
         repository.root("app", app.replace("SIZE", str(size)))
         repository.settle()
-        plans, applies = [], []
+        ratios = defaultdict(list)
         for number in range(rounds):
-            plan, apply = merge(repository, "", f"plain-{number}")
-            plan_values, apply_values = merge(repository, "-values", f"v{number + 1}")
-            plans.append(plan_values / plan)
-            applies.append(apply_values / apply)
+            unreviewed = merge(repository, "-refresh", f"plain-{number}")
+            for name, flags in REVIEWS.items():
+                for job, seconds in merge(repository, flags, f"v{number}{name}").items():
+                    ratios[f"{job} with {name}"].append(seconds / unreviewed[job])
         assert "sensitive value)" in (terraform.folder / "review.json").read_text()
-        table.add(size, {"plan": median(plans), "apply": median(applies)})
+        table.add(size, {name: median(found) for name, found in ratios.items()})
     with capsys.disabled():
         table.show()
