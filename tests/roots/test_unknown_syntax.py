@@ -115,7 +115,7 @@ def test_an_installed_library_is_bound_like_a_module(tmp_path):
         entry = InstalledModule("symbols:release", "acme/names/any", library, version)
         write_installed(data, [entry, InstalledModule("symbols:gone", "./gone", "gone")])
         configuration = Configuration(tmp_path, data, tofu=True)
-        return module_digests(configuration, None), release_digests(configuration, None)
+        return module_digests(configuration, b"key"), release_digests(configuration, b"key")
 
     files, release = digests("1.0.0")
     assert list(files) == list(release) == ["module.symbols:release"]

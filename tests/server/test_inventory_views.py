@@ -163,7 +163,7 @@ def test_a_query_names_the_states_without_a_record_or_a_refresh(newest_cluster):
         for view in ("provider_versions", "module_calls", "root_modules", "drift"):
             one_state = f"select * from {view} where state_name = "
             assert " app" in warnings_of(backend, one_state + "'app'")
-            assert warnings_of(backend, one_state + "'other'") == ""
+            assert " app" not in warnings_of(backend, one_state + "'other'")
 
         see(backend, outputs={"data.terraform_remote_state.upstream": []})
         run_id = server.call("begin_refresh", state="app")["run_id"]

@@ -83,9 +83,8 @@ def test_objects_that_an_apply_has_replaced_meanwhile_are_no_namesakes(team):
     run_id = team.call("begin_refresh")["run_id"]
     replaced = [thing("a", "new"), thing("b", "new")]
     team.apply(*replaced, thing("plain", place=None))
-    (result,) = team.call(
-        "commit_refresh", run_id=run_id, resources=replaced, gone=[], upgraded=[], checked=3
-    )
+    read = {"resources": replaced, "gone": [], "upgraded": [], "checked": 3}
+    (result,) = team.call("commit_refresh", run_id=run_id, configured=[PROVIDER], **read)
     assert result["superseded"] == 2
 
 
