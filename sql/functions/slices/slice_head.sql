@@ -75,16 +75,24 @@ as $$
     from (
         select o.closed_no, o.digest, o.path, o.body, o.dependencies
         from kl_internal.objects as o
-        join kl_internal.blocks as b
-            on b.state_id = o.state_id and b.digest = o.block and b.mode = 'managed'
         where o.state_id = p_state_id and o.closed_no > p_after_no and o.closed_no <= p_until_no
+            and exists (
+                select
+                from kl_internal.blocks as b
+                where b.state_id = o.state_id and b.digest = o.block and b.mode = 'managed'
+                offset 0  -- a join could start at the blocks, and read all their past objects
+            )
     ) as o
     full join (
         select n.opened_no, n.digest, n.path, n.body, n.dependencies
         from kl_internal.objects as n
-        join kl_internal.blocks as b
-            on b.state_id = n.state_id and b.digest = n.block and b.mode = 'managed'
         where n.state_id = p_state_id and n.opened_no > p_after_no and n.opened_no <= p_until_no
+            and exists (
+                select
+                from kl_internal.blocks as b
+                where b.state_id = n.state_id and b.digest = n.block and b.mode = 'managed'
+                offset 0  -- as above
+            )
     ) as n on n.path = o.path and n.opened_no = o.closed_no
     where o.digest is distinct from n.digest;  -- see kl_internal.is_rewrite
 $$;
