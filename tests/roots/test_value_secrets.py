@@ -137,10 +137,10 @@ def test_an_identifier_shows_unless_it_is_made_of_the_secret(repository):
         }""",
     )
     repository.apply()
-    users = '{ own = T.a.id, name = random_pet.a.id, sum = "sum ${local_file.a.id}" }'
+    users = '{ own_id = T.a.id, name = random_pet.a.id, sum = "sum ${local_file.a.id}" }'
     repository.write("app/users.tf", f'R "b" {{ input = {users} }}')
     repository.plan(PLAN)
-    assert 'own = "' in summary(repository)
+    assert 'own_id = "' in summary(repository)
     assert "sum = (sensitive value)" in summary(repository)
     assert leaked(repository, "kiwi") == []
 
