@@ -53,7 +53,7 @@ def test_workspace_prefixes(repository, monkeypatch, cloud):
     bucket, other = Bucket(cloud), Bucket(cloud)
     bucket.put("old/live/terraform.tfstate", state())
     with monkeypatch.context() as earlier:
-        earlier.setattr("pyengine._workflows.migration.sources.bucket._UNNAMED", {"", "old/"})
+        earlier.setattr("pyengine._workflows.migration.sources.bucket_keys._UNNAMED", {"", "old/"})
         assert names(repository, "from", bucket.url, *prefixes) == ["default@live"]
     for prefix in ("net", "net/cluster"):
         bucket.put(f"{prefix}/live/terraform.tfstate", state())

@@ -2,17 +2,14 @@
 
 `store.Store` documents the public methods. The backend uses these locations:
 
-- The default workspace is at KEY, and any other at WORKSPACE_PREFIX/WORKSPACE/KEY. So the
-  workspaces of s3://BUCKET/PREFIX are usually outside PREFIX.
+- A state is the object KEY, which bucket_keys.py maps to its name.
 - A lock is the object KEY.tflock, or the item BUCKET/KEY in a DynamoDB table.
 - That table also has the state's MD5 *digest*, in the item BUCKET/KEY-md5. Terraform refuses a
   state that does not match it.
 """
 
-import posixpath
 from base64 import b64encode
-from collections import defaultdict
-from collections.abc import Collection, Container, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from datetime import datetime
@@ -25,6 +22,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from pyengine._workflows.migration.sources.aws_clients import open_client
 from pyengine._workflows.migration.sources.bucket_encryption import encryptions_to_try
+from pyengine._workflows.migration.sources.bucket_keys import KeyLayout
 from pyengine._workflows.migration.sources.bucket_listing import Item, Listing
 from pyengine._workflows.migration.sources.store import (
     FORBIDDEN_HISTORY,
@@ -36,12 +34,8 @@ from pyengine._workflows.migration.sources.store import (
     gone,
     keys_below,
     object_entries,
-    split_name,
-    state_name,
-    workspace_key,
 )
 from pyengine._workflows.reporter import Reporter
-from pyengine._workflows.terraform.backend import STATE_FILE
 from pyengine.errors import KilolockError
 
 _DENIED: Final = "AccessDenied"
@@ -53,7 +47,6 @@ _UNREADABLE: Final = (
     "KMS.KMSInvalidStateException",
     "KMS.NotFoundException",
 )
-_UNNAMED: Final = frozenset({"", "env:/"})  # workspace prefixes that say nothing about a state
 
 
 @contextmanager
@@ -88,15 +81,9 @@ class Bucket:
         """Open the bucket. A mirror lists only current objects, and only what it may list."""
         self._is_mirror = is_mirror
         self._bucket, _, prefix = url.removeprefix("s3://").partition("/")
-        self._prefix = f"{prefix.rstrip('/')}/" if prefix else ""
-        # Terraform removes empty and "." parts from the key of a workspace, but from no other.
-        self._clean_prefix = _directory(prefix)
-        # Longest first, so that a key is matched with the most specific prefix.
-        self._workspace_prefixes = sorted(
-            set(map(_directory, workspace_prefixes)), key=len, reverse=True
-        )
+        self._layout = KeyLayout(prefix, workspace_prefixes)
         self._lock_tables = tables
-        self.url = self.location(self._prefix).rstrip("/")
+        self.url = self.location(self._layout.prefix).rstrip("/")
         # The revisions of each present object, as `find` has listed them.
         self._listed: dict[str, list[Revision]] = {}
 
@@ -116,7 +103,7 @@ class Bucket:
         refused = []
         # Terraform puts the workspace before the whole key, so it is outside our prefix.
         listed: list[str] = []
-        for prefix in sorted({self._prefix, *self._workspace_prefixes}):
+        for prefix in sorted({self._layout.prefix, *self._layout.workspace_prefixes}):
             if prefix.startswith(tuple(listed)):
                 continue
             found = self._list_prefix(prefix)
@@ -130,14 +117,16 @@ class Bucket:
         for prefix in refused:
             yield Entry(prefix, "*@*", problem=problem, presence=Presence.REFUSED)
         imported = keys_below(self.location(""), "", origins)
-        for entry in object_entries(dict(self._names(sizes.keys() | imported)), sizes, imported):
+        for entry in object_entries(
+            dict(self._layout.names(sizes.keys() | imported)), sizes, imported
+        ):
             if entry.key.startswith(tuple(listed)):
                 yield entry
             else:  # it must not count as missing
                 yield replace(entry, problem=problem, presence=Presence.PRESENT)
         if self._is_mirror and not imported:  # only a first mirror pays for a list of all versions
             deleted = dict.fromkeys(self._deleted_keys(listed) - sizes.keys())
-            names = dict(self._names(sizes.keys() | deleted.keys()))
+            names = dict(self._layout.names(sizes.keys() | deleted.keys()))
             yield from object_entries(
                 {key: names[key] for key in names.keys() & deleted}, deleted, ()
             )
@@ -167,21 +156,7 @@ class Bucket:
     def keys_for(
         self, name: str, siblings: Sequence[Entry], origins: Mapping[str, str]
     ) -> list[str]:
-        directory, workspace = split_name(name)
-        prefixes, keys = self._backend_arguments_of(siblings)
-        is_named_after_prefix = directory in self._workspace_prefixes and directory not in _UNNAMED
-        if workspace and not keys and is_named_after_prefix:  # see `_names`
-            prefixes = {directory}
-            keys = {f"{self._prefix}{STATE_FILE}"}
-        if not keys:
-            keys = {self._prefix + _key_like_origin(directory, origins)}
-        if not workspace:
-            return sorted(keys)
-
-        workspace_keys = []
-        for prefix in prefixes or self._workspace_prefixes:
-            workspace_keys += [workspace_key(prefix, workspace, key) for key in keys]
-        return sorted(workspace_keys)
+        return self._layout.keys_for(name, siblings, origins)
 
     def location(self, key: str) -> str:
         return f"s3://{self._bucket}/{key}"
@@ -292,22 +267,6 @@ class Bucket:
         listed = self._s3.list_objects_v2(Bucket=self._bucket, Prefix=key)
         return next((item for item in listed.get("Contents", ()) if item["Key"] == key), None)
 
-    def _backend_arguments_of(self, entries: Sequence[Entry]) -> tuple[set[str], set[str]]:
-        """Return the values of `workspace_key_prefix` and of `key` that lead to some objects."""
-        prefixes = set()
-        keys = set()
-        for entry in entries:
-            _, workspace = split_name(entry.name)
-            if not workspace:
-                keys.add(posixpath.normpath(entry.key))
-                continue
-            for prefix in self._workspace_prefixes:
-                if entry.key.startswith(f"{prefix}{workspace}/"):
-                    prefixes.add(prefix)
-                    keys.add(entry.key.removeprefix(f"{prefix}{workspace}/"))
-                    break
-        return prefixes, keys
-
     @_as_migration_error()
     def _lock_in_table(self, key: str) -> str | None:
         for table in self._lock_tables:
@@ -345,7 +304,7 @@ class Bucket:
         try:
             items = listing.objects(prefix) if self._is_mirror else listing.versions(prefix)
         except ClientError as exc:
-            if _code_of(exc) != _DENIED or prefix == self._prefix:
+            if _code_of(exc) != _DENIED or prefix == self._layout.prefix:
                 raise
             if self._is_mirror:
                 return None
@@ -353,7 +312,7 @@ class Bucket:
                 "migration_failed",
                 f"the credentials may not list {self.location(prefix)}, where Terraform keeps"
                 " workspaces. Allow that, or, if you use no workspaces, add"
-                f" -workspace-key-prefix '{self._prefix}'",
+                f" -workspace-key-prefix '{self._layout.prefix}'",
             ) from exc
         sizes = {}
         for key, versions in items.items():
@@ -375,39 +334,6 @@ class Bucket:
             else:
                 deleted.update(key for key, versions in items.items() if not _revisions(versions))
         return deleted
-
-    def _names(self, keys: Collection[str]) -> Iterator[tuple[str, str]]:
-        """Yield the keys of this source, each with its state name.
-
-        The workspace prefix is part of the name if the key alone does not identify a root module.
-        """
-        parts = {key: found for key in keys if (found := self._split(key, keys))}
-        prefixes_by_path = defaultdict(set)
-        for prefix, workspace, path in parts.values():
-            if workspace:
-                prefixes_by_path[path].add(prefix)
-
-        for key, (prefix, workspace, path) in parts.items():
-            is_ambiguous = path == STATE_FILE or len(prefixes_by_path[path]) > 1
-            name_needs_prefix = is_ambiguous and prefix not in _UNNAMED
-            yield key, state_name(prefix + path if name_needs_prefix else path, workspace)
-
-    def _split(self, key: str, keys: Container[str]) -> tuple[str, str, str] | None:
-        """Return a key's workspace prefix, workspace and path, or None if it is outside.
-
-        With an empty workspace prefix, prod/KEY looks like any directory. It is the workspace prod
-        only if the bucket also has KEY, or if KEY is below the source while prod/KEY is not.
-        """
-        is_inside = key.startswith(self._prefix)
-        for prefix in self._workspace_prefixes:
-            workspace, _, rest = key.removeprefix(prefix).partition("/")
-            has_workspace = key.startswith(prefix) and workspace not in ("", ".", "..")
-            is_rest_inside = rest and rest.startswith(self._clean_prefix)
-            # Without a prefix, only the default key distinguishes a workspace from a directory.
-            is_plain_directory = not prefix and is_inside and rest not in keys
-            if has_workspace and is_rest_inside and not is_plain_directory:
-                return prefix, workspace, rest.removeprefix(self._clean_prefix)
-        return ("", "", key.removeprefix(self._prefix)) if is_inside else None
 
 
 def _revisions(versions: list[Item]) -> list[Revision]:
@@ -434,22 +360,6 @@ def _code_of(error: ClientError) -> str:
     return str(error.response.get("Error", {}).get("Code"))
 
 
-def _directory(path: str) -> str:
-    """Return a normalized path with a final slash, or an empty one."""
-    clean = posixpath.normpath(path.strip("/"))
-    return "" if clean == "." else f"{clean}/"
-
-
 def _digest(document: bytes) -> dict[str, str]:
     """Return a document's MD5 as a DynamoDB string value."""
     return {"S": md5(document, usedforsecurity=False).hexdigest()}
-
-
-def _key_like_origin(directory: str, origins: Mapping[str, str]) -> str:
-    """Return a root module's key in a new bucket, with the file name that it had in the old one."""
-    parent = posixpath.dirname(directory.rstrip("/"))
-    for origin in origins.values():
-        key = posixpath.join(parent, posixpath.basename(origin))
-        if origin.startswith("s3://") and split_name(state_name(key)) == (directory, ""):
-            return key
-    return directory + STATE_FILE
