@@ -6,7 +6,8 @@
 - `plan_file` reads a plan into the types of `plan` and `prior_state`, either directly or through
   `shown_plan`. `state_changes` tells whether its apply must write the state.
 - `releases` lists the releases whose plan files and `init` kl knows.
-- `state_blocks` reads the state documents for `prior_state`.
+- `state_blocks` reads the state documents for `prior_state`, and `refresh_results` compares their
+  objects.
 - `key_spellings` handles the instance keys that Terraform and the server print differently.
 - `targeting` removes the warnings about -target from its output.
 - `errors` parses the errors in its output, and `masking` removes known secrets from it.

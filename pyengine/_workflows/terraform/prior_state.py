@@ -10,13 +10,23 @@ If kl cannot read the states in the file, as with an encrypted plan, it uses the
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from hashlib import blake2b
-from typing import Any, Final, NamedTuple, Self
+from typing import Any, Self
 
 import msgspec
 from msgspec import Raw
 
 from pyengine._workflows.configuration.addresses import Node, node_of
 from pyengine._workflows.configuration.graph import ALL
+from pyengine._workflows.terraform.refresh_results import (
+    RAW_ATTRIBUTES,
+    VALUES,
+    Read,
+    Reads,
+    RefreshResult,
+    changed_attributes,
+    empty_as_null,
+    refresh_results,
+)
 from pyengine._workflows.terraform.state_blocks import (
     NO_STATE,
     Blocks,
@@ -29,38 +39,6 @@ from pyengine._workflows.terraform.state_blocks import (
     read_blocks,
 )
 
-_ATTRIBUTES: Final = msgspec.json.Decoder(dict[str, Raw])
-_VALUES: Final = msgspec.json.Decoder(float_hook=str)
-
-
-class _RefreshResult(NamedTuple):
-    """A stored resource instance with its block and `object_key`, and what the refresh found."""
-
-    node: Node
-    key: str
-    instance: Instance
-    found: Instance | None
-
-
-class Read(NamedTuple):
-    """The attributes of an object before and after the refresh."""
-
-    provider: str
-    stored: Raw
-    # None if the object is gone.
-    live: Raw | None
-
-    @property
-    def has_changed(self) -> bool:
-        """Return whether the object exists, and differs by more than null against empty."""
-        if self.live is None or self.live == self.stored:
-            return False
-        return _plain(_VALUES.decode(self.live)) != _plain(_VALUES.decode(self.stored))
-
-
-# By block and `object_key`.
-Reads = dict[tuple[Node, str], Read]
-
 
 class PriorState:
     """The objects after Terraform's refresh, and as they were stored before it."""
@@ -69,7 +47,7 @@ class PriorState:
         self,
         fresh: Blocks,
         stored: Blocks,
-        results: Sequence[_RefreshResult] = (),
+        results: Sequence[RefreshResult] = (),
         *,
         has_types: bool,
         before_drift: Mapping[str, dict[str, Any]] | None = None,
@@ -85,7 +63,7 @@ class PriorState:
     def from_documents(cls, fresh: bytes, stored: bytes = NO_STATE) -> Self:
         """Read the two state documents of a plan file, or a single state."""
         after, before = read_blocks(fresh), read_blocks(stored)
-        return cls(after, before, _refresh_results(before, after), has_types=True)
+        return cls(after, before, refresh_results(before, after), has_types=True)
 
     @classmethod
     def from_shown(cls, shown: dict[str, Any], pulled: Pulled | None = None) -> Self:
@@ -121,7 +99,7 @@ class PriorState:
             for resource in shown.get("resource_drift", ())
             if not resource.get("deposed")
         }
-        results = _refresh_results(before, fresh)
+        results = refresh_results(before, fresh)
         return cls(fresh, stored, results, has_types=False, before_drift=before_drift)
 
     def without_imports(self, addresses: Iterable[str]) -> Self:
@@ -151,7 +129,7 @@ class PriorState:
         for node, ignored in names.items():
             for key, stored in self._stored[node].items():
                 found = fresh[node][key]
-                if (node, key) not in kept and _differences(found, stored) <= ignored:
+                if (node, key) not in kept and changed_attributes(found, stored) <= ignored:
                     fresh[node][key] = msgspec.structs.replace(found, attributes=stored.attributes)
         return type(self)(
             fresh,
@@ -165,7 +143,7 @@ class PriorState:
         objects = (node_and_key(address, "") for address in addresses)
         return {id(self._stored.get(node, {}).get(key)) for node, key in objects}
 
-    def _with_results(self, is_kept: Callable[[_RefreshResult], bool]) -> Self:
+    def _with_results(self, is_kept: Callable[[RefreshResult], bool]) -> Self:
         results = list(filter(is_kept, self._results))
         return type(self)(
             self._fresh,
@@ -221,7 +199,7 @@ class PriorState:
         fresh, stored = self._fresh.get(node, {}), self._stored.get(node, {})
         if fresh.keys() != stored.keys():
             return {ALL}
-        return {name for key in fresh for name in _differences(fresh[key], stored[key])}
+        return {name for key in fresh for name in changed_attributes(fresh[key], stored[key])}
 
     def drifted(self, node: Node) -> set[str]:
         """Return `refreshed` without the attributes that differ only as null and empty do."""
@@ -230,9 +208,11 @@ class PriorState:
             return names
         found: set[str] = set()
         for key, fresh in self._fresh[node].items():
-            new = _VALUES.decode(fresh.attributes)
-            old = _VALUES.decode(self._stored[node][key].attributes)
-            found.update(name for name in names if _plain(new.get(name)) != _plain(old.get(name)))
+            new = VALUES.decode(fresh.attributes)
+            old = VALUES.decode(self._stored[node][key].attributes)
+            for name in names:
+                if empty_as_null(new.get(name)) != empty_as_null(old.get(name)):
+                    found.add(name)
         return found
 
     def with_other_destroy_setting(self) -> set[Node] | None:
@@ -301,19 +281,19 @@ class PriorState:
         for key, instance in sorted(self._fresh.get(node, {}).items()):
             sensitive = sorted(map(repr, instance.sensitive_attributes or ()))
             # For ALL, or any other name that is not an attribute, the whole object counts.
-            value = _ATTRIBUTES.decode(instance.attributes).get(attribute, instance.attributes)
+            value = RAW_ATTRIBUTES.decode(instance.attributes).get(attribute, instance.attributes)
             values.append((key, sensitive, value))
         return blake2b(msgspec.json.encode(values), digest_size=16).digest()
 
     def values(self, node: Node) -> Iterator[dict[str, Any]]:
         """Yield the attributes of each instance of a block. Fractions are strings."""
         for instance in self._fresh.get(node, {}).values():
-            yield _VALUES.decode(instance.attributes)
+            yield VALUES.decode(instance.attributes)
 
     def former_values(self, node: Node) -> Iterator[dict[str, Any]]:
         """Like `values`, but as they were stored before the refresh."""
         for instance in self._stored.get(node, {}).values():
-            yield _VALUES.decode(instance.attributes)
+            yield VALUES.decode(instance.attributes)
 
     @property
     def has_stored_values(self) -> bool:
@@ -327,13 +307,13 @@ class PriorState:
     def stored_objects(self, node: Node) -> Iterator[tuple[str, dict[str, Any]]]:
         """Yield the address and the attributes of each object of a block before the refresh."""
         for key, instance in self._stored.get(node, {}).items():
-            yield object_address(node, key), _VALUES.decode(instance.attributes)
+            yield object_address(node, key), VALUES.decode(instance.attributes)
 
     def stored_values(self, address: str) -> dict[str, Any] | None:
         """Return the attributes of an object before the refresh, or None if it is not stored."""
         node, key = node_and_key(address, "")
         instance = self._stored.get(node, {}).get(key)
-        return _VALUES.decode(instance.attributes) if instance else None
+        return VALUES.decode(instance.attributes) if instance else None
 
     def unrefreshed_values(self, address: str) -> dict[str, Any] | None:
         """Return the earlier attributes of an object that the refresh has changed or lost."""
@@ -352,7 +332,7 @@ class PriorState:
         fresh = self._fresh.get(node, {}).get(key)
         if earlier is None or fresh is None:
             return earlier is not None
-        return _plain(earlier) != _plain(_VALUES.decode(fresh.attributes))
+        return empty_as_null(earlier) != empty_as_null(VALUES.decode(fresh.attributes))
 
     def stored_dependencies(self, address: str, deposed: str) -> set[Node]:
         """Return the blocks on which an object depended, even indirectly, at its last apply."""
@@ -370,7 +350,7 @@ class PriorState:
         """Yield the block and the stored attributes of each object that the refresh has lost."""
         for node, _, instance, found in self._results:
             if not found:
-                yield node, _VALUES.decode(instance.attributes)
+                yield node, VALUES.decode(instance.attributes)
 
     def instances(self, node: Node) -> Iterator[tuple[str, dict[str, Any]]]:
         """Yield the address and the attributes of each instance of a data source."""
@@ -388,29 +368,3 @@ class PriorState:
                 if is_stored_with_type or may_hide_type:
                     found.add(name)
         return found
-
-
-def _differences(fresh: Instance, stored: Instance) -> set[str]:
-    """Return the names of the attributes that a refresh has changed in one object."""
-    if fresh.attributes == stored.attributes:
-        return set()
-    new, old = _ATTRIBUTES.decode(fresh.attributes), _ATTRIBUTES.decode(stored.attributes)
-    return {name for name in new | old if new.get(name) != old.get(name)}
-
-
-def _plain(value: object) -> object:
-    """Return a value in which everything empty is null. Providers do not tell the two apart."""
-    if isinstance(value, dict):
-        return {key: _plain(inner) for key, inner in value.items()} or None
-    if isinstance(value, list):
-        return [_plain(inner) for inner in value] or None
-    return None if value == "" else value
-
-
-def _refresh_results(stored: Blocks, fresh: Blocks) -> list[_RefreshResult]:
-    results = []
-    for node, instances in stored.items():
-        if node.kind != "data":
-            for key, instance in instances.items():
-                results.append(_RefreshResult(node, key, instance, fresh.get(node, {}).get(key)))
-    return results
