@@ -24,7 +24,7 @@ comment on view kl.name_references is
 -- for:
 -- - an object's own name, such as a cluster's cluster_name;
 -- - a name that different objects of one type share;
--- - a globally unique ID (resource_identifiers.sql), which kl_internal.object_links matches
+-- - a globally unique ID (identifiers_in.sql), which kl_internal.object_links matches
 --   instead.
 --
 -- Names repeat across accounts, so kl.object_users, whose result can stop an apply, does not use
