@@ -15,8 +15,8 @@ from pyengine._workflows.configuration.addresses import Node, show
 from pyengine._workflows.configuration.directory import ModuleDirectory
 from pyengine._workflows.configuration.evaluation import UNKNOWN, Values, arguments
 from pyengine._workflows.configuration.graph import Configuration
-from pyengine._workflows.configuration.json_syntax import JsonElement, JsonFile
-from pyengine._workflows.configuration.syntax import NativeElement, NativeFile
+from pyengine._workflows.configuration.json_syntax import JsonElement
+from pyengine._workflows.configuration.syntax import NativeElement
 
 # Each argument of a block, with the expressions that can leave it unset: a value that is null, or
 # the `for_each` of a dynamic block that is empty. None stands for a use that certainly sets it.
@@ -81,18 +81,12 @@ def _read(configuration: Configuration) -> Iterator[tuple[Node, _Uses]]:
 def _read_directory(directory: ModuleDirectory) -> dict[str, _Uses]:
     """Return the uses in each block, together with those in its overrides."""
     blocks: dict[str, _Uses] = {}
-    for file in directory.files:
-        if "resource" not in file.keys:
-            continue
-        source = directory.sources[file.name]
-        for block in (JsonFile(source) if file.is_json else NativeFile(source)).elements():
-            if block.name != "resource":
-                continue
-            uses = blocks.setdefault(".".join(block.labels), defaultdict(list))
-            if isinstance(block, NativeElement):
-                _add_native(uses, block)
-            else:
-                _add_json(uses, block)
+    for key, block in directory.resource_blocks():
+        uses = blocks.setdefault(key, defaultdict(list))
+        if isinstance(block, NativeElement):
+            _add_native(uses, block)
+        else:
+            _add_json(uses, block)
     return blocks
 
 

@@ -15,8 +15,7 @@ import msgspec
 from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.configuration.directory import ModuleDirectory
 from pyengine._workflows.configuration.graph import Configuration
-from pyengine._workflows.configuration.json_syntax import JsonFile
-from pyengine._workflows.configuration.syntax import NativeElement, NativeFile
+from pyengine._workflows.configuration.syntax import NativeElement
 
 # A call, a template or a condition.
 _COMPUTES: Final = re.compile(r"[(?]|[$%]\{")
@@ -54,18 +53,12 @@ def read_settings(configuration: Configuration, node: Node) -> dict[str, Setting
 @lru_cache(maxsize=16)
 def _read_directory(directory: ModuleDirectory) -> dict[str, Setting]:
     blocks: defaultdict[str, Setting] = defaultdict(Setting)
-    for file in directory.files:
-        if "resource" not in file.keys:
-            continue
-        source = directory.sources[file.name]
-        for block in (JsonFile(source) if file.is_json else NativeFile(source)).elements():
-            if block.name != "resource":
-                continue
-            setting = blocks[".".join(block.labels)]
-            if isinstance(block, NativeElement):
-                _add_native(setting, block, is_dynamic=False)
-            else:
-                _add_json(setting, msgspec.json.decode(block.json))
+    for key, block in directory.resource_blocks():
+        setting = blocks[key]
+        if isinstance(block, NativeElement):
+            _add_native(setting, block, is_dynamic=False)
+        else:
+            _add_json(setting, msgspec.json.decode(block.json))
     return dict(blocks)
 
 

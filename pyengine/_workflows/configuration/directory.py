@@ -18,9 +18,9 @@ from msgspec import Struct
 
 from pyengine._workflows.configuration.blocks import items_of
 from pyengine._workflows.configuration.items import UNKNOWN_BLOCKS, Item, UnreadableError, kind_of
-from pyengine._workflows.configuration.json_syntax import JsonFile
+from pyengine._workflows.configuration.json_syntax import JsonElement, JsonFile
 from pyengine._workflows.configuration.language import find_unknown
-from pyengine._workflows.configuration.syntax import NativeFile, PathUse
+from pyengine._workflows.configuration.syntax import NativeElement, NativeFile, PathUse
 from pyengine.module_directory import configuration_files
 
 _FORMAT: Final = 9  # of the cache
@@ -111,6 +111,16 @@ class ModuleDirectory:
     def files_of(self, key: str) -> tuple[File, ...]:
         """Return the files that declare or override an item."""
         return self._declared.get(key, ())
+
+    def resource_blocks(self) -> Iterator[tuple[str, JsonElement | NativeElement]]:
+        """Parse the files again, and yield each resource block or override with its key."""
+        for file in self.files:
+            if "resource" not in file.keys:
+                continue
+            source = self.sources[file.name]
+            for block in (JsonFile(source) if file.is_json else NativeFile(source)).elements():
+                if block.name == "resource":
+                    yield ".".join(block.labels), block
 
     @cached_property
     def mentions(self) -> dict[str, list[File]]:
