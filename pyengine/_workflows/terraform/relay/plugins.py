@@ -30,6 +30,8 @@ RELAYED: Final = {
     "hashicorp/aws": "(TF_)?AWS_",
     "hashicorp/google": "GOOGLE_|GCLOUD_|GCP_|CLOUDSDK_",
     "hashicorp/azurerm": "ARM_|AZURE",
+    "hashicorp/kubernetes": "KUBE|TF_X_",
+    "hashicorp/helm": "KUBE|HELM_|TF_X_",
 }
 _NO_VARIABLE: Final = "(?!)"
 
