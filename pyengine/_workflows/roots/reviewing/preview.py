@@ -62,7 +62,7 @@ class PlannedState:
     """The outputs that a state will have once its plan is applied."""
 
     def __init__(self, stored: Mapping[str, Json], changes: Mapping[str, Output]) -> None:
-        """Lay the planned `changes` over the `stored` outputs, a result of kl.read_outputs."""
+        """Lay the planned `changes` over the `stored` outputs, a result of kl.stored_outputs."""
         # The outputs as a state file has them, with null for each unknown part.
         self.outputs = dict(stored)
         # For each output with unknown parts, an HCL expression for its whole value.
