@@ -9,7 +9,7 @@ import os
 from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import suppress
-from functools import cached_property
+from functools import cached_property, lru_cache
 from pathlib import Path
 from typing import Final
 
@@ -153,6 +153,8 @@ def stamp(path: Path) -> object:
     return status.st_ctime_ns, status.st_size, status.st_ino
 
 
+# A run of many roots reads each one several times, and a fresh checkout has no cache on disk.
+@lru_cache(maxsize=4096)
 def read_file(name: str, source: bytes) -> File:
     """Parse a file. One that cannot be read has no items."""
     digest = hashlib.sha256(source).digest()

@@ -87,7 +87,8 @@ class TerraformBinary:
     @property
     def data(self) -> Path:
         """Return the directory `.terraform`."""
-        return data_directory(self.directory, self.environment())
+        chosen = self.variables.get("TF_DATA_DIR", os.environ.get("TF_DATA_DIR"))
+        return data_directory(self.directory, {"TF_DATA_DIR": chosen or ""})
 
     @property
     def release(self) -> str:

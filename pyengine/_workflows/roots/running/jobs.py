@@ -12,6 +12,7 @@ be killed with the container, before it has saved. So a signal for any process o
 cancellation, too. It is not forwarded, because a second signal stops Terraform without saving.
 """
 
+import gc
 import os
 import signal
 import tempfile
@@ -276,6 +277,7 @@ class _JobReporter(Reporter):
 def _serve(invocation: Invocation, work: RootWork, pipe: Connection, output: IO[bytes]) -> NoReturn:
     """Do the work in the child process, then exit."""
     try:
+        gc.freeze()  # a collection would copy every page of the parent
         for number in STOP_SIGNALS:
             signal.signal(number, signal.default_int_handler)
         os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
