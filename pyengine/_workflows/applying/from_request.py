@@ -122,7 +122,7 @@ def _attempt(
     last = planned.last
     manifest = saved_plan.describe(root, planned, planner.fallback, is_plain=request.is_plain)
     abort = partial(_end_unapplied, planner, "aborted", manifest=manifest)
-    must_apply = request.is_plain or last.needs_apply or _has_hidden_write(root, request, planned)
+    must_apply = request.is_plain or last.needs_apply or has_hidden_write(root, request, planned)
     if must_apply and root.binary.interrupts:  # Terraform has finished the plan regardless
         failure = Failure(FAILED, "the plan was interrupted")
         return abort(Attempt(planned, failure, error=KeyboardInterrupt()))
@@ -187,7 +187,7 @@ def _end_unapplied(
     return attempt
 
 
-def _has_hidden_write(root: RootModule, request: Request, planned: Planned) -> bool:
+def has_hidden_write(root: RootModule, request: Request, planned: Planned) -> bool:
     """Return whether a plan without changes must be applied all the same.
 
     Its apply may store refreshed values or deferred outputs, or encrypt the state with a new key.

@@ -102,6 +102,8 @@ class Decisions:
         task = self._task(root, request, sources, outcomes)
         unfinished = find_uncertain_writers(root, self.order, outcomes)
         if task.reason_to_plan or self._options.verify:
+            if self._options.out:
+                task = replace(task, hashed_inputs=self.comparison.hash_inputs(root))
             return lambda: task.run(lambda module: RootPlan(task, module, unfinished).run())
 
         # The receipt holds for the stored outputs, which an unfinished root may yet change.

@@ -89,11 +89,25 @@ class ReceiptComparison:
             self.upstream.update(self._repository.read_upstream([root]))
             self._compare([root])
 
-    def _read_inputs(self, root: DiscoveredRoot, checkout: Checkout) -> Inputs:
+    def hash_inputs(self, root: DiscoveredRoot) -> Inputs | None:
+        """Return a root's inputs for a review, even without -changed, or None without a digest."""
+        inputs = self.inputs.get(root)
+        if inputs is None or not inputs.digest:
+            try:
+                inputs = self._read_inputs(root, self._repository.read_again(root), for_review=True)
+            except (KilolockError, OSError):
+                return None  # its plan reports the error
+        return inputs if inputs.digest else None
+
+    def _read_inputs(
+        self, root: DiscoveredRoot, checkout: Checkout, *, for_review: bool = False
+    ) -> Inputs:
         settings = self._repository.servers.settings(root)
         is_tofu = self._repository.heads[root].is_tofu
         binary = find_binary(root.directory, root.directory, settings, has_tofu_state=is_tofu)
-        return read_inputs(root, checkout, checkout.variables, binary, settings)
+        return read_inputs(
+            root, checkout, checkout.variables, binary, settings, for_review=for_review
+        )
 
     def _compare(self, roots: Sequence[DiscoveredRoot]) -> None:
         """Set the reason to plan, or the rule for the skip, of each of these roots."""
