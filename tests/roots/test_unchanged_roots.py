@@ -14,6 +14,11 @@ R "a" { input = [var.size, O.base.name, file("notes.txt")] }
 REVIEW, APPLY = "-out ../review.json", "apply -recursive ../review.json"
 
 
+@pytest.fixture(params=["-changed", ""], ids=["changed blocks", "all blocks"])
+def scope(request):
+    return request.param
+
+
 @pytest.fixture
 def applied(repository):
     repository.root("base", 'R "a" { input = "old" }\noutput "name" { value = "first" }')
@@ -25,8 +30,8 @@ def applied(repository):
     return repository
 
 
-def test_an_unchanged_root_is_planned_only_for_the_review(applied):
-    assert "idle" in applied.plan(REVIEW).planned
+def test_an_unchanged_root_is_planned_only_for_the_review(applied, scope):
+    assert "idle" in applied.kl(f"plan -recursive {scope} {REVIEW}").planned
     applied.clean()
     done = applied.kl(APPLY)
     assert done.planned == {"edited"}
@@ -55,8 +60,8 @@ def _change_an_upstream_output(repository):
 @pytest.mark.parametrize(
     "change", [_edit_a_file, _set_a_variable, _change_the_state, _change_an_upstream_output]
 )
-def test_a_change_since_the_review_is_planned_and_stopped(applied, change):
-    applied.plan(f"{REVIEW} -only idle")
+def test_a_change_since_the_review_is_planned_and_stopped(applied, scope, change):
+    applied.kl(f"plan -recursive {scope} {REVIEW} -only idle")
     change(applied)
     done = applied.kl(APPLY, 1)
     assert done.planned == {"idle"}
@@ -64,20 +69,34 @@ def test_a_change_since_the_review_is_planned_and_stopped(applied, change):
 
 
 @pytest.mark.variant
-def test_an_upstream_change_has_its_readers_planned_in_every_attempt(applied):
-    applied.edit("base/main.tf", "old", "new")
-    applied.plan(REVIEW)
-    assert "idle" in applied.kl(APPLY).planned
-    assert "idle" in applied.kl(APPLY).planned
+def test_an_upstream_change_that_keeps_the_outputs_needs_no_plan_of_its_reader(applied, scope):
+    applied.edit("base/main.tf", '"old" }', '"new" }\noutput "unread" { value = 1 }')
+    applied.kl(f"plan -recursive {scope} {REVIEW}")
+    assert applied.kl(APPLY).planned == {"base", "edited"}
+
+
+@pytest.fixture
+def with_data_source(repository):
+    install_providers(repository.terraform, "local")
+    reader = 'READ(base)\ndata "local_file" "a" { filename = "notes.txt" }\n'
+    repository.root("base", 'R "a" { input = "old" }\noutput "name" { value = "first" }')
+    repository.root("idle", reader + 'R "a" { input = [O.base.name, data.local_file.a.content] }')
+    repository.write("idle/notes.txt", "old")
+    repository.apply()
+    return repository
 
 
 @pytest.mark.variant
-def test_a_root_with_an_input_that_kl_cannot_hash_is_planned_again(repository):
-    install_providers(repository.terraform, "local")
-    reader = 'data "local_file" "a" { filename = "notes.txt" }\n'
-    repository.root("idle", reader + 'R "a" { input = data.local_file.a.content }')
-    repository.write("idle/notes.txt", "old")
-    repository.apply()
-    repository.plan(REVIEW)
-    _edit_a_file(repository)
-    assert repository.kl(APPLY, 1).results == {"idle": "stopped"}
+def test_a_root_that_gets_no_receipt_is_skipped_until_its_file_is_edited(with_data_source):
+    with_data_source.plan(REVIEW)
+    assert with_data_source.kl(APPLY).planned == set()
+    _edit_a_file(with_data_source)
+    assert with_data_source.kl(APPLY, 1).results == {"idle": "stopped"}
+
+
+@pytest.mark.variant
+def test_data_sources_are_read_again_after_an_upstream_change_in_every_attempt(with_data_source):
+    with_data_source.edit("base/main.tf", "old", "new")
+    with_data_source.plan(REVIEW)
+    assert "idle" in with_data_source.kl(APPLY).planned
+    assert "idle" in with_data_source.kl(APPLY).planned

@@ -1,66 +1,80 @@
 """Spare the apply of a review the plan of a root that the review has found unchanged.
 
 Such a plan could apply nothing, because any change in it would be unreviewed. It could only stop
-the job. So the review has a digest of the root's inputs, its state and the outputs that it reads,
-and the apply skips the root while that digest is the same.
+the job. So the review has a digest of the root's files and variables, its state and the outputs
+that it reads, and the apply skips the root while that digest is the same.
 
-The digest is that of a receipt (skipping/receipts.py), so a root with an input that kl cannot hash
-gets none. It leaves out the values of data sources, whose changes show in the next plan.
+Unlike a receipt, the digest need not prove an empty plan. It lacks what data sources, the clock and
+providers contribute. A change of those shows in the next plan, as after Terraform's saved plan.
 """
 
 from dataclasses import replace
 
+from pyengine._workflows.applying.from_request import has_hidden_write
 from pyengine._workflows.configuration.named_files import content_digest
+from pyengine._workflows.planning.entry import Planned
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.records.planned_reads import planned_urls
+from pyengine._workflows.roots.discovering.repository import Upstream
 from pyengine._workflows.roots.outcome import Status
 from pyengine._workflows.roots.reviewing.digests import keyed_hash
+from pyengine._workflows.roots.reviewing.lookup_matching import has_lookups
+from pyengine._workflows.roots.reviewing.lookups import find_changing
 from pyengine._workflows.roots.running.work import RootTask
 from pyengine._workflows.roots.skipping.inputs import Inputs
 from pyengine._workflows.roots.skipping.receipts import digests_of, find_unusable_state
 from pyengine.provider.lockfile import LOCK_FILE
 
 
-def digests_for_review(task: RootTask) -> list[str]:
-    """Return the digests for which a root's empty plan holds.
+def digests_for_review(task: RootTask, module: RootModule, planned: Planned) -> list[str]:
+    """Return the digests for which a root's empty plan holds, or none if its apply must run.
 
     `init` may have extended the lock file. The apply may have that one, or a fresh checkout.
     """
-    before = task.comparison.inputs[task.root]
-    after = replace(before, lock_file=content_digest(task.root.directory / LOCK_FILE))
-    return sorted({_digest(task, before), _digest(task, after)})
+    root, before = task.root, task.hashed_inputs
+    if before is None or has_hidden_write(module, task.request, planned):
+        return []
+    if _may_look_up_a_change(task, module):
+        return []
+    known_reads = {(read.node, read.url) for read in root.reads}
+    if planned_urls(module.configuration, planned.last.plan) - known_reads:
+        return []
+
+    after = replace(before, lock_file=content_digest(root.directory / LOCK_FILE))
+    digests = {_digest(task, inputs, task.comparison.upstream) for inputs in (before, after)}
+    return sorted(filter(None, digests))
 
 
 def is_as_reviewed(task: RootTask) -> bool:
     """Return whether the empty plan of a review still holds at a root's turn in the apply."""
-    root, review, comparison = task.root, task.options.review, task.comparison
+    root, review = task.root, task.options.review
     if review is None or (task.request.refreshes and not review.refresh):
         return False
-    reviewed, inputs = review.by_name[root.name], comparison.inputs.get(root)
+    reviewed = review.by_name[root.name]
     if reviewed.result != Status.UNCHANGED.value or not reviewed.unchanged_digests:
         return False
-    if inputs is None or inputs.never_skip_reason or _may_follow_a_change(task):
+    inputs = task.comparison.hash_inputs(root)
+    if inputs is None:
         return False
-    if find_unusable_state(root, task.repository.heads[root], comparison.upstream):
-        return False
-    return _digest(task, inputs) in reviewed.unchanged_digests
+    upstream = task.repository.read_upstream([root])
+    return _digest(task, inputs, upstream) in reviewed.unchanged_digests
 
 
-def _may_follow_a_change(task: RootTask) -> bool:
-    """Return whether an upstream root changes, which can reach a root without a new output.
+def _may_look_up_a_change(task: RootTask, module: RootModule) -> bool:
+    """Return whether the apply of this review may change an object that a data source finds.
 
-    A reviewed change counts even if an earlier attempt has applied it.
+    lookups.py predicts that only on evidence. Without a second plan, a change that it misses would
+    end with status 0, although it has not reached this root.
     """
-    assert task.options.review is not None
-    if len(task.order.cycles[task.root]) > 1:
-        return True
-    for other in task.order.reaching(task.root):
-        results = (task.options.review.by_name.get(other.name), task.outcomes.get(other))
-        if any(result and result.changes for result in results):
-            return True
-    return False
+    is_in_cycle = len(task.order.cycles[task.root]) > 1  # some of its roots have no plan yet
+    follows_a_change = is_in_cycle or bool(find_changing(task.root, task.order, task.outcomes))
+    return follows_a_change and has_lookups(module.configuration)
 
 
-def _digest(task: RootTask, inputs: Inputs) -> str:
+def _digest(task: RootTask, inputs: Inputs, upstream: Upstream) -> str | None:
     """Hash the inputs with the review's key, since a plain digest would confirm a guessed value."""
-    root, repository = task.root, task.repository
-    digests = digests_of(root, repository, inputs, repository.heads[root], task.comparison.upstream)
+    root, head = task.root, task.repository.heads[task.root]
+    if find_unusable_state(root, head, upstream):
+        return None
+    digests = digests_of(root, task.repository, inputs, head, upstream)
     return keyed_hash(task.options.review_keys[root], "unchanged", digests.steps[-1])[:32]

@@ -62,6 +62,8 @@ def conclude_success(task: RootTask, module: RootModule, planned: Planned) -> Ro
     elif root in task.comparison.inputs and not _has_work_left(planned):
         with bookkeeping(task.reporter, "cache the result of this root module"):
             _store_receipts(task, module, planned.strategy, last, outcome, may_write=may_write)
+    if not _has_work_left(planned):
+        outcome.unchanged_digests = digests_for_review(task, module, planned)
     return outcome
 
 
@@ -142,10 +144,10 @@ def _store_receipts(
     *,
     may_write: bool,
 ) -> None:
-    """Store the receipts of an empty plan, and note it for a review. -explain says why not."""
+    """Store the receipts of an empty plan. -explain says why not."""
     before = task.comparison.inputs[task.root]
     is_refreshed = task.request.refreshes and not last.is_minimal
-    reason, has_all_inputs = None, True
+    reason = None
     try:
         version_no, receipts = receipts_for(
             task.root,
@@ -158,7 +160,7 @@ def _store_receipts(
         )
     except NoReceiptError as exc:
         reason = str(exc)
-        outcome.could_skip = has_all_inputs = exc.needs_setting
+        outcome.could_skip = exc.needs_setting
     else:
         if may_write:
             module.state.call(
@@ -170,7 +172,5 @@ def _store_receipts(
         else:
             reason = "this token cannot cache plan results"
 
-    if task.options.out and has_all_inputs:
-        outcome.unchanged_digests = digests_for_review(task)
     if reason and task.request.explain and reason != task.reason_to_plan:
         task.reporter.notice(f"it will not be skipped next time, because {reason}")
