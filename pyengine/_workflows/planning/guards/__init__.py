@@ -3,7 +3,7 @@
 Start with `verdict`, which has the table of guards and defines their terms. `judging` selects the
 guards for a plan, and runs their checks. These modules collect the evidence for them:
 
-- `accounts`: the credentials are for the wrong account or region.
+- `accounts`: the credentials are for the wrong account or region. `rebuilt` has the exception.
 - `links`: the plan harms other states.
 - `policies`: the plan violates a stored policy.
 

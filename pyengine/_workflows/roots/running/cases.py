@@ -85,9 +85,7 @@ class PlannedRoot(Case):
         self.reverts, self.reverted_moves = reverts, reverted_moves
         upstream = filter(None, map(task.outcomes.get, task.order.reaching(task.root)))
         applied = (outcome for outcome in upstream if outcome.status is Status.APPLIED)
-        self.follows_destruction = any(
-            "delete" in change.actions for outcome in applied for change in outcome.changes
-        )
+        self.rebuilt_outputs = {name for outcome in applied for name in outcome.rebuilt_outputs}
 
 
 class RootToApply(PlannedRoot):

@@ -14,6 +14,7 @@ from pyengine._workflows.conflicts.links import Link
 from pyengine._workflows.notices import RoutineNotice, as_warning
 from pyengine._workflows.planning.changed.strategy import ChangedScope
 from pyengine._workflows.planning.entry import Planned
+from pyengine._workflows.planning.guards.rebuilt import find_rebuilt_outputs
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.preparing.runs import ERRORED
 from pyengine._workflows.planning.preparing.state_client import bookkeeping
@@ -111,6 +112,7 @@ def outcome_of(module: RootModule, last: Round, kind: str, links: list[Link]) ->
     outcome = RootOutcome(status, summary.describe(changes), kind, changes)
     outcome.has_outdated_settings = bool(last.outdated)
     outcome.outputs = changed_outputs(module, last)
+    outcome.rebuilt_outputs = find_rebuilt_outputs(module, last.plan)
     outcome.effects = Effects.of(last.plan, links)
     outcome.lookups = lookups_of(module.configuration, last.plan)
     return outcome
