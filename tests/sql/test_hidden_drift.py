@@ -14,7 +14,7 @@ def thing(**changed):
 
 
 @pytest.fixture
-def team(backend):
+def unrefreshed(backend):
     team = Team(backend)
     team.blocks[THING] = ["size"]
     team.apply(thing())
@@ -29,8 +29,13 @@ def team(backend):
             {"name": "accessor", "type": "string", "computed": True},
         ]
     )
-    team.refresh()
     return team
+
+
+@pytest.fixture
+def team(unrefreshed):
+    unrefreshed.refresh()
+    return unrefreshed
 
 
 def repair(start):
@@ -103,6 +108,45 @@ def test_a_plain_apply_hides_no_drift_of_an_unset_argument(team):
         [finding] = team.call("list_findings")
         assert (finding["summary"], finding["is_older"]) == ('access "closed" -> "open"', True)
     team.refresh(thing())
+    assert team.findings() == []
+
+
+@pytest.mark.parametrize("size", [1, pytest.param(2, marks=pytest.mark.variant)])
+def test_the_first_refresh_in_the_root_module_finds_stored_drift(unrefreshed, size):
+    unrefreshed.apply(thing(size=size, access="open", etag="2"))
+    unrefreshed.refresh(in_root=False)
+    unrefreshed.refresh()
+    assert unrefreshed.findings() == ['access "closed" -> "open"']
+    assert unrefreshed.news() == ["counted"]
+
+
+@pytest.mark.variant
+def test_the_first_refresh_looks_back_thirty_days(unrefreshed, backend):
+    unrefreshed.apply(thing(iops=200))
+    with backend.server.database.connect("postgres") as conn:
+        conn.execute(
+            "update kl_internal.state_versions set created_at = created_at - interval '31 days'"
+            " where state_id = (select id from kl_internal.states where name = %s)",
+            [backend.name],
+        )
+    unrefreshed.apply(thing(iops=200, access="open"))
+    unrefreshed.refresh()
+    assert unrefreshed.findings() == ['access "closed" -> "open"']
+
+
+@pytest.mark.variant
+def test_a_block_that_is_newer_than_the_last_refresh_hides_no_drift(team):
+    team.apply(thing(), aws("x_thing.b", access="closed"))
+    team.apply(thing(), aws("x_thing.b", access="open"))
+    team.refresh()
+    assert team.findings() == ['access "closed" -> "open"']
+
+
+@pytest.mark.variant
+def test_stored_drift_that_was_repaired_is_no_finding(team):
+    team.apply(thing(access="open"))
+    team.apply(thing())
+    team.refresh()
     assert team.findings() == []
 
 

@@ -1,6 +1,8 @@
 -- The rule: a plain terraform apply hides no drift by storing it. Terraform saves what it has read,
 -- and keeps a drifted value if the block does not set the argument. A later refresh then finds no
 -- difference. So a refresh in the root module also examines the writes since the previous one.
+-- The first one examines those of the last 30 days. Nothing records which arguments a block set in
+-- the past, so a longer history would mostly add the edits of arguments that it has since dropped.
 --
 -- If a write has changed an argument that the block set neither then nor now, the value did not
 -- come from the block. The write counts as a reading of that argument, and its findings are older
@@ -32,19 +34,15 @@ as $$
 declare
     v_state_id constant uuid := p_run.state_id;
     v_paths    constant kl_internal.paths := kl_internal.configured_paths(v_state_id, p_run.slice);
-    v_since_no constant bigint := (
-        select earlier.from_no
-        from kl_internal.refresh_runs as earlier
-        where earlier.state_id = v_state_id and earlier.slice = p_run.slice
-            and earlier.had_configuration and earlier.to_no is not null
-        order by earlier.finished_at desc
-        limit 1
-    );
+    v_since_no constant bigint := kl_internal.examined_up_to(p_run);
     v_write    record;
     v_names    text[];
 begin
     for v_write in
         select written.id, written.opened_no, written.path, link.previous_id,
+            first_value(link.previous_id) over (
+                partition by written.path order by written.opened_no
+            ) as earliest_id,
             recorded.names || array(select jsonb_array_elements_text(given.names)) as set_names
         from kl_internal.state_versions as version
         cross join lateral unnest(kl_internal.opened_ids(version)) as opened (id)
@@ -58,7 +56,7 @@ begin
             and (version.source in ('apply', 'http_backend') or version.operation = 'migrate')
             and not kl_internal.is_by_kl_apply(version)
             and link.relation in ('updated', 'bookkeeping') and v_paths @> written.path
-            and recorded.names is not null and given.names is not null
+            and given.names is not null
             -- A mirror's import also takes back what refreshes have stored.
             and not exists (
                 select
@@ -69,24 +67,51 @@ begin
         order by written.opened_no
     loop
         v_names := kl_internal.only_read_arguments(
-            p_run, v_write.previous_id, v_write.id, v_write.set_names
+            p_run, v_write.earliest_id, v_write.previous_id, v_write.id, v_write.set_names
         );
         continue when v_names = '{}';
         perform kl_internal.judge_readings(p_origin, array[kl_internal.new_reading(
             p_stored_id => v_write.previous_id, p_live_id => v_write.id, p_arguments => v_names
         )]);
         update kl_internal.drift as finding
-        set left_no = v_write.opened_no
+        set left_no = v_write.opened_no, is_inherited = p_origin.is_first
         where finding.open_state = v_state_id and finding.path = v_write.path
             and finding.after_id = v_write.id and finding.argument = any (v_names);
     end loop;
 end;
 $$;
 
+-- The last version whose write a refresh in the root module does not examine.
+create or replace function kl_internal.examined_up_to(p_run kl_internal.refresh_runs)
+returns bigint
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select coalesce(
+        (
+            select earlier.from_no
+            from kl_internal.refresh_runs as earlier
+            where earlier.state_id = p_run.state_id and earlier.slice = p_run.slice
+                and earlier.had_configuration and earlier.to_no is not null
+            order by earlier.finished_at desc
+            limit 1
+        ),
+        (
+            select max(version.version_no)
+            from kl_internal.state_versions as version
+            where version.state_id = p_run.state_id
+                and version.created_at < p_run.started_at - interval '30 days'
+        ),
+        0
+    );
+$$;
+
 -- The arguments whose values a write has only read from the cloud, that the state still has, and
--- that have no finding. p_set_names: the arguments that the object's block sets, or has set.
+-- that have no finding. p_earliest_id: the object before the first of the examined writes.
+-- p_set_names: the arguments that the object's block sets, or has set.
 create or replace function kl_internal.only_read_arguments(
     p_run         kl_internal.refresh_runs,
+    p_earliest_id bigint,
     p_previous_id bigint,
     p_written_id  bigint,
     p_set_names   text[]
@@ -141,6 +166,9 @@ begin
             and v_written -> name = kl_internal.real_attributes(
                 v_state_id, (kl_internal.object_to_refresh(p_run, v_object.path)).id
             ) -> name
+            -- A return to the earliest value is the repair of drift that another write has stored.
+            and v_written -> name
+                is distinct from kl_internal.real_attributes(v_state_id, p_earliest_id) -> name
             and not exists (
                 select
                 from kl_internal.watched_findings(v_state_id, v_object.path) as finding
