@@ -220,3 +220,38 @@ resource "kubernetes_manifest" "map" {
     kl(terraform)("refresh")
     assert _drift(terraform) == {'kubernetes_manifest.map["deleted"]': "deleted"}
     assert '"index_key":"deleted"' in backend.get().text.replace(" ", "")
+
+
+NO_HOST = """
+terraform {
+  required_providers {
+    postgresql = { source = "cyrilgdn/postgresql" }
+  }
+}
+provider "postgresql" { username = "postgres" }
+resource "postgresql_role" "all" {
+  for_each         = toset(["app", "audit"])
+  name             = each.key
+  connection_limit = 5
+}
+"""
+
+
+@pytest.mark.costly
+def test_a_namesake_on_the_server_of_the_environment_is_not_stored(terraform, backend, postgresql):
+    postgresql.configure(terraform, with_blocks=False)
+    terraform.write(NO_HOST)
+    terraform("init")
+    terraform.apply(None, "-parallelism=1")
+    kl(terraform)("refresh")
+    before = backend.get().json()["resources"]
+
+    with real_services.running_postgresql() as staging:
+        staging.api.execute("create role app connection limit 99")
+        terraform.variables.update(staging.variables)
+        assert "the drift of 2 objects was not stored" in kl(terraform)("refresh")
+    assert backend.get().json()["resources"] == before
+
+    terraform.variables.update(postgresql.variables)
+    kl(terraform)("refresh")
+    assert _drift(terraform) == {}

@@ -168,7 +168,7 @@ create or replace function kl_internal.place_reads(
     p_unread   bigint[],
     p_returned bigint[] default '{}'
 )
-returns table (address text, provider text, slice text, evidence text)
+returns table (id bigint, address text, provider text, slice text, evidence text)
 language sql volatile
 set search_path = pg_catalog, pg_temp
 as $$
@@ -181,7 +181,7 @@ as $$
         where staged.xact = pg_current_xact_id()
     )
     select
-        object.address, coalesce(object.provider, block.provider),
+        object.id, object.address, coalesce(object.provider, block.provider),
         (select min(slice.name) from slices as slice where slice.paths @> object.path),
         kl_internal.evidence_of(block.type, parsed.stored, case
             when object.id in (select unnest(p_gone)) then null
