@@ -139,18 +139,21 @@ async def read_state(
     version: str = "current",
     slice_name: str = "",
     replica: db.Database | None = None,
+    *,
+    is_export: bool = True,
 ) -> AsyncGenerator[bytes, None]:
     """Yield the document of a version in pieces.
 
     The pieces are consistent despite concurrent writes, because a version never changes. They come
-    from the replica, if there is one and it already has this version.
+    from the replica, if there is one and it already has this version. kl.read_state explains
+    `is_export`.
     """
     read = partial(_read, places, caller, state)
     each_page = {"limit": _PAGE_OBJECTS, "slice": slice_name}
 
     async def begin(database: db.Database, there: db.Caller, conn: db.Connection) -> _Beginning:
         (start,) = await db.call_rows(
-            conn, "read_state", state=state, version=version, slice=slice_name
+            conn, "read_state", state=state, version=version, slice=slice_name, is_export=is_export
         )
         if start.encrypted:
             return _Beginning(start, (database, there))

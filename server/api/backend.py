@@ -65,13 +65,14 @@ async def read_state(request: Request, name: str) -> None:
     """Stream a state, or a slice of it. 404: there is no state yet."""
     places: Places = request.app.ctx.places
     caller, state, slice_name = caller_of(request), decode(name), _slice(request)
-    if "version" in request.args:
+    is_export = "version" in request.args
+    if is_export:
         # An export, as by `kl state pull`, must never be the document with only the outputs.
         await places.call(caller, "slice_access", read_only=True, state=state, slice=slice_name)
-    version = request.args.get("version", "current")
+    version, replica = request.args.get("version", "current"), request.app.ctx.replica
     await send_document(
         request,
-        states.read_state(places, caller, state, version, slice_name, request.app.ctx.replica),
+        states.read_state(places, caller, state, version, slice_name, replica, is_export=is_export),
     )
 
 

@@ -1,5 +1,6 @@
 """Evaluate which states the `terraform_remote_state` data sources of a configuration read."""
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cached_property
 
@@ -38,14 +39,18 @@ def find_reads(configuration: Configuration, variables: Variables) -> list[State
     found, dependents = [], None
     for node in reading_blocks(configuration):
         dependents = dependents or Dependents(configuration)
-        given = arguments(configuration.module(node.module), node.key)
         outputs = outputs_read(dependents, node)
-        for module in Values(configuration, variables).in_module(node.module):
-            for values in module.instances(given):
-                backend = values.of(given.get("backend", MISSING))
-                config = values.of(given.get("config", MISSING))
-                found.append(StateRead(node, _url(backend, config), outputs))
+        found += (StateRead(node, url, outputs) for url in urls_of(configuration, variables, node))
     return found
+
+
+def urls_of(configuration: Configuration, variables: Variables, node: Node) -> Iterator[Value]:
+    """Yield the `StateRead.url` of each instance of a data source."""
+    given = arguments(configuration.module(node.module), node.key)
+    for module in Values(configuration, variables).in_module(node.module):
+        for values in module.instances(given):
+            backend = values.of(given.get("backend", MISSING))
+            yield _url(backend, values.of(given.get("config", MISSING)))
 
 
 def _url(backend: Value, config: Value) -> Value:

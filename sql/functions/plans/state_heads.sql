@@ -8,10 +8,11 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_wanted record;
-    v_place  record;
-    v_state  record;
-    v_paths  kl_internal.slice_paths;
+    v_wanted  record;
+    v_place   record;
+    v_state   record;
+    v_paths   kl_internal.slice_paths;
+    v_omitted text[];
 begin
     for v_wanted in
         select w.state, coalesce(w.slice, '') as slice
@@ -36,12 +37,14 @@ begin
         outputs := null;
         is_tofu := false;
         if v_state.encrypted is false and p_outputs then
+            v_omitted := kl_internal.omitted_outputs(v_state.id, v_wanted.slice);
             select coalesce(json_object_agg(o.name, kl_internal.text_digest(o.body::text)), '{}')
             into outputs
             from kl_internal.visible_outputs(
                 v_state.id, v_state.version_no, v_wanted.slice,
                 v_paths.writes + v_paths.reads + v_paths.seen
-            ) as o;
+            ) as o
+            where o.name <> all (v_omitted collate "C");
         elsif v_state.encrypted is false then
             digest := kl_internal.head_digest(v_state.id, version_no, v_wanted.slice, v_paths);
             is_tofu := kl_internal.has_tofu_providers(v_state.id, v_paths.writes);
