@@ -36,7 +36,8 @@ def reading_blocks(configuration: Configuration) -> list[Node]:
 
 def find_reads(configuration: Configuration, variables: Variables) -> list[StateRead]:
     """Return the reads of the root module and of its modules."""
-    found, dependents = [], None
+    found: list[StateRead] = []
+    dependents = None
     for node in reading_blocks(configuration):
         dependents = dependents or Dependents(configuration)
         outputs = outputs_read(dependents, node)
