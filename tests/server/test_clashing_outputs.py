@@ -24,9 +24,9 @@ def save(part, **outputs):
 
 
 def values(part):
-    """Return the outputs of the document, which must be those of kl output too."""
+    """Return the outputs of an export, which must be those of kl output too."""
     found = part.server.call("stored_outputs", state=part.name, slice=part.slice_name)
-    stored = {name: body["value"] for name, body in part.get().json()["outputs"].items()}
+    stored = {name: body["value"] for name, body in part.get("current").json()["outputs"].items()}
     assert stored == {name: body["value"] for name, body in found.items()}
     return stored
 
