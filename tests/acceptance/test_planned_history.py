@@ -79,6 +79,33 @@ resource "postgresql_database" "orders" {
     assert apply(text, "-replace=postgresql_database.orders", code=1) == []
 
 
+@pytest.mark.parametrize("flags", [[], pytest.param(["-json"], marks=pytest.mark.costly)])
+def test_a_failed_apply_reports_the_replacements_that_it_has_reached(apply, flags):
+    apply(databases(equal="orders", edited="stock", tainted="mail", later="logs"))
+    text = """
+resource "postgresql_database" "equal" { name = "orders" }
+resource "postgresql_database" "edited" {
+  name             = "stock"
+  connection_limit = 5
+}
+resource "postgresql_database" "tainted" {
+  name = "mail"
+  provisioner "local-exec" { command = "false" }
+}
+resource "postgresql_database" "later" {
+  name = "logs"
+  lifecycle { create_before_destroy = true }
+}
+"""
+    names = "equal", "edited", "tainted", "later"
+    replace = [f"-replace=postgresql_database.{name}" for name in names]
+    assert apply(text, *replace, *flags, code=1) == [
+        ("edited", "replaced"),
+        ("equal", "replaced"),
+        ("tainted", "replaced"),
+    ]
+
+
 def test_a_renamed_block_without_a_moved_block_is_no_move(terraform, backend):
     install_providers(terraform, "hashicorp/time")
     block = 'resource "time_static" "%s" { rfc3339 = "2020-01-01T00:00:00Z" }'

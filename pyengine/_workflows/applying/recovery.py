@@ -62,11 +62,11 @@ def _finish_runs(root: RootModule) -> None:
 
     unsaved = [each for run in unfinished for each in find_unsaved(root, run)]
     lost_runs = []
-    for apply_id, status in statuses.items():
+    for apply_id, (run, status) in statuses.items():
         if not _is_recorded(root, apply_id):
             lost_runs.append(apply_id)
         error = None if status == "committed" else "the apply was cut off; ended by kl recover"
-        apply_run.finish(root, apply_id, status or "failed", error)
+        apply_run.finish(root, apply_id, status or "failed", error, run)
     for run in unfinished:
         if not root.state.has_slice_token:  # such a token has no native lane
             _report_outputs(root, run.name)
@@ -91,14 +91,14 @@ def _require_no_loss(root: RootModule, lost_runs: list[str], unsaved: list[str])
         )
 
 
-def _read_statuses(runs: Iterable[Run]) -> dict[str, str]:
-    """Map the ID of each apply to its status, or to "" if kl did not note one."""
+def _read_statuses(runs: Iterable[Run]) -> dict[str, tuple[Run, str]]:
+    """Map the ID of each apply to its run and its status, which is "" if kl did not note one."""
     statuses = {}
     for run in runs:
         # The file is empty if kl was killed while creating it, before Terraform started.
         if run.apply_id.exists() and run.apply_id.stat().st_size:
             apply_id, _, status = run.apply_id.read_text("ascii").partition(" ")
-            statuses[apply_id] = status
+            statuses[apply_id] = run, status
     return statuses
 
 

@@ -1,4 +1,4 @@
-"""Name the objects that a killed Terraform may have left in no state.
+"""Name the objects that a failed Terraform has created, or may have left in no state.
 
 Terraform saves at most every 20 seconds, and never knows the ID of an object before its creation
 has ended. Only its progress lines, which stay in the directory of the run, tell what it has begun:
@@ -27,6 +27,7 @@ _CREATION: Final = re.compile(
     rf"(?m)^(?P<address>{ADDRESS}): "
     r"(?:Creating\.\.\.|(?P<complete>Creation complete) after \w+(?: \[id=(?P<id>.*)\])?)"
 )
+_DESTRUCTION: Final = re.compile(rf"(?m)^({ADDRESS}): Destroying\.\.\.")
 _SUCCESS: Final = re.compile(r"(?m)^(?:Apply|Destroy) complete!")
 # After this line, Terraform prints an error, but does not wait for its providers or save.
 _SECOND_SIGNAL: Final = re.compile(r"(?m)^Two interrupts received\.")
@@ -34,12 +35,9 @@ _SECOND_SIGNAL: Final = re.compile(r"(?m)^Two interrupts received\.")
 
 def find_unsaved(root: RootModule, run: Run) -> list[str]:
     """Describe each object that the ended Terraform of a run may have left in no state."""
-    stdout, stderr = read_printed(run, "stdout"), read_printed(run, "stderr")
-    progress = "\n".join(map(_message_of, plain_text(stdout).split("\n")))
-    has_result = _SUCCESS.search(progress) or reports_error(stdout) or reports_error(stderr)
-    is_cancelled = _SECOND_SIGNAL.search(progress) or _SECOND_SIGNAL.search(plain_text(stderr))
-    if has_result and not is_cancelled:
-        return []  # Terraform prints its result after it has saved, or written errored.tfstate
+    progress = _read_progress(run)
+    if _has_saved(run, progress):
+        return []
 
     last_lines = {line["address"]: line for line in _CREATION.finditer(progress)}
     if not last_lines:
@@ -57,6 +55,34 @@ def find_unsaved(root: RootModule, run: Run) -> list[str]:
         elif address not in stored:
             unsaved.append(f"{address} (created)")
     return [cell(description) for description in unsaved]
+
+
+def find_new_objects(run: Run) -> list[str]:
+    """Return the addresses at which the ended Terraform of a run has saved a new object, or none.
+
+    A creation that fails may leave a tainted object. But with create_before_destroy it leaves the
+    old one, so it counts only if that was destroyed first.
+    """
+    progress = _read_progress(run)
+    if not _has_saved(run, progress):
+        return []
+    destroyed = set(_DESTRUCTION.findall(progress))
+    creations = _CREATION.finditer(progress)
+    return sorted(
+        {line["address"] for line in creations if line["complete"] or line["address"] in destroyed}
+    )
+
+
+def _read_progress(run: Run) -> str:
+    return "\n".join(map(_message_of, plain_text(read_printed(run, "stdout")).split("\n")))
+
+
+def _has_saved(run: Run, progress: str) -> bool:
+    """Return whether Terraform has printed its result, which follows its attempt to save."""
+    stdout, stderr = read_printed(run, "stdout"), read_printed(run, "stderr")
+    has_result = _SUCCESS.search(progress) or reports_error(stdout) or reports_error(stderr)
+    is_cancelled = _SECOND_SIGNAL.search(progress) or _SECOND_SIGNAL.search(plain_text(stderr))
+    return bool(has_result and not is_cancelled)
 
 
 def describe_unsaved(unsaved: list[str]) -> str:

@@ -6,8 +6,8 @@
 -- 2. At each save, inventory/predecessors.sql follows the planned moves, and treats every object
 --    that the plan does not create as the one that was there before.
 -- 3. Terraform also saves before a replacement, and may fail before it gets to one. So a save shows
---    a replacement only if the attributes do. Once the run has succeeded, record_replacements adds
---    the others.
+--    a replacement only if the attributes do. At the end of the run, record_replacements adds the
+--    others: all after a success, and otherwise those that Terraform has reported as done.
 
 -- Step 1. p_objects: as for kl.begin_scoped_apply, which has already filled run_objects.
 create or replace function kl_internal.record_planned_actions(
@@ -58,8 +58,12 @@ begin
 end;
 $$;
 
--- Step 3, for a run that has succeeded. The caller holds the row lock of the state.
-create or replace function kl_internal.record_replacements(p_run kl_internal.apply_runs)
+-- Step 3. p_reached: the only addresses at which the run has carried out its plan, or null for all.
+-- The caller holds the row lock of the state.
+create or replace function kl_internal.record_replacements(
+    p_run     kl_internal.apply_runs,
+    p_reached text[]
+)
 returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
@@ -76,7 +80,11 @@ begin
         from unnest(p_run.replaced_ids) as replaced (id)
         cross join lateral kl_internal.later_contents(p_run.state_id, replaced.id) as content
         cross join lateral kl_internal.version_of(p_run.state_id, content.version_no) as version
-        where content.closed_no is null
+        -- A replaced object that is still deposed has another path than its address.
+        where content.closed_no is null and (p_reached is null or content.path in (
+            select kl_internal.address_path(reached.address)
+            from unnest(p_reached) as reached (address)
+        ))
     loop
         if v_missed.run_id is distinct from p_run.id::text then
             v_unwritten := v_unwritten || v_missed.id;
