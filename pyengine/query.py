@@ -207,6 +207,7 @@ class QueryDoor:
                     rows = _explain(conn, text)
                 else:
                     columns = await _describe(conn, text)
+                    await _statements.name_queried_states(conn, text)
                     rows = self._read_rows(conn, text, len(columns), most_rows)
                 on_columns(columns)
                 async with aclosing(rows):

@@ -14,12 +14,16 @@ from pyengine.errors import KilolockError
 _SUGGESTION: Final = re.compile(
     r"^no object.* has the (?:type|attribute) (?:.*\.)?(\S+); the nearest name is (\S+)$"
 )
+# The warning of sql/functions/notices/unknown_words.sql.
+_UNKNOWN_WORD: Final = re.compile(r"the column \w+ is never ")
 _TYPO_CHARACTERS: Final = 2  # a wrong or swapped character is one removed, and one added
 
 
 def refuse_near_misses(warnings: Iterable[str]) -> None:
-    """Raise `query_refused` if a warning is about a name that is one typo from a known one."""
+    """Raise `query_refused` if a warning is about a wrong word, or a name with one typo."""
     for warning in warnings:
+        if _UNKNOWN_WORD.match(warning):
+            raise KilolockError("query_refused", f"the policy was not stored: {warning}")
         if (names := _SUGGESTION.match(warning)) and _is_typo(names[1], names[2]):
             raise KilolockError(
                 "query_refused",

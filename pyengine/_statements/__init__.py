@@ -1,8 +1,9 @@
 """Prepare the SQL that a user wrote, as a query or a policy, and explain its errors and gaps.
 
 To warn of gaps, `reads` finds the columns and attributes that a query reads, and `names` the
-types, states and attributes that it names. Both use `paths` for JSON operators, and `tree` to walk
-a parse tree. `deciding` finds the reads whose gaps make the result wrong.
+types, states and attributes that it names. They use `paths` for JSON operators, `items` for FROM
+clauses, and `tree` to walk a parse tree. `words` finds the constants for columns such as `action`.
+`deciding` finds the reads whose gaps make the result wrong.
 """
 
 import re
@@ -18,7 +19,7 @@ from pglast import ast
 
 from pyengine import db
 from pyengine._statements.deciding import find_deciding_reads
-from pyengine._statements.reads import Reads, find_reads
+from pyengine._statements.reads import Reads, find_reads, only_states
 from pyengine._statements.tree import TYPED_PREFIX
 from pyengine.errors import BY_SQLSTATE, KilolockError
 from pyengine.wording import listed
@@ -132,6 +133,15 @@ def _all_nodes(plan: dict[str, Any]) -> Iterator[dict[str, Any]]:
     yield plan
     for child in plan.get("Plans", ()):
         yield from _all_nodes(child)
+
+
+async def name_queried_states(conn: db.Connection, text: str) -> None:
+    """Keep kl.inventory_at from warning of states that the statement's conditions exclude."""
+    reads = _read_statement(text) if "inventory_at" in text.lower() else None
+    if reads and (states := only_states(reads)):
+        await conn.execute(
+            "select set_config('kl.queried_states', %s::text[]::text, true)", [states]
+        )
 
 
 @contextmanager

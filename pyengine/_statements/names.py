@@ -8,14 +8,24 @@ what the result means.
 
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
 from itertools import product
 from typing import Any, Final
 
 from msgspec import Struct
 from pglast import ast
-from pglast.enums import A_Expr_Kind, BoolExprType, JoinType
+from pglast.enums import BoolExprType
 
+from pyengine._statements.items import (
+    Item,
+    column_name,
+    comparison,
+    constant_strings,
+    defined_names,
+    items_in_reach,
+    items_of,
+    qualifier_of,
+    union,
+)
 from pyengine._statements.paths import (
     Path,
     Step,
@@ -26,12 +36,8 @@ from pyengine._statements.paths import (
 from pyengine._statements.tree import (
     TYPED_PREFIX,
     Placed,
-    array_elements,
     constant_of,
-    function_name,
     operator_of,
-    own_tables,
-    source_name,
 )
 
 DOCUMENTS: Final = ("attributes", "properties", "previous_attributes")
@@ -41,6 +47,10 @@ WITH_DOCUMENTS: Final = (
     *("resources", "resources_at", "resource_at", "resource_history"),
 )
 _TYPE_COLUMNS: Final = ("type", "used_type")
+_OTHER_STATE_COLUMNS: Final = {
+    "resource_references": "used_state_name",
+    "duplicate_resources": "other_state_name",
+}
 _TYPE_NAME: Final = re.compile(r"[^\x00-\x1f]{1,200}")
 _MOST_TYPES_APART: Final = 10
 
@@ -51,6 +61,8 @@ class Scan(Struct):
     source: str
     types: list[str] | None
     states: list[str] | None
+    # The states at the other end of a reference or a duplicate.
+    other_states: list[str] | None = None
 
 
 class NamedPath(Struct):
@@ -72,23 +84,6 @@ class NamedPath(Struct):
     reports_masks: bool = True
 
 
-@dataclass
-class _Item:
-    """An item of a FROM clause, with the conditions that each of its rows must meet."""
-
-    alias: str | None
-    # None for a subquery or a WITH table.
-    source: str | None
-    # A list of aliases may have given the names type and state_name to other columns.
-    is_renamed: bool = False
-    conditions: list[Any] = field(default_factory=list)
-
-    def required(self, column: str, further: Sequence[Any] = ()) -> list[str] | None:
-        """Return the values that the conditions allow in a column, or None for any."""
-        values = _required_by_all([*self.conditions, *further], self.alias, column)
-        return None if values is None or self.is_renamed else sorted(values)
-
-
 def find_scans(nodes: Sequence[Placed]) -> list[Scan]:
     """Return the scans of a statement.
 
@@ -98,35 +93,37 @@ def find_scans(nodes: Sequence[Placed]) -> list[Scan]:
     scans = []
     for node, parents in nodes:
         if isinstance(node, ast.SelectStmt):
-            for item in _items_of(node, parents):
+            for item in items_of(node, parents):
                 if item.source:
                     types, states = item.required("type"), item.required("state_name")
-                    scans.append(Scan(item.source, types, states))
+                    other = _OTHER_STATE_COLUMNS.get(item.source)
+                    other_states = item.required(other) if other else None
+                    scans.append(Scan(item.source, types, states, other_states))
     return scans
 
 
 def find_outputs(nodes: Sequence[Placed]) -> list[str] | None:
     """Return the only names that the scans of the view outputs allow, or None for any."""
     queries = [(node, parents) for node, parents in nodes if isinstance(node, ast.SelectStmt)]
-    items = [item for query in queries for item in _items_of(*query)]
-    return _union([item.required("name") for item in items if item.source == "outputs"])
+    items = [item for query in queries for item in items_of(*query)]
+    return union([item.required("name") for item in items if item.source == "outputs"])
 
 
 def find_types(nodes: Sequence[Placed]) -> set[str]:
     """Return the constants that a statement compares with a column of resource types."""
     scans = find_scans(nodes)
-    columns = set(_TYPE_COLUMNS) - _defined_names(nodes)
+    columns = set(_TYPE_COLUMNS) - defined_names(nodes)
     if any(_is_typed(scan.source) for scan in scans):  # there, type is an attribute
         columns.discard("type")
     found: set[str] = set()
     for node, _ in nodes:
         if isinstance(node, ast.A_Expr) and operator_of(node) in ("=", "<>"):
-            column, values = _comparison(node)
+            column, values = comparison(node)
         elif isinstance(node, ast.CaseExpr):
-            column, values = node.arg, _strings([branch.expr for branch in node.args or ()])
+            column, values = node.arg, constant_strings([branch.expr for branch in node.args or ()])
         else:
             continue
-        if _column_name(column) in columns:
+        if column_name(column) in columns:
             found.update(values or ())
     for scan in scans:  # there, the statement's own columns do not matter
         if scan.source in WITH_DOCUMENTS:
@@ -136,11 +133,11 @@ def find_types(nodes: Sequence[Placed]) -> set[str]:
 
 def find_named_paths(nodes: Sequence[Placed], scans: Sequence[Scan]) -> list[NamedPath]:
     """Return the paths that a statement reads from the documents of objects."""
-    defined = _defined_names(nodes)
+    defined = defined_names(nodes)
     suppliers = [scan for scan in scans if scan.source in WITH_DOCUMENTS]
     named: list[NamedPath] = []
     for node, parents in nodes:
-        name = _column_name(node)
+        name = column_name(node)
         if name not in DOCUMENTS or (item := _find_item(node, parents)) is None:
             continue
         beside = list(_enclosing_conjunctions(parents))
@@ -155,7 +152,7 @@ def find_named_paths(nodes: Sequence[Placed], scans: Sequence[Scan]) -> list[Nam
             continue
         paths = find_paths(node, parents) + find_aliased_paths(node, parents, nodes)
         for path in paths + find_element_paths(node, parents):
-            types = _union([origin.types for origin in origins])
+            types = union([origin.types for origin in origins])
             is_needed_in_each = (
                 len(origins) == 1 and path.is_compared and not path.is_optional
             ) and not any(map(_is_branch, parents))
@@ -165,12 +162,39 @@ def find_named_paths(nodes: Sequence[Placed], scans: Sequence[Scan]) -> list[Nam
                     column=name,
                     sources=sorted({origin.source for origin in origins}),
                     types=some_types,
-                    states=_union([origin.states for origin in origins]),
+                    states=union([origin.states for origin in origins]),
                     is_clear=len(origins) == 1,
                 )
                 if found not in named:
                     named.append(found)
     return named
+
+
+def find_changed_paths(nodes: Sequence[Placed], scans: Sequence[Scan]) -> list[NamedPath]:
+    """Return the attributes that conditions such as diff ->> 'path' = 'ami' look for in changes."""
+    views = [scan for scan in scans if scan.source != "jsonb_array_elements"]
+    if [scan.source for scan in views] != ["resource_changes"] or not views[0].types:
+        return []
+    if any(column_name(node) == "other_changes" for node, _ in nodes):
+        return []  # those paths are no attributes
+    names = set()
+    for node, _ in nodes:
+        if isinstance(node, ast.A_Expr) and operator_of(node) in ("=", "<>"):
+            field, values = comparison(node)
+            if isinstance(field, ast.A_Expr) and constant_of(field.rexpr) == "path":
+                names.update(re.split(r"[.\[]", value)[0] for value in values or ())
+    return [
+        NamedPath(
+            *Path((name,), is_compared=False, is_optional=True),
+            column="attributes",
+            sources=["resource_changes"],
+            types=views[0].types,
+            states=views[0].states,
+            is_clear=True,
+            reports_masks=False,
+        )
+        for name in sorted(names - {""})
+    ]
 
 
 def find_typed_paths(nodes: Sequence[Placed], scans: Sequence[Scan]) -> list[NamedPath]:
@@ -183,14 +207,14 @@ def find_typed_paths(nodes: Sequence[Placed], scans: Sequence[Scan]) -> list[Nam
     starred, checked = _starred_views(nodes), _checked_columns(nodes)
     named: list[NamedPath] = []
     for node, parents in nodes:
-        if name := _column_name(node):
+        if name := column_name(node):
             paths = find_paths(node, parents, (name,)) + find_element_paths(node, parents, (name,))
-            qualifier = _qualifier(node)
+            qualifier = qualifier_of(node)
         elif isinstance(node, ast.JoinExpr):
             paths, qualifier = [Path((each.sval,)) for each in node.usingClause or ()], None
         else:
             continue
-        items = _items_in_reach(qualifier, parents)
+        items = items_in_reach(qualifier, parents)
         if any(item.source is None for item in items):
             items += starred
         for path, item in product(paths, items):
@@ -217,31 +241,17 @@ def _checked_columns(nodes: Sequence[Placed]) -> set[Step | None]:
     return {
         constant_of(node.lexpr)
         for node, _ in nodes
-        if isinstance(node, ast.A_Expr) and _column_name(node.rexpr) == "_unreadable"
+        if isinstance(node, ast.A_Expr) and column_name(node.rexpr) == "_unreadable"
     }
 
 
-def _starred_views(nodes: Sequence[Placed]) -> list[_Item]:
+def _starred_views(nodes: Sequence[Placed]) -> list[Item]:
     """Return the items whose columns a subquery passes on without naming them."""
     items = []
     for node, parents in nodes:
         match node:
             case ast.ColumnRef(fields=(*_, ast.A_Star())) if len(parents) > 2:
-                items += _items_in_reach(_qualifier(node), parents)
-    return items
-
-
-def _items_in_reach(qualifier: str | None, parents: tuple[Any, ...]) -> list[_Item]:
-    """Return the items of the enclosing queries from which a column may come."""
-    items = []
-    for depth, query in reversed(list(enumerate(parents))):
-        if isinstance(query, ast.CommonTableExpr):
-            break
-        if isinstance(query, ast.SelectStmt):
-            found = _items_of(query, parents[:depth])
-            items += [item for item in found if qualifier in (None, item.alias)]
-        if items and qualifier:
-            break
+                items += items_in_reach(qualifier_of(node), parents)
     return items
 
 
@@ -258,57 +268,13 @@ def _apart(types: list[str] | None) -> Sequence[list[str] | None]:
     return [types]
 
 
-def _union(lists: Sequence[Sequence[str] | set[str] | None]) -> list[str] | None:
-    """Return all values of some lists. None stands for any value."""
-    united: set[str] = set()
-    for values in lists:
-        if values is None:
-            return None
-        united.update(values)
-    return sorted(united)
-
-
-def _items_of(query: Any, parents: tuple[Any, ...]) -> list[_Item]:  # noqa: ANN401
-    tables = set(own_tables((*parents, query)))
-    items = [item for entry in query.fromClause or () for item in _flatten(entry, tables)]
-    for item in items:
-        item.conditions.append(query.whereClause)
-    return items
-
-
-def _flatten(entry: Any, tables: set[str | None]) -> list[_Item]:  # noqa: ANN401
-    """Return the items in an entry of FROM. ON does not limit the side that an outer join keeps."""
-    if isinstance(entry, ast.JoinExpr):
-        left, right = _flatten(entry.larg, tables), _flatten(entry.rarg, tables)
-        limited: dict[JoinType | None, list[_Item]] = {
-            JoinType.JOIN_INNER: left + right,
-            JoinType.JOIN_LEFT: right,
-            JoinType.JOIN_RIGHT: left,
-        }
-        for item in limited.get(entry.jointype, []):
-            item.conditions.append(entry.quals)
-        return left + right
-    if isinstance(entry, ast.RangeTableSample):
-        return _flatten(entry.relation, tables)
-
-    name = source = None
-    if isinstance(entry, ast.RangeVar):
-        name = entry.relname
-        source = source_name(entry) if entry.schemaname or name not in tables else None
-    elif isinstance(entry, ast.RangeFunction) and entry.functions:
-        name = source = function_name(entry.functions[0][0])
-    if alias := getattr(entry, "alias", None):
-        return [_Item(alias.aliasname, source, is_renamed=bool(alias.colnames))]
-    return [_Item(name, source)]
-
-
-def _find_item(column: Any, parents: tuple[Any, ...]) -> _Item | None:  # noqa: ANN401
+def _find_item(column: Any, parents: tuple[Any, ...]) -> Item | None:  # noqa: ANN401
     """Return the item that has a document: one with objects, or else a subquery."""
-    qualifier = _qualifier(column)
+    qualifier = qualifier_of(column)
     for depth, query in reversed(list(enumerate(parents))):
         if not isinstance(query, ast.SelectStmt):
             continue
-        items = _items_of(query, parents[:depth])
+        items = items_of(query, parents[:depth])
         items = [item for item in items if qualifier in (None, item.alias)]
         with_documents = [item for item in items if item.source in WITH_DOCUMENTS]
         derived = [item for item in items if item.source is None]
@@ -326,68 +292,3 @@ def _enclosing_conjunctions(parents: tuple[Any, ...]) -> Iterator[Any]:
             return
         if isinstance(parent, ast.BoolExpr) and parent.boolop == BoolExprType.AND_EXPR:
             yield parent
-
-
-def _required_by_all(conditions: Sequence[Any], alias: str | None, column: str) -> set[str] | None:
-    limits = [_required_by(condition, alias, column) for condition in conditions]
-    known = [values for values in limits if values is not None]
-    return set.intersection(*known) if known else None
-
-
-def _required_by(condition: Any, alias: str | None, column: str) -> set[str] | None:  # noqa: ANN401
-    """Return the only values of a column for which a condition can be true, or None for any."""
-    match condition:
-        case ast.BoolExpr(boolop=BoolExprType.AND_EXPR, args=tuple(parts)):
-            return _required_by_all(parts, alias, column)
-        case ast.BoolExpr(boolop=BoolExprType.OR_EXPR, args=tuple(parts)):
-            values = _union([_required_by(part, alias, column) for part in parts])
-            return None if values is None else set(values)
-        case ast.A_Expr(
-            kind=A_Expr_Kind.AEXPR_OP | A_Expr_Kind.AEXPR_IN | A_Expr_Kind.AEXPR_OP_ANY
-        ) if operator_of(condition) == "=":
-            compared, values = _comparison(condition)
-            is_column = _column_name(compared) == column and _qualifier(compared) in (None, alias)
-            if is_column and values is not None:
-                return set(values)
-    return None
-
-
-def _comparison(node: Any) -> tuple[Any, list[str] | None]:  # noqa: ANN401
-    """Return one side of a comparison, and the other side if that has only constant strings."""
-    if node.kind == A_Expr_Kind.AEXPR_IN:
-        return node.lexpr, _strings(node.rexpr)
-    if node.kind in (A_Expr_Kind.AEXPR_OP_ANY, A_Expr_Kind.AEXPR_OP_ALL):
-        return node.lexpr, array_elements(node.rexpr)
-    if isinstance(node.rexpr, ast.ColumnRef):
-        return node.rexpr, _strings([node.lexpr])
-    return node.lexpr, _strings([node.rexpr])
-
-
-def _strings(operands: Sequence[Any]) -> list[str] | None:
-    strings = [value for value in map(constant_of, operands) if isinstance(value, str)]
-    return strings if len(strings) == len(operands) else None
-
-
-def _column_name(node: Any) -> str | None:  # noqa: ANN401
-    match node:
-        case ast.ColumnRef(fields=(*_, ast.String(sval=name))):
-            return name
-    return None
-
-
-def _qualifier(column: Any) -> str | None:  # noqa: ANN401
-    return column.fields[-2].sval if len(column.fields) > 1 else None
-
-
-def _defined_names(nodes: Sequence[Placed]) -> set[str]:
-    """Return the names that a statement gives to columns of its own, which may mean anything."""
-    names = set()
-    for node, parents in nodes:
-        match node:
-            case ast.ResTarget(name=str(name)) if len(parents) > 1:
-                names.add(name)
-            case ast.ColumnDef(colname=str(name)):
-                names.add(name)
-            case ast.Alias(colnames=tuple(given)) | ast.CommonTableExpr(aliascolnames=tuple(given)):
-                names.update(each.sval for each in given)
-    return names

@@ -14,9 +14,11 @@ from msgspec import Struct
 from pglast import ast
 from pglast.enums import SetOperation
 
+from pyengine._statements.items import union
 from pyengine._statements.names import (
     NamedPath,
     Scan,
+    find_changed_paths,
     find_named_paths,
     find_outputs,
     find_scans,
@@ -26,6 +28,7 @@ from pyengine._statements.names import (
 from pyengine._statements.paths import contained_paths, is_only_shown
 from pyengine._statements.searches import searches_documents
 from pyengine._statements.tree import constant_of, function_name, own_tables, source_name, walk
+from pyengine._statements.words import Word, find_words
 
 # The columns that hold all attributes of an object.
 _DOCUMENTS: Final = ("attributes", "properties")
@@ -54,6 +57,7 @@ class Reads(Struct):
     types: set[str] = set()
     paths: list[NamedPath] = []
     typed_paths: list[NamedPath] = []
+    words: list[Word] = []
     # The only outputs that its conditions allow. None means any.
     outputs: list[str] | None = None
     # kl.name_notices checks only for paths that miss the wrapper of a planned value.
@@ -72,8 +76,9 @@ def find_reads(statement: ast.Node) -> Reads:
     reads = Reads(
         scans=scans,
         types=find_types(nodes),
-        paths=find_named_paths(nodes, scans),
+        paths=find_named_paths(nodes, scans) + find_changed_paths(nodes, scans),
         typed_paths=find_typed_paths(nodes, scans),
+        words=find_words(nodes),
         outputs=find_outputs(nodes),
     )
     rows = {name for node, _ in nodes if (name := _name_of_rows(node))}
@@ -112,6 +117,11 @@ def find_reads(statement: ast.Node) -> Reads:
                 reads.whole_rows |= name in rows and not _only_counts(parents[-1])
         reads.whole_rows |= _renames_columns(node, has_passed_on=has_passed_on)
     return reads
+
+
+def only_states(reads: Reads) -> list[str] | None:
+    """Return the states to which a query limits all its views and functions, or None for any."""
+    return union([scan.states for scan in reads.scans if not _UNPACKS.match(scan.source)])
 
 
 def _filter_paths(call: ast.FuncCall) -> list[NamedPath]:

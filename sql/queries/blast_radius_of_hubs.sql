@@ -1,5 +1,5 @@
 -- If the resource that most others depend on changes, what may break?
--- depth: the distance in the graph.
+-- depth: the distance in the graph. It is null for a dependent in another state.
 with ranked as (
     select r.state_id, r.state_name, d.depends_on, count(*) as dependents
     from kl.resources as r
@@ -25,9 +25,10 @@ hub as (
 select
     s.state_name,
     h.depends_on as hub,
+    b.dependent_state,
     b.address,
     b.depth
 from hub as h
 inner join kl.states as s on s.state_id = h.state_id
-cross join lateral kl.blast_radius(s.state, h.address) as b
-order by b.depth, b.address;
+cross join lateral kl.blast_radius(s.state, h.address, p_across_states => true) as b
+order by b.depth, b.dependent_state, b.address;

@@ -10,11 +10,18 @@ from tests.support.service import running_server
 SHOP = "from inventory where state_name = 'shop'"
 OLD = "from inventory where state_name = 'old'"
 OUTPUTS = "from outputs where state_name = 'shop'"
+CHANGES = "from resource_changes where state_name = 'shop'"
+DIFFS = (
+    "from resource_changes, jsonb_array_elements(changes) as diff"
+    " where state_name = 'shop' and type = 'aws_instance'"
+)
+REFERENCES = "from resource_references where state_name = 'shop'"
 AMI = "properties ->> 'ami'"
 ID = "properties ->> 'id'"
 ADDRESS = "properties ->> 'public_ip'"
 
 MOVED = "state_name = 'moved'"  # its history starts today
+PERIODS = f"from inventory_history where {MOVED}"
 LAST_WEEK, TOMORROW = "now() - interval '7 days'", "now() + interval '1 day'"
 
 
@@ -88,6 +95,23 @@ def test_the_rows_and_the_warning_come_with_the_failure(server, capfdbinary, for
         f"select from resource_changes where {MOVED} and created_at::date = current_date - 3",
         f"select from resource_changes where {MOVED} and now() - created_at < interval '7 days'",
         f"select from resource_changes where {MOVED} and age(created_at) < interval '7 days'",
+        f"select address from resource_changes where {MOVED} and action = 'removed'",
+        f"select address from resource_changes where {MOVED} and created_at < {TOMORROW}",
+        f"select from resource_changes where {MOVED} and (created_at > {TOMORROW} or type > '')",
+        f"select from resource_changes where {MOVED} and created_at::time > '18:00'",
+        f"select max(created_at), count(*) from state_versions where {MOVED}",
+        f"select address from inventory_history where {MOVED} and valid_to > {LAST_WEEK}",
+        f"select author from activity where {MOVED} and created_at > {LAST_WEEK}",
+        f"select author from list_activity(p_since => {LAST_WEEK})",
+        f"select address from inventory_at({LAST_WEEK}) where {MOVED}",
+        f"select address {CHANGES} and action = 'deleted'",
+        f"with own as (select * {CHANGES}) select from own where action in ('added', 'created')",
+        "select from apply_runs as run join states using (state_id) where run.status = 'failure'",
+        f"select {DIFFS} and diff ->> 'path' = 'public_ipp'",
+        "select from state_versions where state_name = 'shopp'",
+        f"select {REFERENCES} and used_state_name = 'shopp'",
+        f"select {REFERENCES} and used_state_name = 'old'",
+        f"select {REFERENCES}",
         f"select address {SHOP} and properties::text like '%treetop%'",
         f"select name {OUTPUTS} and value::text like '%treetop%'",
         "select from inventory join states as s using (state_id) where s.state_name = 'shopp'",
@@ -113,10 +137,13 @@ def test_a_result_that_may_be_wrong_fails(query, sql):
         "select * from inventory where state_name = 'moved'",
         "select * from inventory where state_name = 'opened'",
         "select max(created_at) from state_versions where state_name = 'moved'",
-        "select address from resource_changes where state_name = 'moved'",
+        f"select created_at, address from resource_changes where {MOVED} order by 1 desc limit 5",
+        f"select address from resource_changes where {MOVED} and version_no = 1",
+        f"select serial from state_versions where {MOVED} and is_current",
+        f"select address {PERIODS} and valid_to is null",
+        f"select {PERIODS} and tstzrange(valid_from, valid_to) @> {TOMORROW}",
         f"select address from resource_changes where {MOVED} and created_at > {TOMORROW}",
         f"select * from inventory where {MOVED} and changed_at < {TOMORROW} order by changed_at",
-        f"select from resource_changes where {MOVED} and created_at::time > '18:00'",
         f"select from inventory where {MOVED} and changed_at::date > current_date + 2",
         f"select from inventory where {MOVED} and now() - first_seen_at < interval '-1 day'",
     ],
@@ -135,9 +162,14 @@ def test_a_gap_that_the_result_shows_is_only_a_warning(query, sql):
         f"select name {OUTPUTS} and name = 'zone' and value::text like '%north%'",
         f"select name {OUTPUTS} and not sensitive and value::text like '%north%'",
         f"select address from inventory where {MOVED} and properties::text like '%sg-1%'",
+        f"select address {CHANGES} and action in ('added', 'removed')",
+        f"select from (select upper(action) as action {CHANGES}) as own where action = 'ADDED'",
+        f"select {DIFFS} and diff ->> 'path' = 'public_ip'",
+        f"select address from inventory_at({LAST_WEEK}) where state_name = 'shop'",
+        f"select {REFERENCES} and used_state_name = 'moved'",
     ],
 )
-def test_a_search_that_meets_no_secret_passes(query, sql):
+def test_a_query_that_meets_no_gap_passes(query, sql):
     done = query(sql)
     assert (done.exit_code, done.err) == (0, "")
 

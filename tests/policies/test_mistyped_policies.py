@@ -45,6 +45,14 @@ def test_a_near_miss_is_not_stored(kld, condition, meant):
 
 
 @pytest.mark.variant
+@pytest.mark.parametrize("condition", ["'destroy' = any (actions)", "actions && '{destroy}'"])
+def test_a_policy_with_an_action_that_no_plan_has_is_not_stored(kld, condition):
+    policy = f"select state_name, address, 'no' as message from planned_changes where {condition}"
+    refusal = kld("policy", "add", "kept", "-", sql=policy)
+    assert "the policy was not stored: the column actions is never 'destroy'" in refusal
+
+
+@pytest.mark.variant
 def test_a_new_name_gets_a_warning_when_added_and_in_an_audit(kld, check):
     warning = "no object and no known schema has the type corp_widget_rule"
     added = kld("policy", "add", "rules", "-", sql=POLICY.format("type = 'corp_widget_rule'"))

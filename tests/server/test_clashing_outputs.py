@@ -68,6 +68,36 @@ def test_a_query_of_the_outputs_is_incomplete_during_a_clash(backend, network):
     assert "warnings" not in ask("outputs")
 
 
+@pytest.mark.variant
+def test_a_query_fails_only_for_a_value_that_it_lacks(backend, network):
+    def ask(condition="true"):
+        sql = f"select name, value from outputs where state_name = '{backend.name}' and {condition}"
+        result = backend.server.client.post("/v1/query", json={"sql": sql}).json()
+        return "incomplete" if result.get("incomplete") else result["rows"]
+
+    save(network, vpc=output("of rest"))
+    assert ask() == [["vpc", "of rest"]]
+    save(backend.slice("rest"))  # the output has moved
+    assert ask() == [["vpc", "of rest"]]
+
+    save(backend.slice("rest"), zone=output("north"))
+    save(network, vpc=output("of rest"), zone=output("south"))
+    assert ask() == "incomplete"
+    assert ask("name = 'vpc'") == [["vpc", "of rest"]]
+    save(backend.slice("rest"))
+    assert ask() == "incomplete"
+
+
+@pytest.mark.variant
+def test_a_moved_output_stays_masked(backend, network):
+    secret = output("treetop", sensitive=True)
+    save(backend.slice("rest"), login=secret)
+    save(network, login=secret)
+    save(backend.slice("rest"))
+    query = "select name, value from kl.outputs where state_name = %(name)s"
+    assert backend.rows(query) == [("login", "(sensitive value)")]
+
+
 def test_renaming_the_output_ends_the_clash(backend, network):
     save(network, vpc=output("of network"))
     save(network, vpc_id=output("of network"))

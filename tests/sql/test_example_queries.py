@@ -12,6 +12,7 @@ from tests.support.clusters import Cluster, Database
 from tests.support.documents import Json, instance, lock_info, resource, state
 from tests.support.large import document
 from tests.support.measuring import settle
+from tests.support.placing import move_environment, run_kld
 from tests.support.readers import marks
 from tests.support.writing import put
 
@@ -190,6 +191,18 @@ def test_a_query_has_its_answer(estate: Database, name: str) -> None:
         names = [column.name for column in cursor.description or ()]
         rows = [tuple(row[names.index(column)] for column in columns) for row in cursor]
     assert rows[: len(expected)] == expected
+
+
+@pytest.mark.slow
+def test_each_query_runs_on_a_state_in_another_database(database):
+    run_kld(database, "workspace", "create", "acme")
+    far = run_kld(database, "environment", "create", "acme", "far").strip()
+    put(database, f"{far}/network", _network(2))
+    with database.cluster.empty_database() as other:
+        move_environment(database, "acme/far", other)
+        run_all_queries(database, timeout="2min")
+        assert _ask(database, "recent_writes", "state_name", "added") == [("network", 5)]
+        assert _ask(database, "blast_radius_of_hubs", "depth") == [(1,), (1,)]
 
 
 def _ask(database, name, *columns):

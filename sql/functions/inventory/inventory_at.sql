@@ -39,6 +39,8 @@ declare
     v_names      text[];
     -- The states whose known history begins after p_at. Null if some may be in other databases.
     v_midway     uuid[];
+    -- kl query sets this if the statement's conditions exclude all other states.
+    v_queried    constant text[] := nullif(current_setting('kl.queried_states', true), '');
 begin
     -- Tell kl.query_notices that the gaps at one moment are reported here, so that it need not warn
     -- of the gaps in the whole history.
@@ -61,8 +63,10 @@ begin
             and case when oldest.follows_unknown_history then true end is not null
         order by 2
     loop
-        v_causes := v_causes || cause;
-        v_states := v_states || format('%s (%s)', state_name, cause);
+        if v_queried is null or state_name = any (v_queried) then
+            v_causes := v_causes || cause;
+            v_states := v_states || format('%s (%s)', state_name, cause);
+        end if;
         return next;
     end loop;
 

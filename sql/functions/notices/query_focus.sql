@@ -23,8 +23,10 @@ declare
     v_by_state constant text[] := '{
         states, state_versions, state_sizes, state_sources, state_locks, freshness, outputs,
         check_results, resource_dependencies, apply_runs, failed_applies, refresh_runs,
-        root_modules, module_calls, provider_versions, resource_runs
+        root_modules, module_calls, provider_versions, resource_runs, activity
     }';
+    -- A row of these views depends on two states, so the statement must limit both.
+    v_of_pairs constant text[] := '{resource_references, duplicate_resources}';
 begin
     -- Each element of scans is a FROM item, with the states and types that its conditions allow. If
     -- no item is limited, return null for both.
@@ -35,13 +37,17 @@ begin
         select
             source.name,
             -- Ignore a condition on a state or type column that this view does not have.
-            case when source.name = any (v_by_type || v_by_state)
-                and source.name <> 'type_attributes' then scan.states
+            case
+                when source.name = any (v_by_type || v_by_state)
+                    and source.name <> 'type_attributes' then scan.states
+                when source.name = any (v_of_pairs) and scan.states is not null
+                    and scan.other_states is not null then scan.states || scan.other_states
             end as states,
             case when source.name = any (v_by_type) then scan.types end as types
         from jsonb_array_elements_text(p_reads -> 'sources') as source (name)
         left join jsonb_to_recordset(p_reads -> 'scans')
-            as scan (source text, states text[], types text[]) on scan.source = source.name
+            as scan (source text, states text[], types text[], other_states text[])
+            on scan.source = source.name
         where kl_internal.is_own_source(source.name) and (source.name <> 'states' or p_has_ages)
     )
     select

@@ -61,7 +61,12 @@ end;
 $$;
 
 -- The warning that kl.outputs lacks the value of a slice (slices/clashing_outputs.sql).
-create or replace function kl_internal.describe_clashes(p_environment text, p_states text[])
+-- p_outputs: the only names that the query allows, or null for all.
+create or replace function kl_internal.describe_clashes(
+    p_environment text,
+    p_states      text[],
+    p_outputs     text[]
+)
 returns setof text
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
@@ -77,7 +82,8 @@ begin
     from kl_internal.name_states(p_environment, p_states, array(
         select clash.state_id
         from kl.output_clashes as clash
-        where p_states is null or clash.state_name = any (p_states)
+        where (p_states is null or clash.state_name = any (p_states))
+            and (p_outputs is null or clash.name = any (p_outputs))
     )) as names;
 end;
 $$;

@@ -11,14 +11,16 @@ declare
     v_of_contents constant text[] := '{
         inventory, inventory_history, inventory_at, resources, resource_history, resource_changes,
         resource_references, duplicate_resources, drift, findings, outputs, check_results,
-        resource_dependencies, freshness, module_calls, provider_versions
+        resource_dependencies, freshness, module_calls, provider_versions, activity,
+        current_resource_drift, drift_history, state_versions
     }';
     v_names       text[];
     v_existing    text[];
 begin
     v_names := array(
-        select distinct unnest(scan.states)
-        from jsonb_to_recordset(p_reads -> 'scans') as scan (source text, states text[])
+        select distinct unnest(scan.states || scan.other_states)
+        from jsonb_to_recordset(p_reads -> 'scans')
+            as scan (source text, states text[], other_states text[])
         where scan.source = any (v_of_contents)
             -- A query of kl.states alone may be a test whether the state exists.
             or scan.source = 'states' and p_reads -> 'sources' ?| v_of_contents
