@@ -177,7 +177,7 @@ def find_changed_paths(nodes: Sequence[Placed], scans: Sequence[Scan]) -> list[N
         return []
     if any(column_name(node) == "other_changes" for node, _ in nodes):
         return []  # those paths are no attributes
-    names = set()
+    names: set[str] = set()
     for node, _ in nodes:
         if isinstance(node, ast.A_Expr) and operator_of(node) in ("=", "<>"):
             field, values = comparison(node)

@@ -47,7 +47,7 @@ def find_times(statement: ast.Node) -> list[str]:
             times += compared
             # As in "valid_to is null or valid_to > ...", an end may have an alternative.
             has_start |= is_start and (name in _ENDS or not any(map(_is_or_not, parents)))
-        elif isinstance(node, ast.NamedArgExpr) and node.name == "p_since":  # of list_activity
+        elif isinstance(node, ast.NamedArgExpr) and node.name == "p_since" and node.arg:
             times.append(RawStream()(node.arg) if _is_constant(node.arg) else _ALL_TIME)
     if not has_start and _covers_all_time(nodes):
         return [_ALL_TIME]
@@ -60,8 +60,12 @@ def _is_or_not(node: Any) -> bool:  # noqa: ANN401 - a node
 
 def _covers_all_time(nodes: Sequence[Placed]) -> bool:
     """Return whether a query reads the history, and not only its latest rows or given versions."""
-    if not any(isinstance(node, ast.RangeVar) and node.relname in _HISTORY for node, _ in nodes):
+    views = [node.relname for node, _ in nodes if isinstance(node, ast.RangeVar)]
+    history = [view for view in views if view in _HISTORY]
+    if not history:
         return False
+    if history == ["state_versions"] and any(_joins_by_version(node) for node, _ in nodes):
+        return False  # it looks up the versions that other rows name
     return not any(_takes_latest(node) or _picks_versions(node) for node, _ in nodes)
 
 
@@ -69,7 +73,8 @@ def _takes_latest(query: Any) -> bool:  # noqa: ANN401 - a node
     """Return whether a query keeps only the newest rows, or computes only their times."""
     if not isinstance(query, ast.SelectStmt):
         return False
-    calls = [node for node, _ in walk(query.targetList) if isinstance(node, ast.FuncCall)]
+    targets = query.targetList or ()
+    calls = [node for target in targets for node, _ in walk(target) if function_name(node)]
     if query.groupClause or any(function_name(call) == "max" for call in calls):
         return bool(calls) and all(
             function_name(call) == "max" and column_name(call.args[0]) in _SEQUENCE
@@ -81,8 +86,8 @@ def _takes_latest(query: Any) -> bool:  # noqa: ANN401 - a node
     if not keys or not (groups or query.limitCount):
         return False
     key = keys[0].node
-    if isinstance(position := constant_of(key), int) and position <= len(query.targetList):
-        key = query.targetList[position - 1].val
+    if isinstance(position := constant_of(key), int) and position <= len(targets):
+        key = targets[position - 1].val
     return keys[0].sortby_dir == SortByDir.SORTBY_DESC and column_name(key) in _SEQUENCE
 
 
@@ -91,9 +96,19 @@ def _picks_versions(condition: Any) -> bool:  # noqa: ANN401 - a node
     match condition:
         case ast.NullTest(nulltesttype=NullTestType.IS_NULL):
             return column_name(condition.arg) in _ENDS
-        case ast.A_Expr(lexpr=column) if column_name(column) in _VERSIONS:
+        case ast.A_Expr(lexpr=ast.ColumnRef() as column) if column_name(column) in _VERSIONS:
             return _is_lower_bound(column, condition) and bool(_constants_beside(column, condition))
     return column_name(condition) == "is_current"
+
+
+def _joins_by_version(node: Any) -> bool:  # noqa: ANN401 - a node
+    if isinstance(node, ast.JoinExpr):
+        names = [name.sval for name in node.usingClause or ()]
+    elif isinstance(node, ast.A_Expr) and operator_of(node) == "=":
+        names = [column_name(node.lexpr), column_name(node.rexpr)]
+    else:
+        return False
+    return all(names) and any(name.endswith(("version_no", "version_id")) for name in names)
 
 
 def _times_beside(column: ast.Node, parents: tuple[Any, ...]) -> tuple[list[str], bool]:

@@ -140,6 +140,10 @@ def test_a_result_that_may_be_wrong_fails(query, sql):
         f"select created_at, address from resource_changes where {MOVED} order by 1 desc limit 5",
         f"select address from resource_changes where {MOVED} and version_no = 1",
         f"select serial from state_versions where {MOVED} and is_current",
+        (
+            "select v.actor from resources as r join state_versions as v on v.state_id = r.state_id"
+            f" and v.version_no = r.create_version_no where r.{MOVED} and v.{MOVED}"
+        ),
         f"select address {PERIODS} and valid_to is null",
         f"select {PERIODS} and tstzrange(valid_from, valid_to) @> {TOMORROW}",
         f"select address from resource_changes where {MOVED} and created_at > {TOMORROW}",

@@ -19,34 +19,6 @@ comment on view kl.output_clashes is
 
 Each slice still reads its own value. Rename one of the outputs, and apply its slice.';
 
--- The outputs that are stored in the rows of their slices. equal_id: the last row of
--- kl_internal.objects with that name, if it has the same value. Only such a row can be masked, so
--- kl.outputs shows it in place of the slice's copy. has_moved: its owner has given up the name.
-create or replace view kl_internal.slice_outputs as
-select
-    slice.state_id, slice.name as slice, clash.name, last.id as equal_id,
-    last.closed_no is not null as has_moved
-from kl_internal.slices as slice
-cross join lateral unnest(slice.clashing, slice.clashing_bodies) as clash (name, body)
-left join lateral (
-    select stored.id, stored.closed_no, stored.body
-    from (
-        select object.id, object.opened_no, object.closed_no, object.body
-        from kl_internal.objects as object
-        where object.state_id = slice.state_id and object.closed_no is null
-            and object.path = kl.address_path('output.' || clash.name)
-        union all  -- each half has an index of its own
-        select object.id, object.opened_no, object.closed_no, object.body
-        from kl_internal.objects as object
-        where object.state_id = slice.state_id and object.closed_no is not null
-            and object.path = kl.address_path('output.' || clash.name)
-        offset 0
-    ) as stored
-    order by stored.opened_no desc
-    limit 1
-) as last on last.body::text = clash.body::text
-where slice.clashing <> '{}';
-
 create or replace function kl.list_output_clashes(p_state text)
 returns table (name text, slice text)
 language plpgsql stable security definer

@@ -30,6 +30,35 @@ comment on view kl.outputs is
 
 A value whose name suggests a secret, such as password, is masked, too.';
 
+-- The outputs that are stored in the rows of their slices (slices/clashing_outputs.sql). equal_id:
+-- the last row of kl_internal.objects with that name, if it has the same value. Only such a row can
+-- be masked, so kl.outputs shows it in place of the slice's copy. has_moved: that row's owner has
+-- given up the name.
+create or replace view kl_internal.slice_outputs as
+select
+    slice.state_id, slice.name as slice, clash.name, last.id as equal_id,
+    last.closed_no is not null as has_moved
+from kl_internal.slices as slice
+cross join lateral unnest(slice.clashing, slice.clashing_bodies) as clash (name, body)
+left join lateral (
+    select stored.id, stored.closed_no, stored.body
+    from (
+        select object.id, object.opened_no, object.closed_no, object.body
+        from kl_internal.objects as object
+        where object.state_id = slice.state_id and object.closed_no is null
+            and object.path = kl.address_path('output.' || clash.name)
+        union all  -- each half has an index of its own
+        select object.id, object.opened_no, object.closed_no, object.body
+        from kl_internal.objects as object
+        where object.state_id = slice.state_id and object.closed_no is not null
+            and object.path = kl.address_path('output.' || clash.name)
+        offset 0
+    ) as stored
+    order by stored.opened_no desc
+    limit 1
+) as last on last.body::text = clash.body::text
+where slice.clashing <> '{}';
+
 create or replace function kl.read_outputs(
     p_state  text,
     p_output text default null,
