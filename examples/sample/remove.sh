@@ -5,7 +5,8 @@ set -euo pipefail
 unset KL_STATE_URL TF_HTTP_ADDRESS
 origin="'s3://kilolock_sample/'"
 
-names() { kl query -format csv "$1" | tail -n +2; }
+# The sample has its whole history, so the gaps of other states do not matter.
+names() { kl query -allow-incomplete -format csv "$1" | tail -n +2; }
 
 # The newest state goes first, so that none is deleted before its readers.
 states=$(names "
