@@ -77,6 +77,16 @@ begin
         from names as object
         where object.value not in ('', '(sensitive value)')
     ),
+    -- Many objects can have one name, such as "default". A join with each of them would take
+    -- quadratic time, so the search below has one row for each name and stem. only_address is null
+    -- if several objects have that name.
+    searched as (
+        select
+            named.state_id, named.provider, named.value, named.stem,
+            case when count(*) = 1 then min(named.address) end as only_address
+        from named
+        group by named.state_id, named.provider, named.value, named.stem
+    ),
     -- find_arguments is slow, so first select the objects whose attributes contain both another
     -- object's name and the last word of that object's type.
     candidates as materialized (
@@ -98,21 +108,20 @@ begin
                     stored.state_id, stored.state_name, stored.provider, stored.address,
                     stored.mode, stored.type, stored.resource_id,
                     -- A hidden word can be a name. Only names that show elsewhere are returned.
-                    coalesce(case when stored.hidden_words is not null then (
-                        select content.with_words
-                        from kl_internal.contents as content
-                        where content.state_id = stored.state_id and content.id = stored.id
-                    ) end, stored.attributes) as attributes
+                    case
+                        when stored.hidden_words is null then stored.attributes
+                        else kl_internal.attributes_with_words(stored.state_id, stored.id)
+                    end as attributes
                 from kl_internal.current_resources as stored
                 where stored.deposed is null
                 offset 0  -- computes the attributes once
             ) as object
         ) as object
-        join named
-            on (named.state_id, named.provider, named.value)
+        join searched
+            on (searched.state_id, searched.provider, searched.value)
                 = (object.state_id, object.provider, object.value)
-            and named.address <> object.address
-            and strpos(lower(object.attributes::text collate "C"), named.stem) > 0
+            and searched.only_address is distinct from object.address
+            and strpos(lower(object.attributes::text collate "C"), searched.stem) > 0
         group by 1, 2, 3, 4, 5, 6, 7
     ),
     arguments as materialized (
@@ -156,6 +165,21 @@ begin
         link.used_address, link.used_type, link.value
     from ranked as link
     where link.rank = 1 and not link.is_itself and link.is_ambiguous is not true;
+end;
+$$;
+
+-- The column with_words of kl_internal.contents for one object. As a subquery of name_links, which
+-- turns nested loops off, it would read all blocks of the state for each object.
+create or replace function kl_internal.attributes_with_words(p_state_id uuid, p_id bigint)
+returns jsonb
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = on  -- the caller turns it off
+set enable_seqscan = off  -- the table grows
+set plan_cache_mode = force_generic_plan  -- plan once
+as $$
+begin
+    return (select content.with_words from kl_internal.content_of(p_state_id, p_id) as content);
 end;
 $$;
 

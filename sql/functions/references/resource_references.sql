@@ -6,8 +6,7 @@ select
     link.used_state_name, link.used_address, link.used_type, link.identifier
 from (
     select found.*
-    from kl_internal.object_links(null, p_with_defaults => true) as found
-    where found.relation = 'uses'
+    from kl_internal.object_links(null, '{uses}', p_with_defaults => true) as found
     union all
     select 'uses', named.* from kl.name_references as named
 ) as link;
@@ -46,11 +45,13 @@ select
     link.state_id, link.state_name, link.address, link.used_type as type, link.identifier,
     link.used_state_id as other_state_id, link.used_state_name as other_state_name,
     link.used_address as other_address
-from kl_internal.object_links(kl_internal.shared_identifiers(), p_with_defaults => true) as link
+from kl_internal.object_links(
+    kl_internal.shared_identifiers(), '{manages}', p_with_defaults => true
+) as link
 -- The EXISTS only makes the view depend on kl.states. That keeps it out of kl_internal.state_views,
 -- the list of views that get the rows of other databases added. The links already include those
 -- rows.
-where link.relation = 'manages' and exists (select from kl.states as state);
+where exists (select from kl.states as state);
 
 comment on view kl.duplicate_resources is
 'The objects that several states manage, with the same type and identifier.
@@ -87,9 +88,11 @@ $$;
 -- The pairs of objects that share one of p_identifiers, or any identifier if that is null. relation
 -- is 'uses' for a reference, and 'manages' for a duplicate. The rows include the state names,
 -- because the planner cannot estimate a join with this result, and would read all states for each
--- link. p_with_defaults: an aws_default_* resource counts as the owner of its ID.
+-- link. p_relations: the relations to find. p_with_defaults: an aws_default_* resource counts as the
+-- owner of its ID.
 create or replace function kl_internal.object_links(
     p_identifiers   text[],
+    p_relations     text[] default '{uses, manages}',
     p_with_defaults boolean default false
 )
 returns table (
@@ -169,7 +172,7 @@ begin
     from mentions as f
     join owners as o on o.identifier = f.identifier and o.role = 'own'
         and (not o.is_ambiguous or f.mode = 'data' and f.type = o.type)
-    where not exists (
+    where 'uses' = any (p_relations) and not exists (
         select
         from owners as s
         where s.identifier = f.identifier and s.state_id = f.state_id and s.address = f.address
@@ -182,7 +185,7 @@ begin
         o.state_id, min(o.state_name), o.address, o.type, min(o.identifier)
     from owners as f
     join owners as o on o.identifier = f.identifier and o.kind = f.kind and o.state_id <> f.state_id
-    where not (f.is_default or o.is_default)
+    where 'manages' = any (p_relations) and not (f.is_default or o.is_default)
     group by f.state_id, f.address, o.state_id, o.address, o.type;
 end;
 $$;
