@@ -68,6 +68,7 @@ def test_the_view_names_cause_objects_and_remedy(server: Server) -> None:
         ("select * from resources_at('team/old')", [OLD]),
         ("table outputs", [VAULT]),
         ("table check_results", [VAULT]),
+        ("table resource_dependencies", [VAULT]),
     ],
 )
 def test_each_cause_gets_a_line(server: Server, sql: str, hidden: list[str]) -> None:

@@ -266,7 +266,7 @@ begin
 end;
 $$;
 
--- The masked attributes of an object.
+-- The masked attributes of an object, from the cache if that has them.
 create or replace function kl_internal.attributes_of(p_state_id uuid, p_id bigint)
 returns jsonb
 language plpgsql stable
@@ -277,7 +277,11 @@ set enable_seqscan = off  -- the table grows
 set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
-    return (select content.attributes from kl_internal.content_of(p_state_id, p_id) as content);
+    return (
+        select shown.attributes
+        from kl_internal.shown_objects as shown
+        where shown.state_id = p_state_id and shown.id = p_id
+    );
 end;
 $$;
 

@@ -24,7 +24,12 @@ begin
     select
         c.address, c.deposed, c.module, c.mode, c.type, c.name,
         kl_internal.projected(c.index_key::json), c.provider, c.document @> '{"status": "tainted"}',
-        c.attributes, c.opened_no, c.path
+        (
+            select shown.attributes
+            from kl_internal.shown_objects as shown
+            where shown.state_id = c.state_id and shown.id = c.id
+        ),
+        c.opened_no, c.path
     from kl_internal.contents as c
     where c.state_id = v_state.id and c.mode <> 'output'
         and c.opened_no <= v_no and (c.closed_no is null or c.closed_no > v_no);

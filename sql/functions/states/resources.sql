@@ -101,7 +101,11 @@ select
     case jsonb_typeof(c.document -> 'schema_version')
         when 'number' then (c.document -> 'schema_version')::numeric else 0
     end as schema_version,
-    c.attributes,
+    (
+        select shown.attributes
+        from kl_internal.shown_objects as shown
+        where shown.state_id = c.state_id and shown.id = c.id
+    ) as attributes,
     coalesce(c.document -> 'sensitive_attributes', '[]') as sensitive_attributes,
     c.opened_no as create_version_no, c.serial as create_serial,
     greatest(c.created_at, counted.valid_from) as created_at,
@@ -179,18 +183,21 @@ create or replace view kl.resource_dependencies
 with (security_barrier)
 as
 select
-    c.state_id, c.state_name, c.address, kl_internal.path_address(t.config_path) as depends_on,
-    o.address as depends_on_address
-from kl_internal.current_contents as c
-join kl_internal.dependency_sets as d on d.state_id = c.state_id and d.digest = c.dependencies
-cross join lateral unnest(d.config_paths) as t (config_path)
+    object.state_id, state.name as state_name, object.address,
+    kl_internal.path_address(listed.config_path) as depends_on, used.address as depends_on_address
+from kl_internal.clear_states as state
+join kl_internal.objects as object on object.state_id = state.id and object.closed_no is null
+join kl_internal.dependency_sets as list
+    on list.state_id = object.state_id and list.digest = object.dependencies
+cross join lateral unnest(list.config_paths) as listed (config_path)
 left join (
-    kl_internal.blocks as b
-    join kl_internal.objects as o
-        on o.state_id = b.state_id and o.block = b.digest and o.closed_no is null
-        and o.deposed is null
-) on b.state_id = c.state_id and b.config_path = t.config_path and o.id <> c.id
-where c.deposed is null;
+    kl_internal.blocks as block
+    join kl_internal.objects as used
+        on used.state_id = block.state_id and used.block = block.digest and used.closed_no is null
+        and used.deposed is null
+) on block.state_id = object.state_id and block.config_path = listed.config_path
+    and used.id <> object.id
+where object.deposed is null;
 
 comment on view kl.resource_dependencies is
 'One row for each resource instance and each instance that it depends on, directly or indirectly.

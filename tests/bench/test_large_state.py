@@ -1,0 +1,32 @@
+"""Queries of one large state among small ones, for which the planner expects a small state."""
+
+import pytest
+
+from tests.support import real_aws
+from tests.support.measuring import settle
+
+pytestmark = pytest.mark.bench
+
+_QUERIES = {
+    "references": "select count(*) from resource_references",
+    "dependencies": "select count(*) from resource_dependencies",
+    # These mask only the objects that the cache lacks.
+    "an earlier version": "select count(attributes) from resources_at('{name}', 'v1')",
+    "history": "select count(attributes) from resource_history where state_name = '{name}'",
+    "past accounts": "select count(account) from inventory_history where state_name = '{name}'",
+}
+
+
+def test_queries_of_a_large_state(meter):
+    for size in (200, 2000):
+        backend = meter.server.backend()
+        document = real_aws.document(size, backend.name)
+        backend.post(document).raise_for_status()
+        real_aws.change_one(document)
+        backend.post(document).raise_for_status()
+        settle(meter.server.superuser)
+
+        for name, query in _QUERIES.items():
+            with meter.counting(name, size):
+                [(count,)] = meter.server.as_kl_server(query.format(name=backend.name))
+            assert count > 0
