@@ -93,7 +93,7 @@ def test_a_reader_of_outputs_is_refused_while_slices_disagree(guarded):
     assert "different values for the output vpc" in refused.json()["message"]
     own = guarded.request(reader, "GET", "/v1/states/apps/split?slice=mine")
     assert own.json()["outputs"] == other
-    assert whole.get().json()["outputs"] == OUTPUTS
+    assert whole.get("current").json()["outputs"] == OUTPUTS
 
 
 def test_a_writer_still_reads_the_outputs(guarded):

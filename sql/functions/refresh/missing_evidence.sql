@@ -1,6 +1,7 @@
 -- The rule: a refresh stores nothing without evidence that each provider has read the right place.
 -- Evidence is the provider's block, its stored configuration, or an object that has kept its
--- identifier (drift/place_evidence.sql). A provider without arguments has only one place.
+-- identifier (drift/place_evidence.sql). A provider without arguments has only one place. For
+-- arguments that name no server, see unnamed_servers.sql.
 --
 -- Outside the root module, a provider without a stored configuration runs with an empty one, so
 -- the environment chooses its account or server. There it may find an unchanged object of the same

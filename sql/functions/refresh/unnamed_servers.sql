@@ -1,6 +1,6 @@
 -- The rule: if the environment chooses a provider's server, a refresh stores its drift only if one
 -- of its objects has kept its identifier (drift/place_evidence.sql). A provider block that leaves
--- the host to PGHOST does not say which server was read, and a role of the same name exists on each.
+-- the host to PGHOST does not say which server was read, and each may have a role of that name.
 --
 -- Such a refresh does not fail, because it would fail every night on the right server, too. It
 -- records its findings, and leaves the drifted and the gone objects as they are stored. A plan then
