@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.support.disk import App, item
 from tests.support.scoped_plans import install_providers
 
 # Because of its clock, no receipt lets -changed skip this root.
@@ -100,3 +101,27 @@ def test_data_sources_are_read_again_after_an_upstream_change_in_every_attempt(w
     with_data_source.plan(REVIEW)
     assert "idle" in with_data_source.kl(APPLY).planned
     assert "idle" in with_data_source.kl(APPLY).planned
+
+
+@pytest.mark.variant
+def test_a_root_in_a_cycle_is_skipped_if_the_outputs_that_it_reads_stay(repository):
+    output = 'output "name" { value = "first" }\n'
+    for name in "ab":
+        repository.root(name, output)
+    repository.apply()
+    repository.root("a", output + 'READ(b)\nR "a" { input = O.b.name }')
+    repository.root("b", output + 'READ(a)\nR "a" { input = [O.a.name, "old"] }')
+    repository.apply()
+    repository.edit("b/main.tf", "old", "new")
+    repository.kl(f"plan -recursive {REVIEW}")
+    assert repository.kl(APPLY).planned == {"b"}
+
+
+@pytest.mark.slow
+def test_the_apply_stores_the_drift_that_an_empty_plan_has_found(repository):
+    app = App(repository)
+    app.create(item("a"))
+    app.change("a", policy="open")
+    assert "1 root: 1 unchanged" in repository.kl(f"plan -recursive {REVIEW}").out
+    repository.kl(APPLY)
+    assert app.drift() == {"a": ("changed", "policy")}
