@@ -15,6 +15,8 @@ from tests.support.writing import put
 SECRET = "made-up-Sunshine-78"
 MASK = "(sensitive value)"
 _MOVE = "select kl.move_resources(%s, %s, %s, true)"
+# Every upgrade does this.
+_INVALIDATE_CACHE = "select kl_internal.invalidate_states(array(select id from kl_internal.states))"
 
 
 def thing(name, *marked, **attributes):
@@ -54,6 +56,7 @@ def migrate_again(database):
             " delete from kl_internal.sensitive_marks"
             " where digest = kl_internal.text_digest(marks::text)"
         )
+        conn.execute(_INVALIDATE_CACHE)
         assert SECRET in str(history(database))
         conn.execute(text)
 

@@ -88,8 +88,8 @@ $$;
 -- The pairs of objects that share one of p_identifiers, or any identifier if that is null. relation
 -- is 'uses' for a reference, and 'manages' for a duplicate. The rows include the state names,
 -- because the planner cannot estimate a join with this result, and would read all states for each
--- link. p_relations: the relations to find. p_with_defaults: an aws_default_* resource counts as the
--- owner of its ID.
+-- link. p_relations: the relations to find. p_with_defaults: an aws_default_* resource counts as
+-- the owner of its ID.
 create or replace function kl_internal.object_links(
     p_identifiers   text[],
     p_relations     text[] default '{uses, manages}',
