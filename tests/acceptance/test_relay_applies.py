@@ -5,6 +5,7 @@ import signal
 import tempfile
 import threading
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 
 import psutil
@@ -30,6 +31,13 @@ resource "restapi_object" "{name}" {{
 CHAIN = OBJECT.format(name="a", more="") + OBJECT.format(
     name="b", more="depends_on = [restapi_object.a]"
 )
+READS_IN_THE_APPLY = """
+data "external" "environment" {
+  program    = ["jq", "-n", "{relay: (env.TF_REATTACH_PROVIDERS // \\"none\\")}"]
+  depends_on = [restapi_object.a]
+}
+output "seen" { value = data.external.environment.result.relay }
+"""
 
 
 class SlowObjects(dict):
@@ -107,16 +115,42 @@ def test_nothing_remains_of_a_killed_job(terraform, cloud):
         os.killpg(run.process.pid, signal.SIGKILL)
 
 
-def test_two_configurations_and_a_saved_plan_are_not_relayed(terraform, cloud):
+def test_terraform_finishes_after_its_wrapper_is_killed(terraform, cloud, backend):
+    terraform.write(f'#!/bin/sh\n{terraform.program[0]} "$@"\nexit $?\n', "wrapper")
+    wrapper = terraform.folder / "wrapper"
+    wrapper.chmod(0o755)
+    with creating(replace(terraform, program=(str(wrapper),)), cloud) as run:
+        children = psutil.Process(run.process.pid).children()
+        [script] = [each for each in children if str(wrapper) in each.cmdline()]
+        script.kill()
+        wait_for(lambda: not script.is_running())
+    assert stored(backend) == ["a", "b"]
+
+
+@pytest.mark.opentofu
+def test_an_alias_and_a_utility_provider_are_relayed(terraform, cloud):
+    west = f'provider "restapi" {{\nalias = "west"\nuri = "{cloud.url}"\n}}\n'
+    key = 'resource "tls_private_key" "k" { algorithm = "ED25519" }\n'
+    terraform.write(west + key + OBJECT.format(name="c", more="provider = restapi.west"), "more.tf")
+    install_providers(terraform, "tls")
+    terraform("init")
+    done = relaying(terraform).attempt(*APPLY)
+    assert (done.exit_code, RELAYED in done.err) == (0, True), done
+    assert sorted(cloud.objects) == ["/items/a", "/items/b", "/items/c"]
+
+
+@pytest.mark.usefixtures("cloud")
+def test_a_saved_plan_is_not_relayed(terraform):
     kl = relaying(terraform)
     kl("plan", "-changed", "-out=saved")
     done = kl.attempt("apply", "saved")
     assert (done.exit_code, RELAYED in done.err) == (0, False), done
 
-    west = f'provider "restapi" {{\nalias = "west"\nuri = "{cloud.url}"\n}}\n'
-    both = OBJECT.format(name="c", more="") + OBJECT.format(
-        name="d", more="provider = restapi.west"
-    )
-    terraform.write(west + both, "more.tf")
-    done = kl.attempt(*APPLY)
-    assert (done.exit_code, RELAYED in done.err) == (0, False), done
+
+@pytest.mark.usefixtures("cloud")
+def test_a_program_in_the_apply_does_not_get_the_relay(terraform):
+    terraform.write(READS_IN_THE_APPLY, "more.tf")
+    install_providers(terraform, "external")
+    terraform("init")
+    relaying(terraform)(*APPLY)
+    assert terraform("output", "-raw", "seen") == "none"

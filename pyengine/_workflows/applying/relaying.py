@@ -1,8 +1,8 @@
 """Run an apply through the provider relay, if that cannot be the cause of a failure.
 
 An apply cannot be repeated without the relay, as a plan can. So it is relayed only if the relay has
-just served a plan of this command, and only if it keeps one provider configuration busy: gRPC
-closes a connection that has been idle for half an hour, and the relay cannot resume it.
+just served a plan of this command, and only if it runs no program of the configuration. Such a
+program may be another Terraform, which would inherit the relay's address.
 """
 
 import logging
@@ -19,11 +19,22 @@ from pyengine._workflows.terraform.plan import Plan
 from pyengine._workflows.terraform.relay.host import Host, hosting
 from pyengine._workflows.terraform.relay.plugins import find_plugins
 from pyengine.errors import KilolockError
+from pyengine.provider.address import config_address
 
 _LOG: Final = logging.getLogger("kilolock.relay")
-_BUILT_IN: Final = "terraform.io/builtin/terraform"
-# A provisioner or an action may take long, or run another Terraform. An ephemeral resource keeps
-# its provider open until the end.
+# Providers that are known to run no program. A relayed plugin never gets the relay's address.
+_RUNS_NO_PROGRAM: Final = frozenset(
+    {
+        "hashicorp/archive",
+        "hashicorp/cloudinit",
+        "hashicorp/null",
+        "hashicorp/random",
+        "hashicorp/time",
+        "hashicorp/tls",
+        "terraform.io/builtin/terraform",
+    }
+)
+# These may run a program, and the plan's changes do not show them.
 _NEEDS_PLAIN_RUN: Final = re.compile(rb"\b(?:provisioner|action_trigger|ephemeral)\b")
 
 
@@ -33,20 +44,26 @@ def relayed_apply(
 ) -> Iterator[Host | None]:
     """Yield the relay's host for the apply of a plan file, or None if Terraform must do without."""
     binary = root.binary
-    used = {change.provider for change in plan.changes if _BUILT_IN not in change.provider} - {""}
-    sources = {source for source in binary.relayed if any(source in name for name in used)}
-    texts = texts_of_file(file) if sources and len(used) == 1 else None
-    plugins = []
-    if texts and not any(map(_NEEDS_PLAIN_RUN.search, texts)):
-        wanted = set(map(without_default_host, sources))
-        with suppress(KilolockError, OSError):  # Terraform reports the problem itself
-            plugins = find_plugins(binary, binary.directory, lambda: root.configuration, wanted)
+    relayed = set(map(without_default_host, binary.relayed))
+    texts, plugins = None, []
+    with suppress(KilolockError, OSError):  # Terraform reports the problem itself
+        if relayed and _changing_providers(plan) <= relayed | _RUNS_NO_PROGRAM:
+            texts = texts_of_file(file)
+        if texts and not any(map(_NEEDS_PLAIN_RUN.search, texts)):
+            plugins = find_plugins(binary, binary.directory, lambda: root.configuration, relayed)
     if not (texts and plugins):
         yield None
         return
 
     with hosting(binary.directory, binary.environment(variables), plugins, texts) as host:
         yield host
-    _LOG.info("served %s in the apply", plugins[0].source if host.variables else "no provider")
+    served = ", ".join(plugin.source for plugin in plugins) if host.variables else "no provider"
+    _LOG.info("served %s in the apply", served)
     for line in "\n".join(host.problems).splitlines():
         root.reporter.notice(f"provider relay: {line.expandtabs()}")
+
+
+def _changing_providers(plan: Plan) -> set[str]:
+    """Return the sources of the providers that change or read something. Raises ProviderError."""
+    addresses = {change.provider for change in plan.changes} - {""}  # an output has none
+    return {config_address(address, None).source.short for address in addresses}

@@ -2,7 +2,8 @@
 
 If kl is killed, Terraform finishes its apply, so its providers must not die with kl. The host reads
 its request from a pipe, the *lifeline*, which Terraform inherits. It ends when kl writes another
-line, or when both kl and Terraform have exited, which closes the pipe.
+line, or when both kl and Terraform have exited, which closes the pipe. But it never ends while
+Terraform is connected: kl may have seen only the end of a wrapper script.
 
 The host stays in kl's process group, so that a signal for the group reaches the plugins as it does
 without kl, and a credential program can prompt. The host itself ends at no signal but SIGKILL.
@@ -92,6 +93,7 @@ def _serve(lifeline_descriptor: int) -> None:
         with session.serving(plugins, request.texts):
             _send(_TO_KL, session.variables)
             lifeline.readline()
+            session.wait_until_unused()
             failure = session.failure(b"")
     _send(_TO_KL, [*session.panics, *([failure] if failure else [])])
 

@@ -83,6 +83,7 @@ class Router:
         `cache` is the socket of the server that has the cached schemas.
         """
         self.failure: str | None = None
+        self.loop = asyncio.get_running_loop()
         self._executable, self._directory, self._environ = executable, directory, environ
         self._cache = _Destination(_Need.SCHEMA, asyncio.create_task(asyncio.sleep(0, cache)))
         # The unconfigured process that several connections may use.
@@ -94,6 +95,11 @@ class Router:
     def accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Serve a new connection in the background."""
         self._tasks.add(asyncio.create_task(self._serve(reader, writer)))
+
+    async def wait_until_unused(self) -> None:
+        """Wait until no connection is open."""
+        while unfinished := [task for task in self._tasks if not task.done()]:
+            await asyncio.wait(unfinished)
 
     async def close(self) -> str:
         """End all connections and processes. Return the panic message of one that crashed."""

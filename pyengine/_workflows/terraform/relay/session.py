@@ -72,6 +72,11 @@ class RelaySession:
             return "a call did not reach the plugin; it may be too large for the relay"
         return None
 
+    def wait_until_unused(self) -> None:
+        """Wait until Terraform has closed its connections, which it does only by exiting."""
+        for router, _ in self._served.values():
+            asyncio.run_coroutine_threadsafe(router.wait_until_unused(), router.loop).result()
+
     @contextmanager
     def serving(self, plugins: Sequence[Plugin], texts: Sequence[bytes] | None) -> Iterator[None]:
         """Serve the plugins until the `with` block ends.
@@ -157,7 +162,19 @@ async def _serve_schemas(stack: AsyncExitStack, served: schemas.PluginSchemas, p
 
     calls = {name: returning(response) for name, response in served.responses().items()}
     service = grpc.method_handlers_generic_handler(f"tfplugin{served.protocol}.Provider", calls)
-    server = grpc.aio.server(handlers=[service])
+    output = grpc.method_handlers_generic_handler(
+        "plugin.GRPCStdio", {"StreamStdio": grpc.unary_stream_rpc_method_handler(_stay_open)}
+    )
+    server = grpc.aio.server(handlers=[service, output])
     server.add_insecure_port(f"unix:{path}")
     await server.start()
     stack.push_async_callback(server.stop, None)
+
+
+async def _stay_open(*_: object) -> None:
+    """Never end the call that streams a plugin's output, as a real plugin does not.
+
+    After half an hour without an open call, Terraform's gRPC client drops its connection. The
+    router could not tell which configured process the next connection belongs to.
+    """
+    await asyncio.Event().wait()
