@@ -1,7 +1,9 @@
 """The environment in which Terraform and its providers, which are Go programs, waste least time."""
 
+import re
 from collections.abc import Iterable, Mapping
 from functools import cache
+from itertools import product
 from os import sysconf
 from pathlib import Path
 from typing import Final
@@ -18,6 +20,16 @@ _SDK_LOGS: Final = (
 # The heap may grow to four times its live data before a collection, instead of to twice that.
 _FEWER_COLLECTIONS: Final = {"GOGC": "300"}
 _AMPLE_BYTES: Final = 6 << 30
+# By default, about half of a Go program's peak is garbage. So a program that fits the memory can
+# work in this part of it. The limit is soft: a program that needs more only collects more often.
+_SHARE_OF_ONE_PROGRAM: Final = 0.6
+# The files of a control group, with a pattern for the limit in each. Version 1 also reports the
+# limits of those groups above a container that it cannot see.
+_LIMITS_OF_VERSION_1: Final = {
+    "memory.limit_in_bytes": r"\d+",
+    "memory.stat": r"hierarchical_memory_limit (\d+)",
+}
+_LIMITS_OF_VERSION_2: Final = {"memory.max": r"\d+", "memory.high": r"\d+"}
 _CGROUPS: Final = Path("/sys/fs/cgroup")
 _OWN_CGROUPS: Final = Path("/proc/self/cgroup")
 
@@ -40,22 +52,27 @@ def with_defaults(environ: Mapping[str, str], providers: Iterable[str] = ()) -> 
     defaults: dict[str, str] = {}
     if not wants_logs(environ):
         defaults |= dict.fromkeys([*_SDK_LOGS, *map(log_variable, providers)], "off")
-    if "GOMEMLIMIT" not in environ and has_memory_to_spare():
-        defaults |= _FEWER_COLLECTIONS
+    if "GOMEMLIMIT" not in environ:
+        defaults |= collection_settings()
     return defaults | dict(environ)
 
 
 @cache
-def has_memory_to_spare() -> bool:
-    """Return whether the machine is large, and no container limits this process to a part of it.
+def collection_settings() -> Mapping[str, str]:
+    """Return the variables for Go's garbage collector on this machine.
 
-    A limit may have been chosen to just fit Terraform, however high it is.
+    A container's limit may have been chosen to just fit Terraform, however high it is. So
+    collections are rarer only on a large machine without one. Everywhere, they become more frequent
+    near the end of the memory, which leaves room for kl itself.
     """
     machine = sysconf("SC_PHYS_PAGES") * sysconf("SC_PAGE_SIZE")
     try:
-        return machine >= _AMPLE_BYTES and all(limit >= machine for limit in _memory_limits())
+        usable = min([machine, *_memory_limits()])
     except (OSError, ValueError):
-        return False
+        return {}
+    soft_limit = {"GOMEMLIMIT": str(int(usable * _SHARE_OF_ONE_PROGRAM))}
+    has_memory_to_spare = usable == machine and machine >= _AMPLE_BYTES
+    return soft_limit | _FEWER_COLLECTIONS if has_memory_to_spare else soft_limit
 
 
 def _memory_limits() -> Iterable[int]:
@@ -64,12 +81,12 @@ def _memory_limits() -> Iterable[int]:
     for line in lines:
         _, controllers, name = line.split(":", 2)
         if controllers == "":
-            top, file_name = _CGROUPS, "memory.max"
-        elif "memory" in controllers.split(","):  # version 1 of control groups
-            top, file_name = _CGROUPS / "memory", "memory.limit_in_bytes"
+            top, limits = _CGROUPS, _LIMITS_OF_VERSION_2
+        elif "memory" in controllers.split(","):
+            top, limits = _CGROUPS / "memory", _LIMITS_OF_VERSION_1
         else:
             continue
         group = Path(name.lstrip("/"))
-        for file in (top / each / file_name for each in (group, *group.parents)):
-            if file.exists() and (limit := file.read_text(encoding="ascii").strip()) != "max":
-                yield int(limit)
+        for each, (file_name, pattern) in product((group, *group.parents), limits.items()):
+            if (file := top / each / file_name).exists():
+                yield from map(int, re.findall(pattern, file.read_text(encoding="ascii")))

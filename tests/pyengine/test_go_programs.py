@@ -3,9 +3,10 @@
 import pytest
 
 from pyengine import _go_programs
-from pyengine._go_programs import has_memory_to_spare, with_defaults
+from pyengine._go_programs import collection_settings, with_defaults
 
 GIB = 1 << 30
+HIDDEN_PARENT = f"cache 0\nhierarchical_memory_limit {GIB}\ntotal_cache 0"
 
 
 @pytest.fixture
@@ -21,9 +22,9 @@ def machine(tmp_path, monkeypatch):
 
     monkeypatch.setattr(_go_programs, "_CGROUPS", tmp_path)
     monkeypatch.setattr(_go_programs, "_OWN_CGROUPS", tmp_path / "own")
-    has_memory_to_spare.cache_clear()
+    collection_settings.cache_clear()
     yield describe
-    has_memory_to_spare.cache_clear()
+    collection_settings.cache_clear()
 
 
 @pytest.mark.parametrize(
@@ -36,6 +37,9 @@ def machine(tmp_path, monkeypatch):
         (16 * GIB, "0::/jobs/1", {"jobs/1/memory.max": "max", "jobs/memory.max": GIB}, None),
         (16 * GIB, "4:memory:/docker/1", {"memory/memory.limit_in_bytes": GIB}, None),
         (16 * GIB, "4:memory:/", {"memory/memory.limit_in_bytes": 1 << 62}, "300"),
+        (16 * GIB, "0::/", {"memory.max": "max", "memory.high": 8 * GIB}, None),
+        (16 * GIB, "4:memory:/task/1", {"memory/memory.stat": HIDDEN_PARENT}, None),
+        (16 * GIB, "unreadable", {}, None),
     ],
 )
 def test_collections_are_rarer_only_with_memory_to_spare(machine, size, groups, files, gogc):
@@ -43,9 +47,16 @@ def test_collections_are_rarer_only_with_memory_to_spare(machine, size, groups, 
     assert with_defaults({}).get("GOGC") == gogc
 
 
+@pytest.mark.parametrize(("limit", "usable"), [("max", 10 * GIB), (5 * GIB, 5 * GIB)])
+def test_a_program_leaves_room_for_kl(machine, limit, usable):
+    machine(10 * GIB, "0::/jobs/1", **{"jobs/memory.max": limit})
+    assert with_defaults({})["GOMEMLIMIT"] == str(usable * 3 // 5)
+
+
 def test_the_users_settings_stay(machine):
     machine(16 * GIB)
     assert with_defaults({"GOGC": "50"})["GOGC"] == "50"
+    assert with_defaults({"GOMEMLIMIT": "off"})["GOMEMLIMIT"] == "off"
     assert "GOGC" not in with_defaults({"GOMEMLIMIT": "1GiB"})
     assert "TF_LOG_SDK" not in with_defaults({"TF_LOG_PROVIDER": "debug"})
 
