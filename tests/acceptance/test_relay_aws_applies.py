@@ -63,8 +63,8 @@ resource "aws_ssm_parameter" "write_only" {
   to   = aws_ssm_parameter.after
 }
 import {
-  to       = aws_s3_bucket.imported
-  identity = { bucket = "by-hand" }
+  to = aws_s3_bucket.imported
+  id = "by-hand"
 }
 resource "aws_s3_bucket" "imported" {
   provider = aws.us
