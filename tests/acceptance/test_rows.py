@@ -113,6 +113,7 @@ def test_only_expressions_that_the_table_can_evaluate_are_rows(terraform):
         "operand": '!(1 == 2) && "open" == local.org.repos[each.key]',
         "heredoc": "<<-TEXT\n ${local.org.repos[each.key]}\n TEXT",
         "call": "contains([local.org.name], each.key)",
+        "unformatted": "[for key in [each.key] : upper(local.org.name)if true]",
         "prefix": 'local.org.people[T.team.input == "a" ? "a" : "b"]',
         "iterator": "[for key in [each.key] : local.org.repos[key]]",
         "object": "local.mixed[each.key]",
@@ -122,7 +123,8 @@ def test_only_expressions_that_the_table_can_evaluate_are_rows(terraform):
     text += "locals { mixed = { for k, v in local.org.repos : k => [v, T.team.id] } }\n"
     create(terraform, text + "".join(loop(value, name) for name, value in loops.items()))
     close_one(terraform)
-    assert skipping_loops(compare(terraform)) == {"repo", "operand", "heredoc", "call", "prefix"}
+    skipping = skipping_loops(compare(terraform))
+    assert skipping == {"repo", "operand", "heredoc", "call", "unformatted", "prefix"}
 
 
 @pytest.mark.costly

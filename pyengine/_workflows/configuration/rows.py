@@ -56,7 +56,8 @@ class Rows:
         # A loop over a block keeps its `for_each`, which has the condition and reads that block.
         keeps_loop = self._loops.describe(unit).loops_over
         edits = [] if keeps_loop else [(loop.start, loop.end, b"for_each = {}")]
-        rows = [(row.start, row.end, b"null") for row in self.of(unit)]
+        # The space keeps `null` apart from a keyword, as in `upper(var.name)if`.
+        rows = [(row.start, row.end, b"null ") for row in self.of(unit)]
         without_rows = self._parse(block, edits + rows)
 
         found = {}
