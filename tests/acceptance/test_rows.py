@@ -217,6 +217,13 @@ def test_entries_from_computed_paths_are_skipped(terraform):
 
 
 @pytest.mark.costly
+def test_a_computed_path_in_the_body_is_named_as_the_obstacle(terraform):
+    create(terraform, NOTICES + "-- other.tf --\n" + loop('file("texts/${local.files[each.key]}")'))
+    terraform.write("new", "texts/b")
+    assert "no entry, because terraform_data.other reads a computed path" in compare(terraform)
+
+
+@pytest.mark.costly
 def test_a_computed_file_that_is_written_after_the_table_is_planned(terraform):
     create(terraform, NOTICES)
     done = run(terraform, PLAN, fault=LOW_LIMITS + WRITE_AFTER_TABLE)

@@ -13,7 +13,7 @@ import msgpack
 from pyengine._workflows.configuration.addresses import Node, parse_target, show
 from pyengine._workflows.configuration.cut import find_created_first
 from pyengine._workflows.configuration.expressions import MODULE, PATH_NAME
-from pyengine._workflows.configuration.fingerprints import with_values
+from pyengine._workflows.configuration.fingerprints import Fingerprint, with_values
 from pyengine._workflows.configuration.graph import Edge
 from pyengine._workflows.configuration.loops import block_of
 from pyengine._workflows.configuration.named_files import NamedFiles, content_digest
@@ -67,6 +67,7 @@ class EntryInputs:
         self._created_first = find_created_first(root.configuration, guesses=True)
         self._find_files = cache(NamedFiles(root.configuration).find)
         self._content = cache(content_digest)
+        self._body = cache(self._hash_body)
         self.describe = cache(self._describe)
 
     def find_obstacle(self, unit: Node) -> str | None:
@@ -81,17 +82,23 @@ class EntryInputs:
             return "its instances may read one another"
         if show(unit) in self._named_by_statements(unit):
             return "a moved, import or removed block may name any of its instances"
-        return None
+        # The table can read the computed paths of a `for_each` or a row, but not those of the body.
+        return self._body(unit).volatile
+
+    def _hash_body(self, unit: Node) -> Fingerprint:
+        bodies = self._table.rows.bodies(unit)
+        return self._receipts.fingerprints.of_body(self._members(unit), bodies)
+
+    def _members(self, unit: Node) -> set[Node]:
+        return {node for node in self._loops.members(unit) if node.kind != "check"}
 
     def _describe(self, unit: Node) -> Loop | None:
         """Return the loop of a unit without an obstacle, or None if the table lacks its entries."""
-        cells, fingerprints = self._table.entries(unit), self._receipts.fingerprints
-        members = {node for node in self._loops.members(unit) if node.kind != "check"}
-        body = fingerprints.of_body(members, self._table.rows.bodies(unit))
-        shared_rows = self._hash_shared_rows(unit)
-        if cells is None or shared_rows is None or body.volatile:
+        cells, shared_rows = self._table.entries(unit), self._hash_shared_rows(unit)
+        if cells is None or shared_rows is None:
             return None
 
+        members, body = self._members(unit), self._body(unit)
         inputs = (node for row in self._table.rows.of(unit) for node in row.inputs)
         files = self._files_behind({block_of(unit), *inputs})
         # Only a provider can read such a file, and kl cannot tell for which entry.
