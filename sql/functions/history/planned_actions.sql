@@ -120,15 +120,7 @@ begin
     if v_base.encrypted then
         return;
     end if;
-    insert into kl_internal.staged_objects (
-        digest, block, dependencies, address, index_key, deposed, provider, body, unmarked
-    )
-    select
-        old.digest, old.block, old.dependencies, old.address, old.index_key, old.deposed,
-        old.provider, old.body, flag.unmarked
-    from unnest(p_ids) as replaced (id)
-    cross join lateral kl_internal.object_of(p_run.state_id, replaced.id) as old
-    cross join lateral kl_internal.unmarked(old.state_id, old.opened_no, old.unmarked) as flag;
+    perform kl_internal.stage_copies(p_run.state_id, p_ids);
 
     v_head.serial := v_base.serial;
     perform set_config('kl.actor', p_run.actor, true);

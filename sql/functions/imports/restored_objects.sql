@@ -41,7 +41,7 @@ $$;
 -- next version is written. p_found has their row IDs in kl_internal.objects. Each gets its imported
 -- values, unless the refresh has already staged values from the provider. Returns p_found without
 -- the objects that another refresh has already restored.
-create or replace function kl_internal.stage_restored(p_state_id uuid, p_found bigint[])
+create or replace function kl_internal.stage_reappeared(p_state_id uuid, p_found bigint[])
 returns bigint[]
 language sql volatile
 set search_path = pg_catalog, pg_temp

@@ -33,7 +33,7 @@ declare
     );
     v_found   kl_internal.refresh_outcome;
 begin
-    v_found.restored := kl_internal.stage_restored(
+    v_found.restored := kl_internal.stage_reappeared(
         p_run.state_id,
         p_returned || array(select unnest(v_removed) except select unnest(p_gone || p_unread))
     );
