@@ -3,7 +3,8 @@
 To warn of gaps, `reads` finds the columns and attributes that a query reads, and `names` the
 types, states and attributes that it names. They use `paths` for JSON operators, `items` for FROM
 clauses, and `tree` to walk a parse tree. `words` finds the constants for columns such as `action`.
-`deciding` finds the reads whose gaps make the result wrong.
+`changes` finds the attributes in conditions on that column. `shown` finds the columns that are only
+selected, and `deciding` the other reads, whose gaps make the result wrong.
 """
 
 import re

@@ -131,8 +131,13 @@ def find_types(nodes: Sequence[Placed]) -> set[str]:
     return set(filter(_TYPE_NAME.fullmatch, found))
 
 
-def find_named_paths(nodes: Sequence[Placed], scans: Sequence[Scan]) -> list[NamedPath]:
-    """Return the paths that a statement reads from the documents of objects."""
+def find_named_paths(
+    nodes: Sequence[Placed], scans: Sequence[Scan], decides: set[int]
+) -> list[NamedPath]:
+    """Return the paths that a statement reads from the documents of objects.
+
+    `decides` has the id() of each node that is not in a column which is only shown (shown.py).
+    """
     defined = defined_names(nodes)
     suppliers = [scan for scan in scans if scan.source in WITH_DOCUMENTS]
     named: list[NamedPath] = []
@@ -151,6 +156,8 @@ def find_named_paths(nodes: Sequence[Placed], scans: Sequence[Scan]) -> list[Nam
         else:
             continue
         paths = find_paths(node, parents) + find_aliased_paths(node, parents, nodes)
+        if id(node) not in decides:
+            paths = _uncompared(paths)
         for path in paths + find_element_paths(node, parents):
             types = union([origin.types for origin in origins])
             is_needed_in_each = (
@@ -170,34 +177,9 @@ def find_named_paths(nodes: Sequence[Placed], scans: Sequence[Scan]) -> list[Nam
     return named
 
 
-def find_changed_paths(nodes: Sequence[Placed], scans: Sequence[Scan]) -> list[NamedPath]:
-    """Return the attributes that conditions such as diff ->> 'path' = 'ami' look for in changes."""
-    views = [scan for scan in scans if scan.source != "jsonb_array_elements"]
-    if [scan.source for scan in views] != ["resource_changes"] or not views[0].types:
-        return []
-    if any(column_name(node) == "other_changes" for node, _ in nodes):
-        return []  # those paths are no attributes
-    names: set[str] = set()
-    for node, _ in nodes:
-        if isinstance(node, ast.A_Expr) and operator_of(node) in ("=", "<>"):
-            field, values = comparison(node)
-            if isinstance(field, ast.A_Expr) and constant_of(field.rexpr) == "path":
-                names.update(re.split(r"[.\[]", value)[0] for value in values or ())
-    return [
-        NamedPath(
-            *Path((name,), is_compared=False, is_optional=True),
-            column="attributes",
-            sources=["resource_changes"],
-            types=views[0].types,
-            states=views[0].states,
-            is_clear=True,
-            reports_masks=False,
-        )
-        for name in sorted(names - {""})
-    ]
-
-
-def find_typed_paths(nodes: Sequence[Placed], scans: Sequence[Scan]) -> list[NamedPath]:
+def find_typed_paths(
+    nodes: Sequence[Placed], scans: Sequence[Scan], decides: set[int]
+) -> list[NamedPath]:
     """Return a path for each column that may belong to a typed view. Its first step is the column.
 
     Only the database knows a view's columns, so it drops the others (notices/typed_reads.sql).
@@ -214,6 +196,8 @@ def find_typed_paths(nodes: Sequence[Placed], scans: Sequence[Scan]) -> list[Nam
             paths, qualifier = [Path((each.sval,)) for each in node.usingClause or ()], None
         else:
             continue
+        if id(node) not in decides:
+            paths = _uncompared(paths)
         items = items_in_reach(qualifier, parents)
         if any(item.source is None for item in items):
             items += starred
@@ -230,6 +214,10 @@ def find_typed_paths(nodes: Sequence[Placed], scans: Sequence[Scan]) -> list[Nam
             if _is_typed(item.source) and found not in named:
                 named.append(found)
     return named
+
+
+def _uncompared(paths: Sequence[Path]) -> list[Path]:
+    return [path._replace(is_compared=False) for path in paths]
 
 
 def _is_typed(source: str | None) -> bool:

@@ -42,11 +42,11 @@ def find_times(statement: ast.Node) -> list[str]:
     for node, parents in nodes:
         if (name := column_name(node)) in _TIMES:
             compared, is_start = _times_beside(node, parents)
-            if name in _AGES and not compared and not _only_sorts(parents):
+            if name in _AGES and not compared and not only_sorts(parents):
                 return []
             times += compared
             # As in "valid_to is null or valid_to > ...", an end may have an alternative.
-            has_start |= is_start and (name in _ENDS or not any(map(_is_or_not, parents)))
+            has_start |= is_start and (name in _ENDS or not any(map(is_or_not, parents)))
         elif isinstance(node, ast.NamedArgExpr) and node.name == "p_since" and node.arg:
             times.append(RawStream()(node.arg) if _is_constant(node.arg) else _ALL_TIME)
     if not has_start and _covers_all_time(nodes):
@@ -54,7 +54,8 @@ def find_times(statement: ast.Node) -> list[str]:
     return times
 
 
-def _is_or_not(node: Any) -> bool:  # noqa: ANN401 - a node
+def is_or_not(node: Any) -> bool:  # noqa: ANN401 - a node
+    """Return whether a node is OR or NOT, below which a condition need not hold."""
     return isinstance(node, ast.BoolExpr) and node.boolop != BoolExprType.AND_EXPR
 
 
@@ -174,7 +175,7 @@ def _is_constant(value: ast.Node) -> bool:
     return not any(isinstance(node, ast.ColumnRef | ast.SubLink) for node, _ in walk(value))
 
 
-def _only_sorts(parents: tuple[Any, ...]) -> bool:
+def only_sorts(parents: tuple[Any, ...]) -> bool:
     """Return whether a column arranges the rows of the result, and chooses none."""
     match parents:
         case (ast.SelectStmt(limitCount=None, limitOffset=None) as query, ast.SortBy()):

@@ -14,11 +14,11 @@ from msgspec import Struct
 from pglast import ast
 from pglast.enums import SetOperation
 
+from pyengine._statements.changes import find_changed_paths, find_compared_changes
 from pyengine._statements.items import union
 from pyengine._statements.names import (
     NamedPath,
     Scan,
-    find_changed_paths,
     find_named_paths,
     find_outputs,
     find_scans,
@@ -27,6 +27,7 @@ from pyengine._statements.names import (
 )
 from pyengine._statements.paths import contained_paths, is_only_shown
 from pyengine._statements.searches import searches_documents
+from pyengine._statements.shown import find_shown_columns, outside_of
 from pyengine._statements.tree import constant_of, function_name, own_tables, source_name, walk
 from pyengine._statements.words import Word, find_words
 
@@ -73,17 +74,21 @@ def find_reads(statement: ast.Node) -> Reads:
     """Return what a parsed query reads."""
     nodes = list(walk(statement))
     scans = find_scans(nodes)
+    deciding = outside_of(nodes, find_shown_columns(statement))
+    decides = {id(node) for node, _ in deciding}
+    compared_changes = find_compared_changes(deciding, scans)
+    paths = find_named_paths(nodes, scans, decides) + find_changed_paths(nodes, scans)
     reads = Reads(
         scans=scans,
         types=find_types(nodes),
-        paths=find_named_paths(nodes, scans) + find_changed_paths(nodes, scans),
-        typed_paths=find_typed_paths(nodes, scans),
+        paths=paths + (compared_changes or []),
+        typed_paths=find_typed_paths(nodes, scans, decides),
         words=find_words(nodes),
         outputs=find_outputs(nodes),
     )
     rows = {name for node, _ in nodes if (name := _name_of_rows(node))}
     passed_on = [ref for node, _ in nodes for ref in _passed_on(node)]
-    reads.compares_text = searches_documents(nodes, passed_on)
+    reads.compares_text = compared_changes is None or searches_documents(deciding, passed_on)
     # Only these can carry a column of a view to a star further out.
     has_passed_on = any(
         not isinstance(node.fields[-1], ast.A_Star) or _selects_views(parents)
@@ -113,7 +118,8 @@ def find_reads(statement: ast.Node) -> Reads:
                 keys = _keys_taken(node, parents[-1]) if name in _DOCUMENTS else []
                 reads.attributes.update(keys or ())
                 reads.whole_documents |= keys is None
-                reads.compares_values |= name == "value" and not is_only_shown(node, list(parents))
+                if name == "value" and id(node) in decides:
+                    reads.compares_values |= not is_only_shown(node, list(parents))
                 reads.whole_rows |= name in rows and not _only_counts(parents[-1])
         reads.whole_rows |= _renames_columns(node, has_passed_on=has_passed_on)
     return reads

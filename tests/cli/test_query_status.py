@@ -19,6 +19,7 @@ REFERENCES = "from resource_references where state_name = 'shop'"
 AMI = "properties ->> 'ami'"
 ID = "properties ->> 'id'"
 ADDRESS = "properties ->> 'public_ip'"
+IMAGES = f"with images as (select address, {AMI} as ami {SHOP})"
 
 MOVED = "state_name = 'moved'"  # its history starts today
 PERIODS = f"from inventory_history where {MOVED}"
@@ -115,6 +116,30 @@ def test_the_rows_and_the_warning_come_with_the_failure(server, capfdbinary, for
         f"select address {SHOP} and properties::text like '%treetop%'",
         f"select name {OUTPUTS} and value::text like '%treetop%'",
         "select from inventory join states as s using (state_id) where s.state_name = 'shopp'",
+        f"select value {OUTPUTS} and name = 'zones'",
+        f"{IMAGES} select address from images where ami = 'treetop'",
+        f"{IMAGES} select address from images order by ami limit 1",
+        f"{IMAGES} select distinct * from images",
+        f"{IMAGES} select ami, count(*) from images group by 1",
+        f"{IMAGES} select from images where images::text like '%treetop%'",
+        f"{IMAGES} select from images as renamed (a, b) where b = 'treetop'",
+        f"{IMAGES} select from images join (select 'treetop' as ami) as wanted using (ami)",
+        f"{IMAGES} select from images natural join (select 'treetop' as ami) as wanted",
+        f"{IMAGES} select from (select ami as image from images) as own where image = 'treetop'",
+        f"{IMAGES} select from (select * from images) as own where ami = 'treetop'",
+        f"{IMAGES} select from (select '' as a, '' as b union all table images) as t where b > ''",
+        f"select from (select '' as image union all select {AMI} {SHOP}) as own where image > ''",
+        f"select * from (select {AMI} {SHOP} order by 1) as own limit 1",
+        f"select from (select (select {AMI} {SHOP} limit 1) as image) as own where image > ''",
+        f"select * from (select properties ->> 'public_ipp' as ip {SHOP}) as own",
+        f"""select {CHANGES} and changes @> '[{{"path": "ami", "new": "treetop"}}]'""",
+        f"""select {CHANGES} and changes @> '[{{"old": "treetop"}}]'""",
+        f"""select {CHANGES} and changes @? '$[*] ? (@.new == "treetop")'""",
+        f"select {DIFFS} and diff ->> 'path' = 'ami' and diff ->> 'new' = 'treetop'",
+        f"select {DIFFS} and diff ->> 'path' <> 'id' and diff ->> 'new' = 'treetop'",
+        f"select {DIFFS} and (diff ->> 'path' = 'id' or diff ->> 'new' = 'treetop')",
+        f"""select {DIFFS} and changes @> '[{{"path": "public_ipp"}}]'""",
+        "select from diff_versions('shop') where changes -> 0 ->> 'new' = 'treetop'",
     ],
 )
 def test_a_result_that_may_be_wrong_fails(query, sql):
@@ -132,6 +157,7 @@ def test_a_result_that_may_be_wrong_fails(query, sql):
         f"select * {OLD}",
         f"select properties, resource_id {OLD} order by address limit 5",
         f"select {ID} {OLD} order by 1",
+        f"with own as (select address, resource_id, {ID} as id {OLD}) select * from own",
         f"select {ID} {OLD} union all select {AMI} {SHOP}",
         f"select {AMI} <> 'treetop' as masked {SHOP} and {AMI} in ('treetop', '(sensitive value)')",
         "select * from inventory where state_name = 'moved'",
@@ -171,6 +197,18 @@ def test_a_gap_that_the_result_shows_is_only_a_warning(query, sql):
         f"select {DIFFS} and diff ->> 'path' = 'public_ip'",
         f"select address from inventory_at({LAST_WEEK}) where state_name = 'shop'",
         f"select {REFERENCES} and used_state_name = 'moved'",
+        f"{IMAGES} select ami from images where address like 'aws%' order by ami",
+        f"{IMAGES}, own as (select * from images) select ami from own where address > ''",
+        f"{IMAGES}, own as (select ami as image from images) table own",
+        f"{IMAGES} select address, count(*) from images group by address",
+        f"select * from (select {AMI} {SHOP} union all select {AMI} {SHOP}) as own",
+        f"select (select {AMI} {SHOP} and address = 'aws_instance.b') as ami",
+        f"select * from (select name, value {OUTPUTS}) as own",
+        f"select * from (select properties as everything {SHOP}) as own",
+        f"""select {CHANGES} and changes @> '[{{"path": "ami"}}]'""",
+        f"""select {CHANGES} and changes @> '[{{"path": "id", "new": "i-1"}}]'""",
+        f"select diff ->> 'old', diff ->> 'new' {DIFFS} and diff ->> 'path' = 'ami'",
+        f"select {DIFFS} and diff ->> 'path' = 'id' and diff ->> 'new' = 'i-1'",
     ],
 )
 def test_a_query_that_meets_no_gap_passes(query, sql):
@@ -184,6 +222,12 @@ def test_the_columns_of_a_recordset_are_checked(query, column, status):
     rules = f"jsonb_to_recordset(properties -> 'ingress') as rule ({column} int)"
     done = query(f"select address from inventory, {rules} where {MOVED} and {column} = 22")
     assert done.exit_code == status
+
+
+@pytest.mark.variant
+def test_a_mistyped_output_gets_the_nearest_name(query):
+    done = query(f"select value {OUTPUTS} and name = 'zones'")
+    assert "no output of shop has the name zones; the nearest name is zone" in done.err
 
 
 def test_selecting_a_masked_value_is_no_failure(query):

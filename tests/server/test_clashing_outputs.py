@@ -3,6 +3,8 @@
 import pytest
 
 from tests.support.documents import instance, output, remote_state, resource, state
+from tests.support.placing import move_environment, run_kld
+from tests.support.service import running_server
 
 VPC = resource("vpc", module="module.network")
 CLASH = {"output": "vpc", "slice": "network", "owner": "rest"}
@@ -96,6 +98,33 @@ def test_a_moved_output_stays_masked(backend, network):
     save(backend.slice("rest"))
     query = "select name, value from kl.outputs where state_name = %(name)s"
     assert backend.rows(query) == [("login", "(sensitive value)")]
+
+
+@pytest.mark.slow
+def test_queries_see_the_outputs_of_slices_in_another_database(database):
+    run_kld(database, "workspace", "create", "acme")
+    far = run_kld(database, "environment", "create", "acme", "far").strip()
+    secret = output("treetop", sensitive=True)
+    with database.cluster.empty_database() as other:
+        with running_server(database) as server:
+            backend = server.backend(f"{far}/shop")
+            outputs = {"login": secret, "zone": output("north")}
+            backend.post(state(1, resource("a"), VPC, outputs=outputs)).raise_for_status()
+            save(backend.slice("network", "module.network"), login=secret, zone=output("south"))
+            save(backend.slice("rest"), zone=output("north"))
+        move_environment(database, "acme/far", other)
+
+        with running_server(database) as server:
+            moved, disputed, mistyped = (
+                server.client.post(
+                    "/v1/query", json={"sql": f"select value from outputs where name = '{name}'"}
+                ).json()
+                for name in ("login", "zone", "zones")
+            )
+    assert moved["rows"] == [["(sensitive value)"]]
+    assert "warnings" not in moved
+    assert "output_clashes" in disputed["warnings"][0]
+    assert "the nearest name is zone" in mistyped["warnings"][0]
 
 
 def test_renaming_the_output_ends_the_clash(backend, network):
