@@ -11,6 +11,7 @@ from pathlib import Path
 import psutil
 import pytest
 
+from tests.support import policies
 from tests.support.leftovers import is_alive
 from tests.support.relay import relaying
 from tests.support.rest_cloud import PROVIDER, running_rest_cloud
@@ -139,11 +140,31 @@ def test_an_alias_and_a_utility_provider_are_relayed(terraform, cloud):
     assert sorted(cloud.objects) == ["/items/a", "/items/b", "/items/c"]
 
 
-@pytest.mark.usefixtures("cloud")
-def test_a_saved_plan_is_not_relayed(terraform):
+@pytest.mark.opentofu
+@pytest.mark.parametrize("scope", [["-changed"], []])
+def test_a_saved_plan_is_relayed(terraform, cloud, scope):
     kl = relaying(terraform)
-    kl("plan", "-changed", "-out=saved")
+    kl("plan", *scope, "-out=saved")
     done = kl.attempt("apply", "saved")
+    assert (done.exit_code, RELAYED in done.err) == (0, True), done
+    assert sorted(cloud.objects) == ["/items/a", "/items/b"]
+
+
+@pytest.mark.usefixtures("cloud")
+@pytest.mark.parametrize(("in_plan", "in_apply"), [("off", "on"), ("on", "off")])
+def test_a_saved_plan_needs_the_relay_in_both_commands(terraform, in_plan, in_apply):
+    relaying(terraform, KL_RELAY=in_plan)("plan", "-changed", "-out=saved")
+    done = relaying(terraform, KL_RELAY=in_apply).attempt("apply", "saved")
+    assert (done.exit_code, RELAYED in done.err) == (0, False), done
+
+
+@pytest.mark.usefixtures("cloud")
+def test_the_check_of_terraforms_own_plan_does_not_make_its_apply_relayed(terraform, service):
+    terraform("plan", "-out=saved")
+    no_violations = "select state_name, address, '' as message from planned_changes where false"
+    with policies.stored(service, "lenient", no_violations):
+        done = relaying(terraform).attempt("apply", "saved")
+    assert "served registry.terraform.io/hashicorp/restapi" in done.err
     assert (done.exit_code, RELAYED in done.err) == (0, False), done
 
 

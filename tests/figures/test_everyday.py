@@ -96,6 +96,8 @@ def test_jobs_with_aws(terraform, service, size):
         jobs = RootComparison(f"{size:,} AWS objects", terraform, link)
         jobs.measure(*PLAN, edit, runs=1)
         jobs.measure(*APPLY, edit, runs=3 if size < 100 else 1)
+        saved = (f"{plan}; $0 apply ../plan" for plan in PLAN)
+        jobs.measure(*saved, edit, job="kl plan -changed -out, and its apply", runs=1)
     jobs.show()
 
 

@@ -47,6 +47,7 @@ from pyengine._workflows.planning.reverts.state_moves import (
 )
 from pyengine._workflows.planning.reverts.ways_out import name_ways_out
 from pyengine._workflows.planning.rounds.one_round import NATIVE
+from pyengine._workflows.planning.rounds.relaying import show_relayed
 from pyengine._workflows.policies.report import Report
 from pyengine._workflows.terraform.plan import Plan
 from pyengine._workflows.terraform.plan_file import read_plan
@@ -106,7 +107,7 @@ def _judge_and_apply(
     require_no_errored_state(root)
     policies.require_known_names(root, ignored_policies)  # each ignored policy must exist
 
-    show = cache(lambda: root.binary.output(root.show_command(path, flags)))
+    show = cache(lambda: show_relayed(root, root.show_command(path, flags), path))
     version_no = root.state.read_version_no()
     plan = read_plan(path, show, tofu=root.binary.is_tofu)
     policy_report = policies.check_plan(root, plan, lambda: shown_json(show()), ignored_policies)
@@ -138,6 +139,9 @@ def _judge_and_apply(
         return Failure(STOPPED, refusal.reason)
 
     manifest = _complete_manifest(root, path, plan, manifest)
+    # Only the plan has shown that the relay can serve its provider blocks. `show` configures none.
+    root.binary.relayed.clear()
+    root.binary.relayed.update(manifest.relayed)
     root.runs.lock_directory()
     run = _start_run(root, name, manifest)
     failure = apply_plan(root, run, path, plan, manifest, flags, verdict)

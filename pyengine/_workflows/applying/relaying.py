@@ -1,8 +1,8 @@
 """Run an apply through the provider relay, if that cannot be the cause of a failure.
 
 An apply cannot be repeated without the relay, as a plan can. So it is relayed only if the relay has
-just served a plan of this command, and only if it runs no program of the configuration. Such a
-program may be another Terraform, which would inherit the relay's address.
+served its plan, and only if it runs no program of the configuration. Such a program may be another
+Terraform, which would inherit the relay's address.
 """
 
 import logging
@@ -17,7 +17,7 @@ from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.rounds.relaying import texts_of_file
 from pyengine._workflows.terraform.plan import Plan
 from pyengine._workflows.terraform.relay.host import Host, hosting
-from pyengine._workflows.terraform.relay.plugins import find_plugins
+from pyengine._workflows.terraform.relay.plugins import find_plugins, is_enabled
 from pyengine.errors import KilolockError
 from pyengine.provider.address import config_address
 
@@ -43,11 +43,12 @@ def relayed_apply(
     root: RootModule, file: Path, plan: Plan, variables: Mapping[str, str | None]
 ) -> Iterator[Host | None]:
     """Yield the relay's host for the apply of a plan file, or None if Terraform must do without."""
-    binary = root.binary
+    binary, environ = root.binary, root.binary.environment(variables)
     relayed = set(map(without_default_host, binary.relayed))
     texts, plugins = None, []
     with suppress(KilolockError, OSError):  # Terraform reports the problem itself
-        if relayed and _changing_providers(plan) <= relayed | _RUNS_NO_PROGRAM:
+        is_wanted = relayed and is_enabled(environ)
+        if is_wanted and _changing_providers(plan) <= relayed | _RUNS_NO_PROGRAM:
             texts = texts_of_file(file)
         if texts and not any(map(_NEEDS_PLAIN_RUN.search, texts)):
             plugins = find_plugins(binary, binary.directory, lambda: root.configuration, relayed)
@@ -55,7 +56,7 @@ def relayed_apply(
         yield None
         return
 
-    with hosting(binary.directory, binary.environment(variables), plugins, texts) as host:
+    with hosting(binary.directory, environ, plugins, texts) as host:
         yield host
     served = ", ".join(plugin.source for plugin in plugins) if host.variables else "no provider"
     _LOG.info("served %s in the apply", served)

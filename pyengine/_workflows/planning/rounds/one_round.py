@@ -16,7 +16,7 @@ import subprocess
 import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -36,10 +36,9 @@ from pyengine._workflows.planning.rounds.foreground import buffering_errors
 from pyengine._workflows.planning.rounds.outdated import find_outdated
 from pyengine._workflows.planning.rounds.plan_output import pass_progress
 from pyengine._workflows.planning.rounds.relaying import (
-    Attempt,
     Texts,
     run_relayed,
-    texts_of_file,
+    show_relayed,
     texts_of_plan,
 )
 from pyengine._workflows.terraform import flags as terraform_flags
@@ -281,7 +280,10 @@ class Workplace:
             self._code, self._output = self._run_plan(args, attach, progress)
             return self._output if self._code is None else b""
 
-        self._run(attempt, self._texts)
+        if self._relayed:
+            run_relayed(self._root, attempt, self._texts, self._directory, self._variables)
+        else:
+            attempt({})
         printed = b""
         if self._in_foreground:
             self._root.reporter.error_output(self._output)
@@ -350,21 +352,11 @@ class Workplace:
 
     def show(self) -> bytes:
         """Return the plan as `terraform show -json` describes it."""
-        binary = self._root.binary
-        args = self._root.show_command(self.run.plan, self._flags, in_copy=bool(self._scratch))
-        shown = b""
-
-        def attempt(attach: Mapping[str, str]) -> bytes:
-            nonlocal shown
-            shown = b""
-            with suppress(KilolockError):  # Terraform has printed the reason
-                shown = binary.output(args, self._directory, self._variables | dict(attach))
-            return b""
-
-        self._run(attempt, lambda: texts_of_file(self.run.plan))
-        if not shown:
-            raise KilolockError("terraform_failed", f"{binary.name} show failed")
-        return shown_json(shown)
+        root, plan = self._root, self.run.plan
+        args = root.show_command(plan, self._flags, in_copy=bool(self._scratch))
+        if self._relayed:
+            return shown_json(show_relayed(root, args, plan, self._directory, self._variables))
+        return shown_json(root.binary.output(args, self._directory, self._variables))
 
     def _pull(self) -> Pulled:
         """Return the stored state, which only the binary can decrypt."""
@@ -381,17 +373,6 @@ class Workplace:
         configuration = root.configuration
         resources = configuration.nodes("resource") if configuration.providers.is_complete else []
         return Pulled(document, {node: configuration.providers.of(node) for node in resources})
-
-    def _run(self, attempt: Attempt, texts: Texts) -> None:
-        """Run a command. If it fails because of the provider relay, it runs again without it.
-
-        `attempt` takes the environment variables that attach Terraform to the relay. It returns
-        the errors in which to look for a failure of the relay, or b"".
-        """
-        if self._relayed:
-            run_relayed(self._root, attempt, texts, self._directory, self._variables)
-        else:
-            attempt({})
 
     def _read_texts(self) -> list[bytes] | None:
         """Return the configuration files and the stored types, for the relay to cut schemas to."""

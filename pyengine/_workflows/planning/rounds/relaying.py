@@ -7,7 +7,8 @@ the relay may have caused a failure, the command runs again without it.
 
 import logging
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 from zipfile import BadZipFile, ZipFile
@@ -72,6 +73,29 @@ def run_relayed(
             f" {failure}"
         )
         attempt({})
+
+
+def show_relayed(
+    root: RootModule,
+    args: Sequence[str],
+    plan: Path,
+    directory: Path | None = None,
+    variables: Mapping[str, str | None] | None = None,
+) -> bytes:
+    """Return the output of a `show` command for a plan file. Raises `terraform_failed`."""
+    shown = b""
+
+    def attempt(attach: Mapping[str, str]) -> bytes:
+        nonlocal shown
+        shown = b""
+        with suppress(KilolockError):  # Terraform has printed the reason
+            shown = root.binary.output(args, directory, {**(variables or {}), **attach})
+        return b""
+
+    run_relayed(root, attempt, lambda: texts_of_file(plan), directory, variables)
+    if not shown:
+        raise KilolockError("terraform_failed", f"{root.binary.name} show failed")
+    return shown
 
 
 def texts_of_plan(
