@@ -13,7 +13,7 @@ import pytest
 
 from tests.support import policies
 from tests.support.leftovers import is_alive
-from tests.support.relay import relaying
+from tests.support.relay import relaying, was_relayed
 from tests.support.rest_cloud import PROVIDER, running_rest_cloud
 from tests.support.scoped_plans import install_providers
 from tests.support.waiting import wait_for
@@ -164,7 +164,7 @@ def test_the_check_of_terraforms_own_plan_does_not_make_its_apply_relayed(terraf
     no_violations = "select state_name, address, '' as message from planned_changes where false"
     with policies.stored(service, "lenient", no_violations):
         done = relaying(terraform).attempt("apply", "saved")
-    assert "served registry.terraform.io/hashicorp/restapi" in done.err
+    assert was_relayed(done, "restapi")
     assert (done.exit_code, RELAYED in done.err) == (0, False), done
 
 
