@@ -3,17 +3,26 @@
 Every kept history starts somewhere. That makes a result wrong if the query asks about an earlier
 time, and is harmless if it asks only about later ones. A query of the history that names no start
 asks about all time.
+
+A *limit* is a condition that excludes the early rows, or a way of taking only the latest ones. Each
+use of a history view needs one: in its own query, or in every query that reads that query's rows.
 """
 
 from collections.abc import Sequence
 from typing import Any, Final
 
 from pglast import ast
-from pglast.enums import BoolExprType, NullTestType, SortByDir
+from pglast.enums import BoolExprType, BoolTestType, NullTestType, SortByDir
 from pglast.stream import RawStream
 
-from pyengine._statements.items import column_name
-from pyengine._statements.tree import Placed, constant_of, function_name, operator_of, walk
+from pyengine._statements.items import Item, column_name, items_of, qualifier_of
+from pyengine._statements.tree import (
+    Placed,
+    constant_of,
+    function_name,
+    operator_of,
+    walk,
+)
 
 _AGES: Final = ("first_seen_at", "changed_at")
 _ENDS: Final = ("valid_to", "deleted_at")
@@ -29,6 +38,8 @@ _ALL_TIME: Final = "'-infinity'"
 _COMPARING: Final = ("<", "<=", "=", ">", ">=", "BETWEEN", "@>")
 # The functions and casts that only round a time, or give it in another zone.
 _ROUNDING: Final = ("date", "date_trunc", "timestamp", "timestamptz", "timezone")
+# The functions that commonly present a time. Any other function may be an aggregate.
+_PRESENTING: Final = (*_ROUNDING, "age", "date_part", "extract", "now", "to_char")
 
 
 def find_times(statement: ast.Node) -> list[str]:
@@ -38,20 +49,15 @@ def find_times(statement: ast.Node) -> list[str]:
     """
     nodes = list(walk(statement))
     times = []
-    has_start = False
     for node, parents in nodes:
         if (name := column_name(node)) in _TIMES:
-            compared, is_start = _times_beside(node, parents)
+            compared, _ = _times_beside(node, parents)
             if name in _AGES and not compared and not only_sorts(parents):
                 return []
             times += compared
-            # As in "valid_to is null or valid_to > ...", an end may have an alternative.
-            has_start |= is_start and (name in _ENDS or not any(map(is_or_not, parents)))
         elif isinstance(node, ast.NamedArgExpr) and node.name == "p_since" and node.arg:
             times.append(RawStream()(node.arg) if _is_constant(node.arg) else _ALL_TIME)
-    if not has_start and _covers_all_time(nodes):
-        return [_ALL_TIME]
-    return times
+    return [_ALL_TIME] if _covers_all_time(nodes) else times
 
 
 def is_or_not(node: Any) -> bool:  # noqa: ANN401 - a node
@@ -60,27 +66,118 @@ def is_or_not(node: Any) -> bool:  # noqa: ANN401 - a node
 
 
 def _covers_all_time(nodes: Sequence[Placed]) -> bool:
-    """Return whether a query reads the history, and not only its latest rows or given versions."""
-    views = [node.relname for node, _ in nodes if isinstance(node, ast.RangeVar)]
-    history = [view for view in views if view in _HISTORY]
-    if not history:
+    """Return whether the rows of a history view can reach the result without passing a limit."""
+    queries = [(node, parents) for node, parents in nodes if isinstance(node, ast.SelectStmt)]
+    pending = [placed for placed in queries if _scans_history(*placed)]
+    seen = set()
+    while pending:
+        query, parents = pending.pop()
+        if id(query) in seen or _has_limit(query, parents):
+            continue
+        seen.add(id(query))
+        readers = _readers_of(parents, queries)
+        if not readers:
+            return True
+        pending += readers
+    return False
+
+
+def _scans_history(query: ast.SelectStmt, parents: tuple[Any, ...]) -> bool:
+    """Return whether a query reads a history view, and not only to look up a row's version."""
+    items = items_of(query, parents)
+    views = [item.source for item in items if item.source in _HISTORY]
+    if not views:
         return False
-    if history == ["state_versions"] and any(_joins_by_version(node) for node, _ in nodes):
-        return False  # it looks up the versions that other rows name
-    return not any(_takes_latest(node) or _picks_versions(node) for node, _ in nodes)
+    # A query with a single item can only join it with the row of an outer query.
+    may_be_lookup = views == ["state_versions"] or len(items) == 1
+    conditions = _own_nodes(query.fromClause, query.whereClause)
+    return not (may_be_lookup and any(map(_joins_by_version, conditions)))
+
+
+def _readers_of(parents: tuple[Any, ...], queries: Sequence[Placed]) -> list[Placed]:
+    """Return the queries that take their rows from the query below `parents`."""
+    match parents:
+        case (*_, ast.CommonTableExpr(ctename=table)):
+            return [
+                (query, above)
+                for query, above in queries
+                for node in _own_nodes(query.fromClause)
+                if isinstance(node, ast.RangeVar) and node.relname == table
+            ]
+        case (*_, ast.RangeSubselect() | ast.SelectStmt()):  # the latter is a union
+            enclosing = [node for node in parents if isinstance(node, ast.SelectStmt)]
+            return [placed for placed in queries if placed[0] is enclosing[-1]]
+    return []
+
+
+def _own_nodes(*clauses: Any) -> list[Any]:  # noqa: ANN401 - nodes
+    """Return the nodes of some clauses, without those of their subqueries."""
+    return [
+        node
+        for clause in clauses
+        for node, parents in walk(clause)
+        if not any(isinstance(parent, ast.SelectStmt) for parent in parents)
+    ]
+
+
+def _has_limit(query: ast.SelectStmt, parents: tuple[Any, ...]) -> bool:
+    # An item without a source is a subquery, which may pass on the rows of a history view.
+    items = [item for item in items_of(query, parents) if item.source in (*_HISTORY, None)]
+    return _takes_latest(query) or any(
+        _is_limit(condition, item) for item in items for condition in item.conditions
+    )
+
+
+def _is_limit(condition: Any, item: Item) -> bool:  # noqa: ANN401 - a node
+    """Return whether a condition admits only current rows, given versions or later times."""
+    match condition:
+        case ast.BoolExpr(boolop=BoolExprType.AND_EXPR, args=tuple(parts)):
+            return any(_is_limit(part, item) for part in parts)
+        case ast.BoolExpr(boolop=BoolExprType.OR_EXPR, args=tuple(parts)):
+            return all(_is_limit(part, item) for part in parts)
+        case ast.NullTest(nulltesttype=NullTestType.IS_NULL, arg=column):
+            return _name_in(item, column) in _ENDS
+        case ast.BooleanTest(booltesttype=BoolTestType.IS_TRUE, arg=tested):
+            return _is_limit(tested, item)
+        case ast.A_Expr(lexpr=tested, rexpr=ast.A_Const(val=ast.Boolean(boolval=True))):
+            return operator_of(condition) == "=" and _is_limit(tested, item)
+        case ast.A_Expr(lexpr=ast.ColumnRef() as column) if _name_in(item, column) in _VERSIONS:
+            return _is_lower_bound(column, condition) and bool(_constants_beside(column, condition))
+        case ast.A_Expr():
+            return _sets_start(condition, item)
+    return _name_in(item, condition) == "is_current"
+
+
+def _sets_start(comparison: ast.A_Expr, item: Item) -> bool:
+    """Return whether a comparison excludes the times before a constant one."""
+    for node, parents in walk(comparison):
+        if _name_in(item, node) in _TIMES and all(map(_is_operation, parents)):
+            _, is_start = _times_beside(node, parents)
+            if is_start:
+                return True
+    return False
+
+
+def _is_operation(node: Any) -> bool:  # noqa: ANN401 - a node
+    return isinstance(node, ast.A_Expr | ast.FuncCall | ast.TypeCast | ast.CoalesceExpr)
+
+
+def _name_in(item: Item, node: Any) -> str | None:  # noqa: ANN401 - a node
+    """Return the name of a column, unless its qualifier names another item."""
+    name = column_name(node)
+    return name if name and qualifier_of(node) in (None, item.alias) else None
 
 
 def _takes_latest(query: Any) -> bool:  # noqa: ANN401 - a node
     """Return whether a query keeps only the newest rows, or computes only their times."""
-    if not isinstance(query, ast.SelectStmt):
-        return False
     targets = query.targetList or ()
-    calls = [node for target in targets for node, _ in walk(target) if function_name(node)]
+    calls = [
+        node
+        for node in _own_nodes(targets, query.havingClause, query.sortClause)
+        if function_name(node) not in ("", *_PRESENTING)
+    ]
     if query.groupClause or any(function_name(call) == "max" for call in calls):
-        return bool(calls) and all(
-            function_name(call) == "max" and column_name(call.args[0]) in _SEQUENCE
-            for call in calls
-        )
+        return bool(calls) and all(map(_is_latest_time, calls))
     # DISTINCT ON takes the first row after its own keys. A plain DISTINCT has one key, None.
     groups = [key for key in query.distinctClause or () if key]
     keys = (query.sortClause or ())[len(groups) :]
@@ -92,14 +189,8 @@ def _takes_latest(query: Any) -> bool:  # noqa: ANN401 - a node
     return keys[0].sortby_dir == SortByDir.SORTBY_DESC and column_name(key) in _SEQUENCE
 
 
-def _picks_versions(condition: Any) -> bool:  # noqa: ANN401 - a node
-    """Return whether a condition asks for current rows, or for versions by a constant."""
-    match condition:
-        case ast.NullTest(nulltesttype=NullTestType.IS_NULL):
-            return column_name(condition.arg) in _ENDS
-        case ast.A_Expr(lexpr=ast.ColumnRef() as column) if column_name(column) in _VERSIONS:
-            return _is_lower_bound(column, condition) and bool(_constants_beside(column, condition))
-    return column_name(condition) == "is_current"
+def _is_latest_time(call: Any) -> bool:  # noqa: ANN401 - a node
+    return function_name(call) == "max" and not call.over and column_name(call.args[0]) in _SEQUENCE
 
 
 def _joins_by_version(node: Any) -> bool:  # noqa: ANN401 - a node

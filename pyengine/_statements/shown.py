@@ -15,7 +15,9 @@ from pyengine._statements.periods import only_sorts
 from pyengine._statements.searches import PRESENTING
 from pyengine._statements.tree import Placed, function_name, operator_of, walk
 
-_JSON_STEPS: Final = ("->", "->>", "#>", "#>>")
+# The operators and functions that take a part of a value, or join values to a longer one.
+_SHOWING_OPERATORS: Final = ("->", "->>", "#>", "#>>", "||")
+_SHOWING_FUNCTIONS: Final = (*PRESENTING, "concat", "concat_ws", "format")
 _RETURNING_VALUES: Final = (SubLinkType.EXPR_SUBLINK, SubLinkType.ARRAY_SUBLINK)
 
 
@@ -115,11 +117,11 @@ def _is_shown(value: Any) -> bool:  # noqa: ANN401 - a node of pglast
             return True
         case ast.TypeCast() | ast.A_Indirection():
             return _is_shown(value.arg)
-        case ast.A_Expr() if operator_of(value) in _JSON_STEPS:
+        case ast.A_Expr() if operator_of(value) in _SHOWING_OPERATORS:
             return _is_shown(value.lexpr) and _is_shown(value.rexpr)
         case ast.CoalesceExpr():
             return all(map(_is_shown, value.args or ()))
-        case ast.FuncCall(agg_filter=None, over=None) if function_name(value) in PRESENTING:
+        case ast.FuncCall(agg_filter=None, over=None) if function_name(value) in _SHOWING_FUNCTIONS:
             return not value.agg_distinct and all(map(_is_shown, value.args or ()))
     return False
 

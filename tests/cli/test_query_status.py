@@ -22,6 +22,8 @@ ADDRESS = "properties ->> 'public_ip'"
 IMAGES = f"with images as (select address, {AMI} as ami {SHOP})"
 
 MOVED = "state_name = 'moved'"  # its history starts today
+HISTORY = f"from resource_changes where {MOVED}"
+VERSIONS = f"from state_versions where {MOVED}"
 PERIODS = f"from inventory_history where {MOVED}"
 LAST_WEEK, TOMORROW = "now() - interval '7 days'", "now() + interval '1 day'"
 
@@ -77,6 +79,7 @@ def test_the_rows_and_the_warning_come_with_the_failure(server, capfdbinary, for
         f"select address {SHOP} and {ADDRESS} = '192.0.2.1'",
         f"select {AMI}, count(*) {SHOP} group by 1",
         f"select {AMI} = 'treetop' {SHOP}",
+        f"select from (select address || ({AMI}) as label {SHOP}) as own where label like '%top'",
         f"select address {OLD} and {ID} = 'a'",
         f"select distinct {ID} {OLD}",
         f"select {ID} {OLD} order by 1 limit 1",
@@ -101,11 +104,28 @@ def test_the_rows_and_the_warning_come_with_the_failure(server, capfdbinary, for
         f"select from resource_changes where {MOVED} and (created_at > {TOMORROW} or type > '')",
         f"select from resource_changes where {MOVED} and created_at::time > '18:00'",
         f"select max(created_at), count(*) from state_versions where {MOVED}",
+        f"select max(created_at) {HISTORY} group by address having count(*) < 10",
+        f"select count(*), (select max(created_at) {VERSIONS}) {HISTORY}",
+        f"select count(*) filter (where created_at > {TOMORROW}), count(*) {HISTORY}",
+        f"select address, valid_to is null as is_live {PERIODS}",
+        f"select address {PERIODS} and (valid_to is null or type = 'aws_vpc')",
+        f"select serial {VERSIONS} and not is_current",
+        f"select serial {VERSIONS} and is_current = false",
+        f"select {HISTORY} and created_at > {TOMORROW} and address in (select address {HISTORY})",
+        (
+            f"with own as (select * {HISTORY})"
+            " (table own order by created_at desc limit 1) union all table own"
+        ),
+        (
+            "select from resource_changes as c join inventory as i using (state_id, address)"
+            f" where c.{MOVED} and i.{MOVED} and i.changed_at > {TOMORROW}"
+        ),
         f"select address from inventory_history where {MOVED} and valid_to > {LAST_WEEK}",
         f"select author from activity where {MOVED} and created_at > {LAST_WEEK}",
         f"select author from list_activity(p_since => {LAST_WEEK})",
         f"select address from inventory_at({LAST_WEEK}) where {MOVED}",
         f"select address {CHANGES} and action = 'deleted'",
+        "select address from diff_versions('shop') where change = 'updated'",
         f"with own as (select * {CHANGES}) select from own where action in ('added', 'created')",
         "select from apply_runs as run join states using (state_id) where run.status = 'failure'",
         f"select {DIFFS} and diff ->> 'path' = 'public_ipp'",
@@ -170,7 +190,19 @@ def test_a_result_that_may_be_wrong_fails(query, sql):
             "select v.actor from resources as r join state_versions as v on v.state_id = r.state_id"
             f" and v.version_no = r.create_version_no where r.{MOVED} and v.{MOVED}"
         ),
+        f"select serial {VERSIONS} and is_current = true",
+        f"select now() - max(created_at) {VERSIONS}",
+        f"select state_name {VERSIONS} group by 1 having max(created_at) < now()",
+        f"select distinct on (state_name) actor {VERSIONS} order by state_name, created_at desc",
+        f"with own as (select * {HISTORY}) select count(*) from own where created_at > {TOMORROW}",
+        f"select * from (select * {HISTORY}) as own order by created_at desc limit 5",
+        f"(select created_at {HISTORY}) union select now() order by created_at desc limit 5",
+        (
+            f"select (select count(*) {HISTORY} and version_no = state_versions.version_no)"
+            f" {VERSIONS} and is_current"
+        ),
         f"select address {PERIODS} and valid_to is null",
+        f"select address {PERIODS} and (valid_to is null or valid_to > {TOMORROW})",
         f"select {PERIODS} and tstzrange(valid_from, valid_to) @> {TOMORROW}",
         f"select address from resource_changes where {MOVED} and created_at > {TOMORROW}",
         f"select * from inventory where {MOVED} and changed_at < {TOMORROW} order by changed_at",
@@ -209,6 +241,8 @@ def test_a_gap_that_the_result_shows_is_only_a_warning(query, sql):
         f"""select {CHANGES} and changes @> '[{{"path": "id", "new": "i-1"}}]'""",
         f"select diff ->> 'old', diff ->> 'new' {DIFFS} and diff ->> 'path' = 'ami'",
         f"select {DIFFS} and diff ->> 'path' = 'id' and diff ->> 'new' = 'i-1'",
+        f"select format('%s -> %s', diff ->> 'old', diff ->> 'new') {DIFFS}",
+        f"select address || ': ' || ({AMI}) {SHOP}",
     ],
 )
 def test_a_query_that_meets_no_gap_passes(query, sql):

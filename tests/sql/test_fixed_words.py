@@ -33,7 +33,9 @@ def test_each_listed_column_exists_and_is_reported(owner_conn):
     pairs = listed.fetchall()
     assert {column for column, _ in pairs} == set(COLUMNS)
     calls = {
+        "diff_versions": "diff_versions('')",
         "inventory_at": "inventory_at(null)",
+        "list_activity": "list_activity()",
         "resources_at": "resources_at(null, null::text)",
         "state_history": "state_history(null)",
     }

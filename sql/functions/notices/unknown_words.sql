@@ -31,6 +31,7 @@ as $$
         ),
         ('actions', '{planned_changes}', '{no-op, create, read, update, delete, forget}'),
         ('change', '{resource_changes}', '{added, changed, removed}'),
+        ('change', '{diff_versions}', '{added, changed, removed, encrypted}'),
         (
             'coverage', '{refresh_coverage}',
             '{covered, never refreshed, failed, superseded, outdated, encrypted}'
@@ -49,9 +50,13 @@ as $$
                 planned_resources}',
             '{managed, data}'
         ),
-        ('run_status', '{activity}', '{running, committed, failed, aborted, expired}'),
         (
-            'source', '{activity, resource_changes, state_history, state_versions, states}',
+            'run_status', '{activity, list_activity}',
+            '{running, committed, failed, aborted, expired}'
+        ),
+        (
+            'source',
+            '{activity, list_activity, resource_changes, state_history, state_versions, states}',
             '{apply, http_backend, import, refresh, move, remove, rollback, edit}'
         ),
         (
