@@ -49,6 +49,18 @@ def test_the_user_can_confirm_the_server(backend):
     assert stored(team) == {"a": 9}
 
 
+@pytest.mark.variant
+def test_accepted_drift_does_not_return_although_the_state_lacks_it(backend):
+    team = Team(backend)
+    team.apply(role("a"), role("b"))
+    refresh_elsewhere(team)
+    team.news()
+    team.call("accept_drift", addresses=["x_role.a", "x_role.b"], reason="intended")
+    refresh_elsewhere(team)
+    assert team.findings() == []
+    assert team.news() == []
+
+
 @pytest.mark.parametrize(
     ("source", "config", "expected"),
     [
