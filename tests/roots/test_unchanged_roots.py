@@ -125,3 +125,18 @@ def test_the_apply_stores_the_drift_that_an_empty_plan_has_found(repository):
     assert "1 root: 1 unchanged" in repository.kl(f"plan -recursive {REVIEW}").out
     repository.kl(APPLY)
     assert app.drift() == {"a": ("changed", "policy")}
+
+
+@pytest.mark.slow
+def test_a_root_is_stopped_if_its_object_has_gone_with_an_upstream_one(repository, scope):
+    app = App(repository)
+    database = 'R "database" { triggers_replace = "old" }\noutput "name" { value = "shop" }'
+    repository.root("base", database)
+    reader = "READ(base)\nlocals { now = [timestamp(), O.base.name] }"
+    app.create(reader, item("kept"), item("schema"))
+    repository.edit("base/main.tf", "old", "new")
+    repository.kl(f"plan -recursive {scope} {REVIEW}")
+
+    (app.disk / "schema.json").unlink()  # as the replacement of the database would
+    assert repository.kl(APPLY, 1).results == {"base": "applied", "app": "stopped"}
+    assert repository.kl(APPLY, 1).results["app"] == "stopped"

@@ -20,6 +20,7 @@ from pyengine._workflows.roots.outcome import Status
 from pyengine._workflows.roots.reviewing.digests import keyed_hash
 from pyengine._workflows.roots.reviewing.lookup_matching import has_lookups
 from pyengine._workflows.roots.reviewing.lookups import find_changing
+from pyengine._workflows.roots.reviewing.review_file import Review
 from pyengine._workflows.roots.running.work import RootTask
 from pyengine._workflows.roots.skipping.inputs import Inputs
 from pyengine._workflows.roots.skipping.receipts import digests_of, find_unusable_state
@@ -53,11 +54,29 @@ def is_as_reviewed(task: RootTask) -> bool:
     reviewed = review.by_name[root.name]
     if reviewed.result != Status.UNCHANGED.value or not reviewed.unchanged_digests:
         return False
+    if _may_have_lost_objects(task, review):
+        return False
     inputs = task.comparison.hash_inputs(root)
     if inputs is None:
         return False
     upstream = task.repository.read_upstream([root])
     return _digest(task, inputs, upstream) in reviewed.unchanged_digests
+
+
+def _may_have_lost_objects(task: RootTask, review: Review) -> bool:
+    """Return whether a root's objects may have gone with an object of an upstream root.
+
+    A database that is replaced under the same name takes its schemas with it, and changes no
+    output. A creation counts, too, because it may restore an object that was deleted by hand. The
+    review has these changes even if an earlier attempt has made them.
+    """
+    upstream = {other.name for other in task.order.reaching(task.root)}
+    return any(
+        change.changes_object and not {"create", "delete"}.isdisjoint(change.actions)
+        for reviewed in review.roots
+        if reviewed.name in upstream
+        for change in reviewed.changes
+    )
 
 
 def _may_look_up_a_change(task: RootTask, module: RootModule) -> bool:
