@@ -4,7 +4,7 @@ import pytest
 
 from tests.support.real_services import helm
 from tests.support.relay import relaying, shown, was_relayed
-from tests.support.scoped_plans import write_version
+from tests.support.scoped_plans import install_providers, write_version
 
 pytestmark = pytest.mark.slow
 
@@ -34,6 +34,13 @@ terraform {
 -- chart/Chart.yaml --
 {apiVersion: v2, name: shop, version: 1.0.0}
 """
+DEPRECATED_AND_FAILING = """
+provider "kubernetes" { host = "%s" }
+resource "kubernetes_config_map" "old" {
+  metadata { name = "old" }
+}
+output "failing" { value = tonumber(kubernetes_config_map.old.metadata[0].name) }
+"""
 
 
 @pytest.fixture
@@ -61,3 +68,13 @@ def test_the_plan_and_the_applies_equal_terraforms(edited, backend, kubernetes):
     done = kl.attempt("apply", "-changed", "-auto-approve")
     assert (done.exit_code, "kubernetes in the apply" in done.err) == (0, True), done
     assert edited.attempt("plan", "-detailed-exitcode").exit_code == 0
+
+
+def test_a_deprecated_type_does_not_repeat_a_failed_plan(terraform, backend):
+    install_providers(terraform, "kubernetes")
+    terraform.write(DEPRECATED_AND_FAILING % backend.address)  # the plan sends no request
+    terraform("init")
+    done = relaying(terraform).attempt("plan", "-changed")
+    assert (done.exit_code, was_relayed(done, "kubernetes")) == (1, True), done
+    assert "use kubernetes_config_map_v1" in done.out + done.err
+    assert "again without the provider relay" not in done.err

@@ -39,6 +39,8 @@ _MOST_FILES: Final = 24  # of up to 10 MB each
 _POLL_SECONDS: Final = 0.1
 _SWITCH: Final = re.compile(r"(?i)true|false|yes|no|on|off|[01tf]")
 _INVALID_TYPE: Final = re.compile(rb"Invalid (resource|data|ephemeral|action|list)")
+# The warnings before an error. That of a deprecated type names its successor, which may be cut.
+_WARNINGS: Final = re.compile(rb"(?s)Warning: .*?(?=Error: )")
 _MAPS: Final = (
     "resource_schemas",
     "data_source_schemas",
@@ -107,7 +109,7 @@ class PluginSchemas:
 
         For a misspelt type, Terraform suggests a name from the whole schema.
         """
-        names = self._names(errors)
+        names = self._names(_WARNINGS.sub(b"", errors))
         if not _INVALID_TYPE.search(errors):
             return sorted(names & self._removed)
         served = set().union(*self._maps)
