@@ -272,11 +272,11 @@ def test_a_topic_and_its_policy_are_no_duplicates(database):
     ]
 
 
-def run_all_queries(database: Database, timeout: str) -> None:
+def run_all_queries(database: Database, timeout: str, without: str | None = None) -> None:
     with database.connect("kl_query") as analyst:
         analyst.execute(f"set statement_timeout = '{timeout}'")
-        for path in QUERIES.values():
-            analyst.execute(path.read_bytes())
+        for name in sorted(QUERIES.keys() - {without}):
+            analyst.execute(QUERIES[name].read_bytes())
 
 
 @pytest.mark.costly
@@ -291,7 +291,9 @@ def test_no_query_compares_all_resources_with_all_others(cluster: Cluster) -> No
             item["attributes"]["bucket"] = item["attributes"]["id"]
     with cluster.clone() as database:
         put(database, "large", large)
-        run_all_queries(database, timeout="2min")  # each masks all objects again
+        # Without the cache, each query masks all objects again. A blast radius across states would
+        # also search them for identifiers, which is linear, but takes about 16 ms for each.
+        run_all_queries(database, timeout="2min", without="blast_radius_of_hubs")
         with database.connect("postgres") as conn:
             settle(conn)
         run_all_queries(database, timeout="15s")
