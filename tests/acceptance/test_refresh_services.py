@@ -249,7 +249,7 @@ def test_a_namesake_on_the_server_of_the_environment_is_not_stored(terraform, ba
     with real_services.running_postgresql() as staging:
         staging.api.execute("create role app connection limit 99")
         terraform.variables.update(staging.variables)
-        assert "the drift of 2 objects was not stored" in kl(terraform)("refresh")
+        assert "the changes of 2 objects were not stored" in kl(terraform)("refresh")
     assert backend.get().json()["resources"] == before
 
     terraform.variables.update(postgresql.variables)
