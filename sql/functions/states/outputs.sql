@@ -10,18 +10,18 @@ where c.mode = 'output'
 union all
 -- An output that has moved to another slice, which has not saved since.
 select
-    c.state_id, state.name, c.name, c.attributes, c.document -> 'type',
+    state.id, state.name, c.name, c.attributes, c.document -> 'type',
     c.document @> '{"sensitive": true}', c.opened_no, c.serial, c.created_at
-from (
-    select distinct own.state_id, own.equal_id
+from kl_internal.clear_states as state
+cross join lateral (
+    select distinct own.equal_id
     from kl_internal.slice_outputs as own
-    where own.has_moved
+    where own.state_id = state.id and own.has_moved
 ) as moved
-join kl_internal.clear_states as state on state.id = moved.state_id
 cross join lateral (
     select content.*
     from kl_internal.contents as content
-    where content.state_id = moved.state_id and content.id = moved.equal_id
+    where content.state_id = state.id and content.id = moved.equal_id
     offset 0  -- forces an index lookup, whatever the row estimates
 ) as c;
 
