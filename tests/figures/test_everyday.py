@@ -92,6 +92,8 @@ def test_jobs_with_an_organization(terraform, service, repositories):
 def test_jobs_with_aws(terraform, service, size):
     with running_cloud() as url, link_to(url) as link:
         edit = scenes.create_aws_services(terraform, link.url, size)
+        # Terraform's next apply turns null tags into empty maps, which would end cached results.
+        terraform.apply()
         _cache_results(terraform, service)
         jobs = RootComparison(f"{size:,} AWS objects", terraform, link)
         jobs.measure(*PLAN, edit, runs=1)
