@@ -194,6 +194,10 @@ def _create_slice(url: str, state: str, kind: str, name: str) -> None:
     if kind == "key":
         narrowed = place | {"writes": writes, "reads": []}
         httpx.post(f"{url}/v1/call/narrow_slice", json=narrowed).raise_for_status()
+        # An apply that has not said what it changes would wait for that of the other key.
+        types = [{"provider": "terraform.io/builtin/terraform", "type": "terraform_data"}]
+        changes = place | {"types": types, "names": [], "updates": []}
+        httpx.post(f"{url}/v1/call/request_turns", json=changes).raise_for_status()
 
 
 def _run(clients: int, seconds: int, megabytes: int) -> tuple[Notes, Counter[str]]:
