@@ -122,7 +122,7 @@ def test_a_child_counts_after_its_parent_was_renamed(roles):
     main.edit("main.tf", '"postgresql_role" "all"', '"postgresql_role" "apps"')
     main.edit("main.tf", "postgresql_role.all", "postgresql_role.apps")
     main.commit("main.tf", "", "moved {\nfrom = postgresql_role.all\nto = postgresql_role.apps\n}")
-    main.kl(APPLY)
+    main.terraform.apply(None, "-target=postgresql_role.all", "-target=postgresql_role.apps")
     assert roles.team.has('"postgresql_role.all"'), "the grants keep their old dependency"
 
     ann = roles.engineer("ann", "roles", "shop", 20)
