@@ -279,6 +279,34 @@ def test_values_reach_the_instances_of_a_module(compare, edit, name, repetition,
     assert not compare(text, ADD_C, address % anns, ("large}", "small}"), address % bobs)
 
 
+IMAGES = """
+R "task" {
+  for_each = local.images
+  input    = each.value
+}
+R "grant" {
+  for_each = local.images
+  input    = each.key
+}
+locals { images = %s }
+-- images.yml --
+{a: "old", b: 1}
+"""
+
+
+@pytest.mark.parametrize("images", ['yamldecode(file("images.yml"))', '{a: "old", b: 1}'])
+def test_the_reader_of_a_key_does_not_read_its_value(compare, images):
+    text, grant = IMAGES % images, 'T.grant["a"]'
+    assert not compare(text, ("old", "new"), 'T.task["a"]', (), grant)
+    assert compare(text, ('a: "old", ', ""), '-T.task["a"]', (), grant)
+    assert compare(text, ("old", "new"), 'T.task["a"]', (), f'{grant} T.task["a"]')
+
+
+def test_a_collection_differs_from_null(compare):
+    text = f'R "x" {{ input = {BUCKETS}.a != null }}\nR "y" {{ input = {BUCKETS}.a }}\n{DATA}'
+    assert compare(text, (), "T.x", ("{size: small}", "null"), "T.y")
+
+
 def test_a_new_call_shares_the_text_of_its_module(compare):
     call = ("-- site/", 'module "new" {\n source = "./site"\n acl = 1\n}\n-- site/')
     edit = ("[var.acl,", '["encrypted", var.acl,')

@@ -55,7 +55,7 @@ class Source:
     @property
     def presence(self) -> "Source":
         """Return the source that stands for the mere existence of this one."""
-        return self.child(Aspect.PRESENCE, None)
+        return self.child(Aspect.PRESENCE, self.content != ABSENT)
 
     def lineage(self) -> Iterator["Source"]:
         """Yield the root, the sources between, and this one."""
