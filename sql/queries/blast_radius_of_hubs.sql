@@ -23,9 +23,9 @@ hub as (
     limit 1
 )
 select
-    s.state_name,
+    s.state_name as hub_state,
     h.depends_on as hub,
-    b.dependent_state,
+    kl.unqualified_name(b.dependent_state) as state_name,
     b.address,
     b.depth
 from hub as h
