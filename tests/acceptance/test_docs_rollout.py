@@ -18,7 +18,7 @@ from tests.support.github_runner import GitHub
 from tests.support.gitlab_runner import GitLab
 from tests.support.identity import running_issuer
 from tests.support.pages import ROOT
-from tests.support.policies import stored
+from tests.support.policies import HIDDEN, stored
 from tests.support.reader import reading
 from tests.support.service import running_server
 from tests.support.terraform import Terraform, programs
@@ -220,10 +220,12 @@ def test_a_workflow_applies_only_what_was_reviewed(server, repository, state):
 @pytest.mark.parametrize("repository", [GitHub], indirect=True)
 def test_a_manual_run_overrides_a_policy(server, repository):
     commit = repository.commit(configuration("prod", 1))
-    policy = "select state_name, address, 'ask @all first' as message from planned_changes"
+    policy = "select state_name, address, 'ask first' as message from planned_changes"
     with stored(server, "freeze", policy):
         assert repository.run("pull_request", commit, "refs/heads/topic").exit_code == 1
-        assert "ask `@all` first" in repository.api.comments[0]["body"]
+        comment = repository.api.comments[0]["body"]
+        assert "policy freeze: terraform_data.database" in comment
+        assert HIDDEN in comment  # the job's token is limited to a prefix
         job = repository.run("workflow_dispatch", commit, ignore_policies="freeze").approve()
     assert job.exit_code == 0, job.log
 

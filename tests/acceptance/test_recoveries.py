@@ -193,7 +193,7 @@ def test_one_of_two_databases_is_lost(installation, lost):
     name = "other" if lost == "other" else "kilolock"
     installation.postgresql.as_superuser(f"drop database {name} with (force)", "postgres")
     restored = _restore(installation, f"{lost}.dump")
-    replace_other, reconnect, _ = _recipes(SCALING, "disaster-recovery")
+    replace_other, reconnect, *_ = _recipes(SCALING, "disaster-recovery")
     if lost == "other":
         installation.run(re.sub(r"postgresql://\S+", lambda _: restored, replace_other))
     else:

@@ -132,6 +132,8 @@ def test_records_that_cannot_be_stored_fail_no_root(repository, front):
 
     def bookkeeping(path):
         name = path.removeprefix("/v1/call/")
+        if name == "record_run_inputs":  # the guards need it, so an apply does not begin without it
+            return False
         if name.startswith("record_") or name == "delete_slice":
             failed.add(name)
         return name in failed

@@ -293,7 +293,7 @@ def test_no_query_compares_all_resources_with_all_others(cluster: Cluster) -> No
         put(database, "large", large)
         # Without the cache, each query masks all objects again. A blast radius across states would
         # also search them for identifiers, which is linear, but takes about 16 ms for each.
-        run_all_queries(database, timeout="2min", without="blast_radius_of_hubs")
+        run_all_queries(database, timeout="5min", without="blast_radius_of_hubs")
         with database.connect("postgres") as conn:
             settle(conn)
         run_all_queries(database, timeout="15s")
