@@ -34,6 +34,8 @@ class Reason(Enum):
     # Added as a precaution, before any plan has shown that the value changes.
     DOWNSTREAM = "it reads a value that may change"
     NEEDED = "a planned block depends on it"
+    # It is planned only to save a run of Terraform (changed/samples.py).
+    SAMPLE = "it shows that its provider reaches the right account"
 
     @property
     def is_routine(self) -> bool:
@@ -41,7 +43,8 @@ class Reason(Enum):
 
         `-explain` groups such blocks by reason and module. Any other block gets its own line.
         """
-        return self in (Reason.VOLATILE, Reason.UNEXAMINED, Reason.DOWNSTREAM, Reason.NEEDED)
+        is_always = self in (Reason.VOLATILE, Reason.UNEXAMINED)
+        return is_always or self in (Reason.DOWNSTREAM, Reason.NEEDED, Reason.SAMPLE)
 
 
 class PlanCause(Struct, frozen=True, gc=False):

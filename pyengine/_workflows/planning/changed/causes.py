@@ -8,8 +8,8 @@ from pyengine._workflows.planning.caching.reasons import PlanCause, Reason
 
 # A dependent that is planned only to save a round.
 PRECAUTION: Final = PlanCause(Reason.DOWNSTREAM)
-# A precaution needs no plan at all, and an unexamined block only one without a refresh.
-_LIGHT_REASONS: Final = {Reason.DOWNSTREAM: 0, Reason.UNEXAMINED: 1}
+# A sample or a precaution needs no plan, and an unexamined block only one without a refresh.
+_LIGHT_REASONS: Final = {Reason.SAMPLE: 0, Reason.DOWNSTREAM: 1, Reason.UNEXAMINED: 2}
 
 
 class Causes(Mapping[Node, PlanCause]):
@@ -31,9 +31,14 @@ class Causes(Mapping[Node, PlanCause]):
 
     def remove_precautions(self) -> bool:
         """Keep only the blocks that must be planned. Return whether there were others."""
-        precautions = self.with_reason(PRECAUTION.reason)
+        precautions = self.with_reason(PRECAUTION.reason) | self.samples
         self.remove(precautions)
         return bool(precautions)
+
+    @property
+    def samples(self) -> set[Node]:
+        """Return the blocks that are planned only to check the places of their providers."""
+        return self.with_reason(Reason.SAMPLE)
 
     def with_reason(self, reason: Reason) -> set[Node]:
         """Return the blocks that are planned for one reason."""

@@ -111,9 +111,9 @@ class Selection:
         # -skip-reverts removes the outputs that it computes after the apply.
         planned = chosen.keep.union(scope.causes) if last.options.skips_reverts else chosen.keep
         added = [node for node in required if node not in planned]
-        if not last.options.is_probe:
-            # A block that was planned as a dependency can stay one. After a probe it cannot,
-            # because the final plan lacks the precautions that may have brought it.
+        if not (last.options.is_probe or scope.causes.samples):
+            # A block that was planned as a dependency can stay one, unless the final plan lacks
+            # what may have brought it: the precautions of a probe, or the samples.
             for dependency in planned.difference(scope.causes):
                 required.pop(dependency, None)
         scope.causes.add(required)
