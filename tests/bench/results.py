@@ -13,6 +13,7 @@ from tests.bench.record_file import Key, Values, nested
 CLOUD_REQUESTS: Final = "cloud requests"
 TERRAFORM_RUNS: Final = "Terraform runs"
 PLANNED_INSTANCES: Final = "planned instances"
+LOADED_OBJECTS: Final = "objects that Terraform loads"
 SERVER_CALLS: Final = "server calls"
 FUNCTION_CALLS: Final = "SQL function calls"
 ROWS: Final = "rows read"
@@ -40,6 +41,7 @@ _TOLERANCES: Final = {
     CLOUD_REQUESTS: _Tolerance(),
     TERRAFORM_RUNS: _Tolerance(),
     PLANNED_INSTANCES: _Tolerance(),
+    LOADED_OBJECTS: _Tolerance(),
     SERVER_CALLS: _Tolerance(),
     FUNCTION_CALLS: _Tolerance(0.05, at_least=5),
     ROWS: _Tolerance(0.25, at_least=1000),

@@ -8,12 +8,14 @@ from difflib import unified_diff
 from tests.support.documents import instance, resource, state
 from tests.support.scoped_plans import files_of, run
 
-# With this fault, kl prints the size of each plan, for `planned_instances`.
+# With this fault, kl prints the size of each plan, for `planned_instances` and `loaded_objects`.
 COUNT_INSTANCES = """
 from pyengine._workflows.planning.rounds import one_round as rounds
 def read_plan(*arguments, real=rounds.read_plan, **options):
     plan = real(*arguments, **options)
     print(f"planned {len(plan.instances)} instances", flush=True)
+    stored = map(plan.state.stored_addresses, plan.state.resources())
+    print(f"loaded {sum(map(len, stored))} objects", flush=True)
     return plan
 rounds.read_plan = read_plan
 """
@@ -112,3 +114,8 @@ def _stored(service, block, module="", **members):
 def planned_instances(printed):
     """Return the instances in all plans of a run with COUNT_INSTANCES."""
     return sum(map(int, re.findall(r"planned (\d+) instances", printed)))
+
+
+def loaded_objects(printed):
+    """Return the stored objects in all plans of a run with COUNT_INSTANCES."""
+    return sum(map(int, re.findall(r"loaded (\d+) objects", printed)))

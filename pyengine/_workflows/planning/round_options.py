@@ -21,6 +21,8 @@ class RoundOptions:
     evaluates_all: bool = False
     # The instances that the slice lacks, so that the plan does not destroy them.
     hidden: Sequence[str] = ()
+    # Further instances that it lacks, only to save time (caching/siblings.py).
+    idle: Sequence[str] = ()
     # The blocks that -skip-reverts keeps at their stored values.
     frozen: frozenset[Node] = frozenset()
     # Whether -skip-reverts leaves out any change.

@@ -175,6 +175,8 @@ def plan_cut(
         scratch.shadow.seal()  # so that kl's own files are never moved to the real directory
         _plan_until_files_agree(workplace, scratch, progress)
         last = workplace.read()
+        if not last.plan.instances.isdisjoint(options.idle):
+            raise FallbackError("Terraform plans an instance that kl left out")
         if options.targets:
             last = _as_untargeted(last)
         scratch_checks.after_plan(root.configuration, cut, scratch, last.plan)
