@@ -137,7 +137,9 @@ def test_a_change_of_a_sibling_by_plain_terraform_makes_a_plan_stale(terraform):
 def test_a_wrongly_hidden_instance_is_not_created_again(terraform):
     fault = f"""{LOW_LIMITS}
 from pyengine._workflows.planning.changed import strategy
-strategy.find_idle_siblings = probe.find_idle_siblings = lambda *_: ['terraform_data.user["edited"]']
+def hide_target(*_):
+    return ['terraform_data.user["edited"]']
+strategy.find_idle_siblings = probe.find_idle_siblings = hide_target
 """
     _edit(terraform, USERS % "")
     assert "Terraform plans an instance that kl left out" in compare(terraform, PLAN, limits=fault)

@@ -13,7 +13,7 @@ from tests.bench.record_file import Key, Values, nested
 CLOUD_REQUESTS: Final = "cloud requests"
 TERRAFORM_RUNS: Final = "Terraform runs"
 PLANNED_INSTANCES: Final = "planned instances"
-LOADED_OBJECTS: Final = "objects that Terraform loads"
+LOADED_OBJECTS: Final = "loaded objects"
 SERVER_CALLS: Final = "server calls"
 FUNCTION_CALLS: Final = "SQL function calls"
 ROWS: Final = "rows read"
