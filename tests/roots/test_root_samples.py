@@ -1,11 +1,13 @@
 """An unedited root checks its provider's account in its only plan, with the same result."""
 
 import json
+import shutil
 
 import pytest
 
 from tests.support.disk import App, item, use_account
 from tests.support.documents import lock_info
+from tests.support.scoped_plans import install_providers
 
 LOOKUP = """
 data "terraform_remote_state" "lookup" {
@@ -16,6 +18,14 @@ data "terraform_remote_state" "lookup" {
 UNCHANGED = "1 root: 1 unchanged"
 SIZE = "data.terraform_remote_state.lookup.outputs.size"
 LOOP = 'resource "disk_item" "each" {\ncount = 3\nname = "n${count.index}"\n}'
+# The sample of the alias needs a provider whose settings read the sample of the default one.
+STACKED = """
+provider "disk" { alias = "inner" }
+provider "tls" {
+  proxy { url = "http://127.0.0.1:1/${disk_item.a.name}" }
+}
+resource "tls_private_key" "key" { algorithm = "ED25519" }
+""" + item("inner", "provider = disk.inner\ndepends_on = [tls_private_key.key]")
 
 
 def _publish(repository, size):
@@ -92,6 +102,31 @@ def test_a_loop_is_not_read_whole_as_a_sample(repository):
     done = repository.plan("-refresh")
     assert "Refreshing state" not in done.out
     assert _plans(done) == 2
+
+
+@pytest.mark.costly
+def test_a_block_with_one_instance_can_be_the_sample(repository):
+    app = _settled(repository, *(item(name, "count = 1") for name in "abc"), item("global"))
+    done = repository.plan("-refresh -explain")
+    assert "disk_item.a: it shows" in done.out
+    assert _plans(done) == 1
+
+    # In another region, only the global object is there.
+    other = use_account(repository.terraform, "other")
+    shutil.copy(app.disk / "global.json", other)
+    assert repository.plan("-refresh").table == {"app": ("changes", "3 to create")}
+
+
+@pytest.mark.costly
+def test_a_sample_that_prevents_a_cut_does_not_widen_the_plan(repository):
+    install_providers(repository.terraform, "tls")
+    chain = [f'R "c{n + 1}" {{ input = T.c{n}.output }}' for n in range(7)]
+    app = _settled(
+        repository, item("a"), item("b"), STACKED, f'R "c0" {{ input = {SIZE} }}', *chain
+    )
+    app.change("b", size=5)
+    _publish(repository, 2)
+    assert repository.apply().table == {"app": ("applied", "8 to update")}
 
 
 @pytest.mark.costly

@@ -2,6 +2,9 @@
 
 Terraform copies all stored instances of a block once for each of its keys, before it looks at the
 targets. With 4,000 instances, a plan of one of them therefore takes ten seconds.
+
+The apply neither reads nor writes these *idle* siblings, so not even a lock of the whole block
+covers them.
 """
 
 from collections import defaultdict
@@ -23,19 +26,20 @@ def find_idle_siblings(
 ) -> list[str]:
     """Return those of some `unchanged` objects that a plan with these targets can do without."""
     targeted = set(targets)
-    blocks = _find_last_blocks(configuration, cut, targeted)
+    blocks = _find_unneeded_blocks(configuration, cut, targeted)
     by_block = defaultdict(list)
     for address in sorted(set(unchanged) - targeted) if blocks else ():
         # The server might spell another key differently, and then hide a targeted instance.
         if node_of(address) in blocks and has_plain_key(address):
             by_block[node_of(address)].append(address)
 
-    # One of each block stays. It shows the stored provider, and that not all instances change.
+    # One of each block stays. It shows `find_outdated` the stored provider, and `find_swept_units`
+    # that not all instances change.
     idle = [address for addresses in by_block.values() for address in addresses[1:]]
     return idle[:_MOST_ADDRESSES]
 
 
-def _find_last_blocks(configuration: Configuration, cut: Cut, targets: set[str]) -> set[Node]:
+def _find_unneeded_blocks(configuration: Configuration, cut: Cut, targets: set[str]) -> set[Node]:
     """Return the resources with only keyed targets that no item of a cut reads or waits for."""
     needed = {source for item in cut.keep for source, _ in configuration.edges(item, order=True)}
     return {

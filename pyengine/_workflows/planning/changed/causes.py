@@ -31,9 +31,15 @@ class Causes(Mapping[Node, PlanCause]):
 
     def remove_precautions(self) -> bool:
         """Keep only the blocks that must be planned. Return whether there were others."""
-        precautions = self.with_reason(PRECAUTION.reason) | self.samples
+        precautions = self.with_reason(PRECAUTION.reason)
         self.remove(precautions)
         return bool(precautions)
+
+    def remove_samples(self) -> bool:
+        """Take the samples (samples.py) out of the scope. Return whether there were any."""
+        samples = self.samples
+        self.remove(samples)
+        return bool(samples)
 
     @property
     def samples(self) -> set[Node]:

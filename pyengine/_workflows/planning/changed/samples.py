@@ -4,11 +4,10 @@ A plan of only data sources reads no object, so guards/accounts.py would read so
 plan. With -recursive, most roots are like that. So their first round includes these *samples*.
 
 The samples must never change the result. A round with them is final only if it has nothing to
-apply, and every further round lacks them. It takes no lock, which could block a colleague.
+apply, and every further round lacks them. It takes no lock, so that it blocks no colleague.
 """
 
-from pyengine._workflows.configuration.addresses import Node, node_of
-from pyengine._workflows.configuration.units import is_keyed
+from pyengine._workflows.configuration.addresses import Node, node_of, show
 from pyengine._workflows.planning.caching.reasons import PlanCause, Reason
 from pyengine._workflows.planning.changed.cached_results import CachedResults
 from pyengine._workflows.planning.changed.current_scope import CurrentScope
@@ -48,13 +47,19 @@ def _is_unedited(scope: CurrentScope) -> bool:
 
 
 def _choose_blocks(scope: CurrentScope, cache: CachedResults) -> list[Node]:
-    """Return samples that need no block with keys, since the round reads all of its instances."""
+    """Return the blocks whose objects the check would read first, if they are cheap to plan."""
     configuration = scope.root.configuration
-    single = {node for node in cache.receipts.digests if not is_keyed(configuration, node)}
+    provider_of = configuration.providers.of
+    planned = configuration.closure(scope.causes, order=True)
+    reading = {provider_of(node) for node in planned if node.kind == "resource"}
+    skipped = cache.receipts.digests.keys() - planned
+
     chosen = []
-    for addresses in choose_idle_samples(scope.root, single, reading=()).values():
+    for addresses in choose_idle_samples(scope.root, skipped, reading=()).values():
         block = node_of(addresses[0])
-        needed = configuration.closure([block], order=True)
-        if not any(is_keyed(configuration, node) for node in needed):
+        # The round has no targets, so it would read all instances of these.
+        needed = configuration.closure([block], order=True) - planned
+        has_several = any(show(node) in scope.outline.instances for node in needed)
+        if provider_of(block) not in reading and not has_several:
             chosen.append(block)
     return chosen
