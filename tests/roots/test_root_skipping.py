@@ -173,7 +173,9 @@ def test_assumed_data_sources_and_verify(repository):
     install_providers(repository.terraform, "null")
     repository.root("app", 'data "null_data_source" "a" {}\nR "a" {}')
     repository.apply()
-    assert "1 root module could be skipped with skip_unedited" in repository.plan().err
+    done = repository.plan()
+    assert done.planned == {"app"}
+    assert "skip_unedited" not in done.err
     repository.write(".kl.toml", 'assume_unchanged = ["null_*"]')
     repository.plan()
     done = repository.plan()

@@ -37,7 +37,7 @@ from pyengine.state_url import StateUrl
 from pyengine.wording import count, listed
 
 # With these errors, kl refuses to start an apply.
-_REFUSALS: Final = ("invalid_request", "invalid_configuration", "changed_meanwhile")
+_REFUSALS: Final = ("stopped", "invalid_request", "invalid_configuration", "changed_meanwhile")
 # The apply itself has already reported a token that it cannot use.
 _TOKEN_ERRORS: Final = ("forbidden", "unauthenticated")
 _MOST_ANNOUNCED: Final = 10

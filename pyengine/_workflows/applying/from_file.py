@@ -211,7 +211,7 @@ def _start_run(root: RootModule, name: str, manifest: Manifest) -> Run:
     if root.state.call("list_slices", slice=manifest.slice):
         return root.runs.start(manifest.slice)
     raise KilolockError(
-        "invalid_request", f"{name} was applied already, or is over 30 days old; plan again"
+        "stopped", f"{name} was applied already, or is over 30 days old; plan again"
     )
 
 
@@ -219,7 +219,7 @@ def _require_applicable(root: RootModule, name: str, manifest: Manifest) -> None
     """Raise if a plan is for another backend, or for a lane that this directory cannot use."""
     is_native = manifest.lane == NATIVE
     if is_native and (reason := Planner(root).fallback):
-        raise KilolockError("invalid_request", f"{name} is a scoped plan, but {reason}; plan again")
+        raise KilolockError("stopped", f"{name} is a scoped plan, but {reason}; plan again")
     is_own_state = manifest.state == root.state.name
     is_own_slice = is_native or manifest.slice == root.state.slice_name
     if not (is_own_state and is_own_slice):

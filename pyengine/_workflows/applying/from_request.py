@@ -68,7 +68,7 @@ def plan_and_apply(root: RootModule, request: Request) -> int:
         raise attempt.error
     if attempt.planned and (refusal := attempt.refusal):
         if refusal == attempt.planned.objection:  # the same error as from `kl plan -out`
-            raise KilolockError("invalid_request", refusal.reason)
+            raise KilolockError("stopped", refusal.reason)
         report_refusal(root, refusal)
         root.reporter.notice(NOTHING_APPLIED)
     return status
@@ -114,7 +114,7 @@ def _attempt(
         failure = Failure(FAILED, diagnosis.explain("the plan failed"), diagnosis.addresses)
         return _end_unapplied(planner, "failed", Attempt(None, failure))
     except KilolockError as exc:
-        if exc.code != "invalid_request":
+        if exc.code not in ("invalid_request", "stopped"):
             raise
         failure = Failure(FAILED, exc.message)
         return _end_unapplied(planner, "failed", Attempt(None, failure, error=exc))

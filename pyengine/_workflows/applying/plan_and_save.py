@@ -62,7 +62,7 @@ def plan_and_save(
     if refusal := verdict.refusal:
         _remove_earlier_plan(out)
         if refusal == planned.objection:
-            raise KilolockError("invalid_request", refusal.reason)
+            raise KilolockError("stopped", refusal.reason)
         root.reporter.notice(refusal.reason)
         return EXIT_FAILED
     for warning in verdict.unreported_warnings:

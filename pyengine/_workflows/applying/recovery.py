@@ -79,7 +79,7 @@ def _finish_runs(root: RootModule) -> None:
 def _require_no_loss(root: RootModule, lost_runs: list[str], unsaved: list[str]) -> None:
     """Raise if the state may lack objects that the ended runs have created."""
     if unsaved and not lost_runs:
-        raise KilolockError("invalid_request", describe_unsaved(unsaved))
+        raise KilolockError("stopped", describe_unsaved(unsaved))
     if unsaved:
         root.reporter.notice(describe_unsaved(unsaved))
     if lost_runs:
@@ -129,13 +129,13 @@ def _save(root: RootModule, document: bytes, apply_ids: set[str]) -> None:
     is_own_state = is_new_state or bool(slices) or _lineage_of(status) == lineage
     if not is_own_state:
         raise KilolockError(
-            "invalid_request",
+            "stopped",
             f"{ERRORED} belongs to another state than {root.state.name}, or was saved already",
         )
     if len(apply_ids) != 1:  # only the row of its apply tells which version the document follows
         push = root.command("state", "push", ERRORED)
         raise KilolockError(
-            "invalid_request",
+            "stopped",
             f"{ERRORED} is a copy of the whole state; if no other run has changed the state since,"
             f" run: {push}; then delete it",
         )

@@ -213,7 +213,7 @@ def _refuse_foreign_changes(root: RootModule, last: Round) -> None:
         for owned, owner in owners.items():
             if covers(owned, block):
                 raise KilolockError(
-                    "invalid_request",
+                    "stopped",
                     f"this plan of the slice rest changes {show(block)}, which belongs to the slice"
                     f" {owner}; move the block to that slice's root module, or rename it",
                 )

@@ -276,7 +276,7 @@ class NamedScope:
         The scratch copy gives each `ignore_changes = all`, and the cut drops those that only an
         output needs. That cannot stop a creation, a deletion, a move or an import. If the scope
         needs such a dependency, or one that changes although it is pinned, this raises
-        `invalid_request` with the targets to add.
+        `stopped` with the targets to add.
         """
         configuration = self.root.configuration
         needed = last.needed | configuration.closure(self.scope.nodes)
@@ -285,7 +285,7 @@ class NamedScope:
         stuck |= {change.node for change in self.outside if not change.can_be_ignored} & needed
         if stuck:
             self.stuck = stuck
-            raise KilolockError("invalid_request", self.needs_change(stuck))
+            raise KilolockError("stopped", self.needs_change(stuck))
         self.pinned |= pending
 
     def needs_change(self, nodes: set[Node]) -> str:

@@ -137,12 +137,6 @@ def _advice(order: Order, comparison: ReceiptComparison, outcomes: Outcomes) -> 
     skipped = (root for root, outcome in outcomes.items() if outcome.status is Status.SKIPPED)
     for setting, number in Counter(filter(None, map(comparison.setting_of, skipped))).items():
         advice.append(f"{count(number, 'root module')} skipped by relying on {setting}")
-
-    if skippable := sum(outcome.could_skip for outcome in outcomes.values()):
-        advice.append(
-            f"{count(skippable, 'root module')} could be skipped with skip_unedited = true in"
-            " .kl.toml"
-        )
     return advice
 
 

@@ -62,7 +62,7 @@ def conclude_success(task: RootTask, module: RootModule, planned: Planned) -> Ro
         _report_wrong_skip(task, outcome)
     elif root in task.comparison.inputs and not _has_work_left(planned):
         with bookkeeping(task.reporter, "cache the result of this root module"):
-            _store_receipts(task, module, planned.strategy, last, outcome, may_write=may_write)
+            _store_receipts(task, module, planned.strategy, last, may_write=may_write)
     if not _has_work_left(planned):
         outcome.unchanged_digests = digests_for_review(task, module, planned)
     return outcome
@@ -142,7 +142,6 @@ def _store_receipts(
     module: RootModule,
     strategy: ChangedScope,
     last: Round,
-    outcome: RootOutcome,
     *,
     may_write: bool,
 ) -> None:
@@ -162,7 +161,6 @@ def _store_receipts(
         )
     except NoReceiptError as exc:
         reason = str(exc)
-        outcome.could_skip = exc.needs_setting
     else:
         if may_write:
             module.state.call(

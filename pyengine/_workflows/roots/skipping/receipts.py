@@ -146,11 +146,6 @@ def find_unusable_state(root: DiscoveredRoot, head: StateHead, upstream: Upstrea
 class NoReceiptError(Exception):
     """An empty plan gets no receipt. The message says why."""
 
-    def __init__(self, reason: str, *, needs_setting: bool = False) -> None:
-        super().__init__(reason)
-        # With `skip_unedited`, the plan would get a receipt.
-        self.needs_setting = needs_setting
-
 
 def receipts_for(
     root: DiscoveredRoot,
@@ -186,7 +181,7 @@ def receipts_for(
         raise NoReceiptError(f"{module.binary.name} read a state that kl did not expect")
     initialized = _with_unexamined(initialized, module)
     if reason := initialized.find_reason(module.settings):
-        raise NoReceiptError(reason, needs_setting=True)
+        raise NoReceiptError(reason)
     head = _unchanged_head(root, repository, upstream)
     if after.digest != before.digest or head is None:
         raise NoReceiptError("a file or a state changed during the plan")

@@ -54,7 +54,8 @@ def plan_base(
             ]
             if wanted:
                 root.reporter.notice(
-                    f"planning the base {commit[:12]}, to tell whose changes these are"
+                    f"planning the base {commit[:12]} too, to separate your edits from the applied"
+                    " changes of other branches"
                 )
                 changes = _plan(base, wanted, root.state.block_sizes)
                 for node in wanted:
