@@ -28,6 +28,10 @@ def reader(expression, more=""):
     return f'R "reader" {{\n{more}\ninput = {expression}\n}}\n'
 
 
+def in_json(**blocks):
+    return f"-- more.tf.json --\n{json.dumps(blocks, indent=1)}"
+
+
 # Each of these reads the attribute NAME, and no other.
 FOLLOWED = [
     reader("T.repo[each.key].NAME"),
@@ -52,6 +56,13 @@ FOLLOWED = [
     CALL % "v = T.repo" + reader('module.m.o["a"].NAME') + PASSES_ON,
     CALL % "for_each = T.repo\nv = each.value" + reader('module.m["a"].o.NAME') + PASSES_ON,
     'output "o" { value = [for repo in T.repo : repo.NAME] }',
+    reader('merge(T.repo["a"], {}).NAME'),
+    reader('(true ? T.repo["a"] : null).NAME'),
+    reader('"%{ for repo in T.repo }${repo.NAME}%{ endfor }"'),
+    reader(1, 'dynamic "rule" {\nfor_each = T.repo\ncontent { a = rule.value.NAME }\n}'),
+    in_json(output={"o": {"value": "${[for repo in T.repo : repo.NAME]}"}}),
+    in_json(resource={"t": {"r": {"lifecycle": {"replace_triggered_by": ["T.repo.a.NAME"]}}}}),
+    reader("T.repo") + '-- override.tf --\nR "reader" { input = values(T.repo)[0].NAME }',
 ]
 
 
@@ -74,8 +85,6 @@ def test_whole_objects_are_followed_to_the_attribute(tmp_path, text):
         "T.repo[*].a",
         'jsonencode(T.repo["a"])',
         'templatefile("page", { repo = T.repo["a"] })',
-        'merge(T.repo["a"], {}).id',
-        '(true ? T.repo["a"] : null).id',
         'values(T.repo["a"])[0]',
         'lookup(T.repo["a"], var.name, null)',
         'lookup({}, "a", T.repo["a"])',
@@ -84,7 +93,6 @@ def test_whole_objects_are_followed_to_the_attribute(tmp_path, text):
         "[for repo in T.repo : repo]",
         "[for repo in toset(values(T.repo)) : repo.id]",
         "{ for repo in T.repo : 1 => repo... }[1][0]",
-        '"%{ for repo in T.repo }${repo.id}%{ endfor }"',
         "[for repo in T.repo : <<-END\n${jsonencode(repo)}\nEND\n]",
     ],
 )
@@ -94,7 +102,6 @@ def test_any_other_expression_reads_everything(tmp_path, expression):
 
 LOOP = reader("each.value.id", "for_each = T.repo")
 SET_OUTPUT = "\ntype = set(any)\nvalue = var.v\n"
-IN_JSON = json.dumps({"locals": {"ids": "${[for repo in T.repo : repo.id]}"}}, indent=1)
 
 
 @pytest.mark.parametrize(
@@ -103,17 +110,25 @@ IN_JSON = json.dumps({"locals": {"ids": "${[for repo in T.repo : repo.id]}"}}, i
         reader("each.value", "for_each = T.repo"),
         reader("each", "for_each = T.repo"),
         reader("each.value", 'for_each = T.repo["a"]'),
-        reader(1, 'dynamic "rule" {\nfor_each = T.repo\ncontent {}\n}'),
         'output "o" { value = T.repo["a"] }',
         'data "http" "a" { body = T.repo["a"] }',
-        "locals {\na = [T.repo, local.b]\nb = [local.a]\n}",
         LOOP + '-- override.tf --\nR "reader" { input = each.value }',
-        f"-- ids.tf.json --\n{IN_JSON}",
-        CALL % "v = values(T.repo)" + MODULE % "type = set(any)",
+        in_json(resource={"t": {"r": {"lifecycle": {"replace_triggered_by": ['T.repo["a"]']}}}}),
+        # JSON repeats the name for a further block.
+        '-- r.tf.json --\n{"resource": {"t": {"r": {"b": {"x": "${T.repo}"}, "b": {} } } } }',
+        # The parser has found no reference here, but the text looks like one.
+        reader("<<END\nT.repo\nEND"),
+        CALL % "v = values(T.repo)" + MODULE % "type = set(any)" + reader("keys(var.v)"),
         CALL % "v = T.repo" + MODULE % '\nvalidation { condition = var.v["a"].etag }\n',
         CALL % "v = T.repo" + reader("module.m") + PASSES_ON,
-        CALL % "v = values(T.repo)" + PASSES_ON.replace("value = var.v", SET_OUTPUT),
-        CALL % "for_each = T.repo" + MODULE % "" + "-- override.tf --\n" + CALL % "v = each.value",
+        CALL % "v = values(T.repo)"
+        + reader("module.m.o[*].id")
+        + PASSES_ON.replace("value = var.v", SET_OUTPUT),
+        CALL % "for_each = T.repo"
+        + MODULE % ""
+        + reader("var.v")
+        + "-- override.tf --\n"
+        + CALL % "v = each.value",
     ],
 )
 def test_any_other_place_reads_everything(tmp_path, text):

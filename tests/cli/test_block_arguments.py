@@ -1,5 +1,6 @@
 """Which arguments a block sets."""
 
+import json
 from pathlib import Path
 
 from pyengine._workflows.configuration.block_arguments import find_set_arguments
@@ -31,7 +32,8 @@ module "unknown" {
   rules  = x_group.json.ports
 }
 """
-JSON = '{"resource": {"x_group": {"json": {"arns": null, "dynamic": {"ingress": {}}}}}}'
+DYNAMIC = {"ingress": {"for_each": "${x_group.other.ports}", "content": {}}}
+JSON = json.dumps({"resource": {"x_group": {"json": {"arns": None, "dynamic": DYNAMIC}}}})
 
 
 def _find(directory: Path, *, is_certain: bool):

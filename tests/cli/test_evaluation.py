@@ -77,7 +77,7 @@ def test_an_argument_is_converted_to_the_variables_type(tmp_path):
         'variable "b" {\n nullable = false\n default = "x"\n}',
     }
     (inside,) = values_in(tmp_path, files).in_module("m")
-    assert inside.of("[tolist(var.a), var.b, var.c]") == [["a", "b"], "x", UNKNOWN]
+    assert inside.of("[tolist(var.a), var.b, var.c]") == [["a", "b"], "x", "y"]
 
 
 @pytest.mark.parametrize(

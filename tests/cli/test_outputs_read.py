@@ -51,9 +51,13 @@ def test_expressions(tmp_path, expression, expected):
     [
         ("count = 2", "[NET[0].outputs.a, NET[*].outputs.b, NET.1.outputs.c]", {"a", "b", "c"}),
         ("for_each = {}", '[NET["]"].outputs.a, NET[var.keys[0]].outputs.b]', {"a", "b"}),
-        ("for_each = {}", "NET[NET.x.outputs.b].outputs.a", None),
-        ("for_each = {}", "[for each in NET : each.outputs.a]", None),
-        ("lifecycle {\npostcondition { condition = self.outputs.b }\n}", "NET.outputs.a", None),
+        ("for_each = {}", "NET[NET.x.outputs.b].outputs.a", {"a", "b"}),
+        ("for_each = {}", "[for each in NET : each.outputs.a]", {"a"}),
+        (
+            "lifecycle {\npostcondition { condition = self.outputs.b }\n}",
+            "NET.outputs.a",
+            {"a", "b"},
+        ),
     ],
 )
 def test_arguments_of_the_block(tmp_path, arguments, expression, expected):
@@ -85,7 +89,8 @@ def test_aliases(tmp_path, variable, expected):
         ({"a.tf": '\ufeff# é\r\noutput "o" {\r\nvalue = NET.outputs.a\r\n}\r\n'}, {"a"}),
         ({"a.tf": "locals { a = 1 }", "override.tf": "locals { a = NET.outputs.b }"}, {"b"}),
         ({"a.tf": 'output "o" {\nvalue = 1\ndepends_on = [NET]\n}'}, set()),
-        ({"a.tf": "locals {\na = NET.outputs\nb = merge(local.a, {})\n}"}, None),
+        ({"a.tf": "locals {\na = NET.outputs\nb = merge(local.a, {})\n}"}, set()),
+        ({"a.tf": "locals {\na = NET.outputs\nb = jsonencode(local.a)\n}"}, None),
         ({"a.tf": 'output "o" { value = '}, None),
         ({"data.tf": 'check "c" {\ndata "terraform_remote_state" "net" {}\n}'}, None),
     ],

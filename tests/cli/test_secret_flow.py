@@ -70,10 +70,10 @@ def test_the_safe_attributes(tmp_path, others, body, safe):
     assert found == ({safe: True} if isinstance(safe, str) else safe)
 
 
-def test_a_block_in_json_is_masked_as_a_whole(tmp_path):
+def test_a_block_in_json_has_safe_arguments_too(tmp_path):
     block = {"resource": {"t": {"r": {"a": f"${{{OUTPUTS}.pin}}", "b": 1}}}}
     (tmp_path / "r.tf.json").write_text(json.dumps(block))
-    assert safe_attributes(tmp_path, "") == {}
+    assert safe_attributes(tmp_path, "") == {"b": True}
 
 
 def test_a_block_in_json_may_read_another_output(tmp_path):

@@ -25,11 +25,11 @@ from google.protobuf.message import DecodeError
 from msgspec import Raw, Struct
 
 from pyengine import statefile
-from pyengine._workflows.configuration.addresses import node_of, show
-from pyengine._workflows.configuration.block_arguments import find_block_arguments
+from pyengine._workflows.configuration.addresses import Node, node_of, show
+from pyengine._workflows.configuration.block_arguments import configured_arguments
 from pyengine._workflows.configuration.cut import find_encryption
 from pyengine._workflows.configuration.graph import Configuration
-from pyengine._workflows.configuration.ignore_changes import find_ignore_changes
+from pyengine._workflows.configuration.ignore_changes import ignored_paths
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.preparing.state_client import bookkeeping
 from pyengine._workflows.terraform import tfplan_pb2
@@ -109,8 +109,8 @@ def announce(root: RootModule, apply_id: str, plan: Path, flags: Sequence[str]) 
                 "announce_drift",
                 apply_id=apply_id,
                 objects=[drifted.without_values() for drifted in found],
-                ignore_changes=_of_blocks(root, found, find_ignore_changes),
-                blocks=_of_blocks(root, found, find_block_arguments),
+                ignore_changes=_of_blocks(root, found, ignored_paths),
+                blocks=_of_blocks(root, found, configured_arguments),
                 slice=root.state.slice_name,
             )
         return Announcement(apply_id, found)
@@ -220,14 +220,15 @@ def _read_encrypted(output: bytes) -> Iterator[FoundObject]:
 def _of_blocks(
     root: RootModule,
     found: Sequence[FoundObject],
-    read: Callable[[Configuration], dict[str, list[str]]],
+    read: Callable[[Configuration, Node], list[str]],
 ) -> dict[str, list[str]]:
     """Return what `read` finds for the objects' blocks, as a refresh here would record it."""
     if root.configuration.unreadable:
         return {}
-    names = read(root.configuration)
     nodes = {node_of(drifted.address) for drifted in found}
-    return {show(node): names.get(show(node), []) for node in nodes if node in root.configuration}
+    return {
+        show(node): read(root.configuration, node) for node in nodes if node in root.configuration
+    }
 
 
 def _with_stored_drift(root: RootModule, announced: Announcement) -> list[FoundObject]:

@@ -3,9 +3,10 @@
 A value cannot have `dynamic` blocks, so each becomes a `for` expression with the same result.
 """
 
+import json
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
@@ -14,10 +15,12 @@ from pyengine._workflows.configuration.syntax import NativeElement
 from pyengine.quoting import quoted_template
 
 Json = Any
+# The variables of the `for` expression that stands for a dynamic block.
+DYNAMIC_NAMES: Final = ["kl_key", "kl_value"]
 
 
 @dataclass(frozen=True)
-class _Native:
+class Native:
     """An expression in native syntax, which must not be quoted like a string."""
 
     expression: str
@@ -34,10 +37,7 @@ class _Dynamic:
 
 def read_arguments(block: NativeElement | JsonElement) -> dict[str, Json]:
     """Return the arguments and inner blocks of a block."""
-    if isinstance(block, JsonElement):
-        body = _read_json(msgspec.json.decode(block.json))
-    else:
-        body = _read_native(block)
+    body = read_json(block.json) if isinstance(block, JsonElement) else read_native(block)
     return {name: _expand(value) for name, value in body.items()}
 
 
@@ -47,12 +47,13 @@ def to_native(value: Json, quote: Callable[[str], str] = quoted_template) -> str
     Strings are templates by default. Pass `quoting.quoted` as `quote` if they are literal text.
     """
     match value:
-        case _Native(expression):
+        case Native(expression):
             return f"({expression}\n)"
         case _Dynamic(iterator, for_each, content):
-            element = "[{key = kl_key, value = kl_value}]"
+            key, value = DYNAMIC_NAMES
+            element = f"[{{key = {key}, value = {value}}}]"
             body = f"[for {iterator} in {element} : {to_native(content)}][0]"
-            return f"[for kl_key, kl_value in {to_native(for_each)} : {body}]"
+            return f"[for {key}, {value} in {to_native(for_each)} : {body}]"
         case list() if any(isinstance(inner, _Dynamic) for inner in value):
             parts = (inner if isinstance(inner, _Dynamic) else [inner] for inner in value)
             return f"concat([], {', '.join(map(to_native, parts))})"
@@ -66,60 +67,65 @@ def to_native(value: Json, quote: Callable[[str], str] = quoted_template) -> str
     return msgspec.json.encode(value).decode()
 
 
-def _read_native(block: NativeElement) -> dict[str, Json]:
+def read_native(block: NativeElement) -> dict[str, Json]:
+    """Return the members of a block in native syntax, as `to_native` takes them."""
     found: dict[str, Json] = {}
     for member in block.members():
         if not member.is_block:
-            found[member.name] = _Native(member.expression)
+            found[member.name] = Native(member.expression)
             continue
-        name, body = member.name, _read_native(member)
+        name, body = member.name, read_native(member)
         is_dynamic = name == "dynamic" and member.labels and _is_dynamic(body)
         name = member.labels[0] if is_dynamic else name
         _add(found, name, _dynamic(name, body) if is_dynamic else body)
     return found
 
 
-def _read_json(value: Json) -> Json:
+def read_json(text: bytes) -> Json:
+    """Return the same for a value in JSON syntax. A fraction keeps its digits."""
+    return json.loads(text, object_pairs_hook=_json_object, parse_float=msgspec.Raw)
+
+
+def _json_object(members: list[tuple[str, Json]]) -> dict[str, Json]:
     """Find dynamic blocks by their form, since a map may have the key "dynamic", too."""
-    if isinstance(value, list):
-        return list(map(_read_json, value))
-    if not isinstance(value, dict):
-        return value
     found: dict[str, Json] = {}
-    for name, inner in zip(value, map(_read_json, value.values()), strict=True):
-        blocks = list(_labelled_bodies(inner)) if name == "dynamic" else []
+    for name, inner in members:
+        blocks = list(labelled_bodies(inner)) if name == "dynamic" else []
         if blocks and all(_is_dynamic(body) for _, body in blocks):
             for label, body in blocks:
                 _add(found, label, _dynamic(label, body))
+        elif name in found:  # a repeated name is one more block
+            found[name] = as_list(found[name]) + as_list(inner)
         else:
-            found[name] = [*found[name], *_listed(inner)] if name in found else inner
+            found[name] = inner
     return found
 
 
-def _labelled_bodies(value: Json) -> Iterator[tuple[str, Json]]:
+def labelled_bodies(value: Json) -> Iterator[tuple[str, Json]]:
     """Yield the label and the body of each block with one label. Every level may be a list."""
-    for part in _listed(value):
+    for part in as_list(value):
         if isinstance(part, dict):
             for label, bodies in part.items():
-                for body in _listed(bodies):
+                for body in as_list(bodies):
                     yield label, body
 
 
 def _is_dynamic(body: Json) -> bool:
-    return isinstance(body, dict) and "for_each" in body and len(_listed(body.get("content"))) == 1
+    return isinstance(body, dict) and "for_each" in body and len(as_list(body.get("content"))) == 1
 
 
 def _dynamic(label: str, body: dict[str, Json]) -> _Dynamic:
     iterator = body.get("iterator", label)
-    name = iterator.expression if isinstance(iterator, _Native) else str(iterator)
-    return _Dynamic(name.strip("${}\n "), body["for_each"], _listed(body["content"])[0])
+    name = iterator.expression if isinstance(iterator, Native) else str(iterator)
+    return _Dynamic(name.strip("${}\n "), body["for_each"], as_list(body["content"])[0])
 
 
 def _add(body: dict[str, Json], name: str, block: Json) -> None:
-    body[name] = [*_listed(body.get(name)), block]
+    body[name] = [*as_list(body.get(name)), block]
 
 
-def _listed(value: Json) -> list[Json]:
+def as_list(value: Json) -> list[Json]:
+    """Return the blocks that a member stands for. JSON needs no list around a single one."""
     if value is None:
         return []
     return value if isinstance(value, list) else [value]
@@ -127,12 +133,12 @@ def _listed(value: Json) -> list[Json]:
 
 def _expand(value: Json) -> Json:
     """Replace native expressions and dynamic blocks with interpolations, which JSON can hold."""
-    if isinstance(value, _Native):  # the end of a heredoc needs a line of its own
+    if isinstance(value, Native):  # the end of a heredoc needs a line of its own
         return f"${{{value.expression}\n}}"
     if isinstance(value, dict):
         return {name: _expand(inner) for name, inner in value.items()}
     if not isinstance(value, list):
         return value
     if any(isinstance(inner, _Dynamic) for inner in value):
-        return _expand(_Native(to_native(value)))
+        return _expand(Native(to_native(value)))
     return list(map(_expand, value))

@@ -17,9 +17,9 @@ from typing import Final
 
 import msgspec
 
+from pyengine._workflows.configuration.bodies import body_in
 from pyengine._workflows.configuration.checkout import Checkout, Directories
 from pyengine._workflows.configuration.data_files import repository_of
-from pyengine._workflows.configuration.evaluation import arguments
 from pyengine.errors import KilolockError
 from pyengine.settings.project_file import PROJECT_FILE, DeclaredRoot, read_declared_roots
 
@@ -57,7 +57,7 @@ def variable_flags(
     declared = Checkout(directory, (), shared).module("")
     for name, value in table.typed_variables.items():
         is_string = value.startswith(b'"')  # the value is JSON
-        kind = arguments(declared, f"var.{name}").get("type", "").strip('"() ')
+        kind = body_in(declared, f"var.{name}").text("type").strip('"() ')
         needs_var_flag = f"var.{name}" not in declared or (is_string and kind != "any")
         if needs_var_flag:
             text = msgspec.json.decode(value) if is_string else table.variables[name]

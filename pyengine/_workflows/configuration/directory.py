@@ -18,9 +18,9 @@ from msgspec import Struct
 
 from pyengine._workflows.configuration.blocks import items_of
 from pyengine._workflows.configuration.items import UNKNOWN_BLOCKS, Item, UnreadableError, kind_of
-from pyengine._workflows.configuration.json_syntax import JsonElement, JsonFile
+from pyengine._workflows.configuration.json_syntax import JsonFile
 from pyengine._workflows.configuration.language import find_unknown
-from pyengine._workflows.configuration.syntax import NativeElement, NativeFile, PathUse
+from pyengine._workflows.configuration.syntax import NativeFile, PathUse
 from pyengine.module_directory import configuration_files
 
 _FORMAT: Final = 9  # of the cache
@@ -112,15 +112,14 @@ class ModuleDirectory:
         """Return the files that declare or override an item."""
         return self._declared.get(key, ())
 
-    def resource_blocks(self) -> Iterator[tuple[str, JsonElement | NativeElement]]:
-        """Parse the files again, and yield each resource block or override with its key."""
-        for file in self.files:
-            if "resource" not in file.keys:
-                continue
-            source = self.sources[file.name]
-            for block in (JsonFile(source) if file.is_json else NativeFile(source)).elements():
-                if block.name == "resource":
-                    yield ".".join(block.labels), block
+    def texts_of(self, key: str) -> list[tuple[File, bytes]]:
+        """Return the text of an item and then of its overrides, each with its file."""
+        files, items = self.files_of(key), self.items(key)
+        if len(files) == len(items):
+            found = list(zip(files, items, strict=True))
+        else:  # a file has the key twice
+            found = [(file, item) for file in files for item in file.items() if item.key == key]
+        return [(file, self.sources[file.name][item.start : item.end]) for file, item in found]
 
     @cached_property
     def mentions(self) -> dict[str, list[File]]:

@@ -17,8 +17,9 @@ import msgspec
 
 from pyengine import hcl
 from pyengine._workflows.configuration import terms
-from pyengine._workflows.configuration.addresses import parent
+from pyengine._workflows.configuration.addresses import Node, parent
 from pyengine._workflows.configuration.arguments import to_native
+from pyengine._workflows.configuration.bodies import Body, body_in, read_body
 from pyengine._workflows.configuration.conversion import (
     UNKNOWN,
     Type,
@@ -29,27 +30,19 @@ from pyengine._workflows.configuration.conversion import (
     convert,
     element,
 )
-from pyengine._workflows.configuration.directory import ModuleDirectory
 from pyengine._workflows.configuration.graph import Configuration
-from pyengine._workflows.configuration.items import UnreadableError, kind_of
-from pyengine._workflows.configuration.syntax import NativeElement, NativeFile
 from pyengine._workflows.configuration.variables import Variables
-from pyengine.quoting import quoted, quoted_template
+from pyengine.quoting import quoted
 
 __all__ = [
-    "MISSING",
     "UNKNOWN",
     "Value",
     "Values",
-    "arguments",
     "assigned_in_file",
     "constant",
     "expression_in_file",
     "parse_type",
 ]
-
-# Stands for an argument that a block lacks. It is not a valid expression, so its value is UNKNOWN.
-MISSING: Final = "?"
 
 # A larger `count` is treated as unknown.
 _MOST_INSTANCES: Final = 1000
@@ -57,29 +50,7 @@ _decode: Final = msgspec.json.Decoder(float_hook=msgspec.Raw).decode  # a number
 _TYPES: Final = {name: name for name in ("string", "number", "bool", "any")}
 
 
-def arguments(directory: ModuleDirectory, key: str) -> dict[str, str]:
-    """Return the expression of each argument of a block, in native syntax and after overrides.
-
-    A local value is treated as a block with the single argument "value".
-    """
-    found: dict[str, str] = {}
-    for file in directory.files_of(key):
-        for item in file.items(kind_of(key)):
-            if item.key != key:
-                continue
-            text = directory.sources[file.name][item.start : item.end]
-            is_local = key.startswith("local.")
-            if file.is_json:
-                body = {"value": _json_value(text)} if is_local else _json_value(text)
-                # The strings of a variable block are not templates.
-                found |= _json_arguments(body, is_literal=key.startswith("var."))
-            else:
-                parsed = NativeFile(text + b"\n").elements()[0]
-                found |= {"value": parsed.expression} if is_local else _native_arguments(parsed)
-    return found
-
-
-def constant(text: str) -> Value:
+def constant(text: terms.Term | str) -> Value:
     """Return the value of an expression without references."""
     return Values(None, None).of(text)
 
@@ -112,14 +83,19 @@ class Values:
     # A cache of the module's variables and local values, by keys such as "var.region".
     known: dict[str, Value] = field(default_factory=dict)
 
-    def of(self, text: str) -> Value:
+    def of(self, expression: terms.Term | str | None) -> Value:
         """Return the value of an expression. A collection can have UNKNOWN inside."""
-        try:
-            return self._value(terms.parse(text))
-        except UnreadableError:
-            return UNKNOWN
+        if expression is None:
+            return None
+        return self._value(terms.parse(expression) if isinstance(expression, str) else expression)
 
-    def instances(self, given: Mapping[str, str]) -> Iterator[Self]:
+    def instances_of(self, block: Node) -> Iterator[Self]:
+        """Yield the values in each instance of a block, in each instance of its module."""
+        assert self.configuration is not None
+        for module in self.in_module(block.module):
+            yield from module.instances(read_body(self.configuration, block))
+
+    def instances(self, given: Mapping[str, terms.Term]) -> Iterator[Self]:
         """Yield the values in each instance of the block whose `arguments` are given.
 
         If the instance keys are unknown, there is one instance, with UNKNOWN `each` and `count`.
@@ -162,7 +138,7 @@ class Values:
             self._arguments_of_call(module),
             self._before_expansion(parent(module).module),
         )
-        source, version = (values.of(given.get(name, "null")) for name in ("source", "version"))
+        source, version = (values.of(given.get(name)) for name in ("source", "version"))
         version = "" if version is None else version
         return (
             source if isinstance(source, str) else UNKNOWN,
@@ -178,13 +154,14 @@ class Values:
 
     def of_body(self, body: hcl.Body) -> dict[str, Value]:
         """Return the arguments of a block that `pyengine.hcl` has read."""
-        given = body.expressions or _json_arguments(body.literals())
+        given = body.expressions or {
+            name: to_native(value) for name, value in body.literals().items() if name != "//"
+        }
         return {name: self.of(expression) for name, expression in given.items()}
 
-    def _arguments_of_call(self, module: str) -> dict[str, str]:
+    def _arguments_of_call(self, module: str) -> Body:
         assert self.configuration is not None
-        block = parent(module)
-        return arguments(self.configuration.module(block.module), block.key)
+        return body_in(self.configuration.module(parent(module).module), parent(module).key)
 
     def _before_expansion(self, module: str) -> "Values":
         """Return the values in a module as `init` has them: without `each` and `count`."""
@@ -193,7 +170,7 @@ class Values:
         caller = self._before_expansion(parent(module).module)
         return Values(self.configuration, self.variables, module, caller)
 
-    def _value(self, term: terms.Term) -> Value:
+    def _value(self, term: terms.Term) -> Value:  # noqa: C901
         match term:
             case terms.Literal(value):
                 return value
@@ -209,6 +186,10 @@ class Values:
                 return list(map(self._value, items))
             case terms.Object(fields):
                 return {name: self._value(inner) for name, inner in fields.items()}
+            case terms.For() if self._value(term.collection) in ([], {}, frozenset()):
+                return {} if term.key else []
+            case terms.Call("concat", given) if all(self._value(each) == [] for each in given):
+                return []
             case terms.Call(function, given, expands=False):
                 return self._operate(function, list(map(self._value, given)))
         return UNKNOWN
@@ -234,19 +215,19 @@ class Values:
         if key not in self.known and self.configuration:
             self.known[key] = UNKNOWN  # ends the recursion if the value refers to itself
             directory = self.configuration.module(self.module)
-            given = arguments(directory, key)
+            given = body_in(directory, key)
             if key.startswith("local."):
-                self.known[key] = replace(self, bound={}).of(given.get("value", MISSING))
+                self.known[key] = replace(self, bound={}).of(given.get("value", "?"))
             # An overridden variable with a type stays UNKNOWN, because Terraform converts its
             # default once more for each override of the type.
             elif len(directory.files_of(key)) == 1 or (given and "type" not in given):
                 self.known[key] = self._variable(key.removeprefix("var."), given)
         return self.known.get(key, UNKNOWN)
 
-    def _variable(self, name: str, declaration: Mapping[str, str]) -> Value:
+    def _variable(self, name: str, declaration: Body) -> Value:
         """Return the value of a variable, converted to the type that it declares."""
-        kind = parse_type(declaration.get("type", "any"))
-        default = constant(declaration.get("default", MISSING))
+        kind = parse_type(declaration.get("type"))
+        default = constant(declaration.get("default", "?"))
         is_text = "type" not in declaration or kind in ("string", "number", "bool")
         value = self._assigned(name, default, is_text=is_text)
         if value is None:
@@ -269,7 +250,7 @@ class Values:
             directory = self.configuration.module(block.module)
             if f"{block.key}({name})" not in directory:
                 return default
-            return self.caller.of(arguments(directory, block.key).get(name, MISSING))
+            return self.caller.of(body_in(directory, block.key)[name])
 
         if self.variables.unreadable:  # such a file may set any variable
             return UNKNOWN
@@ -290,35 +271,10 @@ class _Types(Values):
         return function, *values
 
 
-def parse_type(text: str) -> Type:
+def parse_type(text: terms.Term | None) -> Type:
     """Parse the `type` argument of a variable."""
+    if text is None:
+        return "any"
     written = constant(text)  # a string in a JSON file
     names = _TYPES | {"list": ("list", "any"), "map": ("map", "any")}
     return _Types(None, None, bound=names).of(written if isinstance(written, str) else text)
-
-
-def _native_arguments(block: NativeElement) -> dict[str, str]:
-    return {
-        member.name: member.expression.strip() for member in block.members() if not member.is_block
-    }
-
-
-def _json_value(text: bytes) -> Value:
-    """Return the value of an item in JSON syntax, whose text may begin with its key."""
-    return next(iter(_decode(b"{%s}" % text).values())) if text[:1] == b'"' else _decode(text)
-
-
-def _json_body(value: Value) -> dict[str, Value]:
-    """Return the fields of a block, which may be spread over a list."""
-    parts = value if isinstance(value, list) else [value]
-    fields: dict[str, Value] = {}
-    for part in parts:
-        if isinstance(part, dict):
-            fields.update(part)
-    fields.pop("//", None)  # a comment
-    return fields
-
-
-def _json_arguments(body: Value, *, is_literal: bool = False) -> dict[str, str]:
-    quote = quoted if is_literal else quoted_template
-    return {name: to_native(value, quote) for name, value in _json_body(body).items()}

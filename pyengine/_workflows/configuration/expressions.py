@@ -95,6 +95,11 @@ def _step(text: bytes | None) -> str:
     return "[]" if text[:1] == b"[" else inner.decode(errors="replace")
 
 
+def is_file_function(name: str) -> bool:
+    """Return whether a function takes a path as its first argument."""
+    return FILE_CALL.fullmatch(f"{name}(".encode()) is not None
+
+
 def file_calls(text: bytes) -> Iterator[tuple[str, str]]:
     """Yield each call of a file function with the pattern of its path."""
     for call in FILE_CALL.finditer(text):

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from typing import Final, Self
 
 from pyengine._workflows.configuration import terms
-from pyengine._workflows.configuration.evaluation import MISSING, UNKNOWN, Value, Values
+from pyengine._workflows.configuration.evaluation import UNKNOWN, Value, Values
 from pyengine._workflows.configuration.file_sets import FileSet, Listing
 
 # The evaluator would not notice that a loop gives these names another meaning.
@@ -36,9 +36,9 @@ class ListedValues(Values):
     # All modules share this cache, so that they see the same files.
     listings: dict[FileSet, Listing | None] = field(default_factory=dict)
 
-    def instances(self, given: Mapping[str, str]) -> Iterator[Self]:
+    def instances(self, given: Mapping[str, terms.Term]) -> Iterator[Self]:
         """Yield the values in each instance that a block may have."""
-        collection = self.of(given.get("for_each", MISSING))
+        collection = self.of(given.get("for_each"))
         if not isinstance(collection, Superset):
             yield from super().instances(given)
             return

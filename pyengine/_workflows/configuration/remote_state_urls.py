@@ -5,7 +5,8 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from pyengine._workflows.configuration.addresses import Node
-from pyengine._workflows.configuration.evaluation import MISSING, UNKNOWN, Value, Values, arguments
+from pyengine._workflows.configuration.bodies import read_body
+from pyengine._workflows.configuration.evaluation import UNKNOWN, Value, Values
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.remote_states import outputs_read, remote_states
 from pyengine._workflows.configuration.reverse_graph import Dependents
@@ -47,11 +48,9 @@ def find_reads(configuration: Configuration, variables: Variables) -> list[State
 
 def urls_of(configuration: Configuration, variables: Variables, node: Node) -> Iterator[Value]:
     """Yield the `StateRead.url` of each instance of a data source."""
-    given = arguments(configuration.module(node.module), node.key)
-    for module in Values(configuration, variables).in_module(node.module):
-        for values in module.instances(given):
-            backend = values.of(given.get("backend", MISSING))
-            yield _url(backend, values.of(given.get("config", MISSING)))
+    given = read_body(configuration, node)
+    for instance in Values(configuration, variables).instances_of(node):
+        yield _url(instance.of(given.get("backend")), instance.of(given.get("config")))
 
 
 def _url(backend: Value, config: Value) -> Value:

@@ -5,7 +5,6 @@ the right line.
 """
 
 import re
-import textwrap
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from functools import cache, cached_property
@@ -121,12 +120,6 @@ class NativeFile:
             return values[1].byte_range
         return None
 
-    def key_sources_between(self, start: int, end: int) -> list[Reference]:
-        """Return the references in a range, except those in a result or a condition of a `for`."""
-        variables = map(self.variable_at, self.starts_between(start, end))
-        starts = (each.start_byte for each in variables if each and not _is_read_by_for(each))
-        return [reference for at in starts if (reference := reference_at(self.text, at))]
-
     def variable_at(self, start: int) -> "Node | None":
         """Return the first name of the reference at an offset, if the parser has found one."""
         variable = self._enclosing(start, "variable_expr")
@@ -201,26 +194,8 @@ class NativeElement:
             text = b"\n".join(filter(None, map(bytes.strip, text.split(b"\n"))))
         return _ALIGNED.sub(lambda match: match[1] + b"=", text)
 
-    def tokens(self) -> Iterator[bytes]:
-        """Yield the tokens that no formatter changes: all but comments and commas."""
-        todo = self._children[::-1]
-        while todo:
-            node = todo.pop()
-            if node.type == "heredoc_template":
-                opening, *lines, _ = self._text_of(node).splitlines()
-                body = "\n".join(lines)
-                yield (textwrap.dedent(body) if opening.startswith("<<-") else body).encode()
-            elif node.children and node.type not in ("string_lit", "quoted_template"):
-                todo += node.children[::-1]
-            elif node.type not in ("comment", ","):
-                yield self._file.text[node.start_byte : node.end_byte].strip()
-
     def references(self) -> list[Reference]:
         return self._references_at(self._file.starts)
-
-    def key_sources(self) -> list[Reference]:
-        """Return the references, except those in a result or a condition of a `for`."""
-        return self._file.key_sources_between(self.start, self.end)
 
     def same_keys_at(self) -> int | None:
         """Return the offset of `x.y`, if the value is `x.y` or `{ for k, v in x.y : k => ... }`."""
@@ -274,22 +249,6 @@ def blank(source: bytes, start: int, end: int) -> Edit:
 
 def _between(offsets: list[int], start: int, end: int) -> list[int]:
     return offsets[bisect_left(offsets, start) : bisect_left(offsets, end)]
-
-
-def _is_read_by_for(node: "Node") -> bool:
-    """Return whether a node is in a result or a condition of a `for`, not in what it loops over.
-
-    `[for a in A : [for b in B : ...]]` is one loop over both A and B.
-    """
-    inner_loop = None
-    while outer := node.parent:
-        if outer.type in ("for_tuple_expr", "for_object_expr"):
-            is_nested_loop = outer.type == "for_tuple_expr" and node.byte_range == inner_loop
-            if node.type != "for_intro" and not is_nested_loop:
-                return True
-            inner_loop = outer.byte_range
-        node = outer
-    return False
 
 
 def _members(outer: "Node") -> "Iterator[Node]":

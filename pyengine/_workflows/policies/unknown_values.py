@@ -13,8 +13,9 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final
 
+from pyengine._workflows.configuration.addresses import show
 from pyengine._workflows.configuration.block_arguments import (
-    find_block_arguments,
+    configured_arguments,
     find_set_arguments,
 )
 from pyengine._workflows.configuration.evaluation import Values
@@ -92,7 +93,7 @@ def has_blocks_of(configuration: Configuration, plan: PlanJson) -> bool:
         for address, block in _find_blocks(plan.configuration.root_module, "", set())
         if not block.resource.address.startswith(("data.", "ephemeral."))
     }
-    return bool(planned) and planned <= find_block_arguments(configuration).keys()
+    return bool(planned) and planned <= set(map(show, configuration.nodes("resource")))
 
 
 def _is_set(block: _Block, body: Mapping[str, Json], unknown: Json, path: Path) -> bool:
@@ -144,6 +145,9 @@ def _read_files(plan: PlanJson, configuration: Configuration) -> dict[str, dict[
     values = Values(configuration, Variables(configuration.directory, []), known=variables)
     with_value = find_set_arguments(values, wanted, lambda _: True)
     return {
-        address: {name: name in with_value[address] for name in names}
-        for address, names in find_block_arguments(configuration).items()
+        show(node): {
+            name: name in with_value[show(node)]
+            for name in configured_arguments(configuration, node)
+        }
+        for node in configuration.nodes("resource")
     }

@@ -11,11 +11,11 @@ from typing import Any
 from msgspec import Struct
 from msgspec.structs import replace
 
-from pyengine._workflows.configuration.addresses import Node
+from pyengine._workflows.configuration.addresses import Node, show
 from pyengine._workflows.configuration.block_arguments import find_set_arguments
 from pyengine._workflows.configuration.evaluation import Values
 from pyengine._workflows.configuration.graph import Configuration
-from pyengine._workflows.configuration.ignore_changes import find_ignore_changes
+from pyengine._workflows.configuration.ignore_changes import ignored_paths
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.roots.discovering.mirrored import doubtful_variables
 from pyengine._workflows.terraform import flags as terraform_flags
@@ -42,7 +42,12 @@ def add_drift_inputs(
     blocks = find_set_arguments(
         values, shared, lambda block: find_doubt(configuration, all_flags, block) is None
     )
-    return replace(root, ignore_changes=find_ignore_changes(configuration), arguments=blocks)
+    ignored = {
+        show(node): paths
+        for node in configuration.nodes("resource")
+        if (paths := ignored_paths(configuration, node))
+    }
+    return replace(root, ignore_changes=ignored, arguments=blocks)
 
 
 def find_doubt(configuration: Configuration, flags: Sequence[str], block: Node) -> str | None:

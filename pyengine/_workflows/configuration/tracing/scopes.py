@@ -192,7 +192,7 @@ class Scope:
             value = opaque(value, _evaluate(self._evaluator, default))
 
         # A type can have defaults, too.
-        kind = parse_type(definitions.texts(node).get("type", "any"))
+        kind = parse_type(definitions.argument(node, "type").term)
         return with_type(value, kind).reading(
             frozenset([definitions.argument(node, "type").source])
         )

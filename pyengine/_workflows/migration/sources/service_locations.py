@@ -10,8 +10,9 @@ from typing import Any, Final
 from urllib.parse import unquote
 
 from pyengine._workflows.configuration.addresses import Node
+from pyengine._workflows.configuration.bodies import read_body
 from pyengine._workflows.configuration.checkout import Checkout
-from pyengine._workflows.configuration.evaluation import MISSING, Values, arguments
+from pyengine._workflows.configuration.evaluation import Values
 from pyengine._workflows.migration.sources.kinds import GITLAB, TFE, kind_at, kind_of_backend
 from pyengine.state_url import names_state
 
@@ -34,21 +35,17 @@ def locations_read(checkout: Checkout, node: Node) -> set[str]:
     """Return the locations in services that a terraform_remote_state or a tfe_outputs reads."""
     if node not in checkout:  # it is inside a check block
         return {"tfe://*"} if node.type == OUTPUTS_TYPE else {"*"}
-    given = arguments(checkout.module(node.module), node.key)
+    given = read_body(checkout, node)
     locations = set()
-    for module in Values(checkout, checkout.variables).in_module(node.module):
-        for values in module.instances(given):
-            workspace = values.of(given.get("workspace", "null"))
-            if node.type == OUTPUTS_TYPE:
-                organization = values.of(given.get("organization", MISSING))
-                locations.add(_outputs_location(organization, workspace))
-                continue
-            backend, config = (
-                values.of(given.get(name, MISSING)) for name in ("backend", "config")
-            )
-            # An address with a variable may still show that it is Kilolock's.
-            if not names_state(given.get("config", "")):
-                locations.add(_reader_location(backend, config, workspace))
+    for instance in Values(checkout, checkout.variables).instances_of(node):
+        workspace = instance.of(given.get("workspace"))
+        if node.type == OUTPUTS_TYPE:
+            organization = instance.of(given.get("organization"))
+            locations.add(_outputs_location(organization, workspace))
+        # An address with a variable may still show that it is Kilolock's.
+        elif not names_state(given.text("config")):
+            backend, config = (instance.of(given.get(name)) for name in ("backend", "config"))
+            locations.add(_reader_location(backend, config, workspace))
     return locations - {""}
 
 

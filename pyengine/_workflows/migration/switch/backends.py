@@ -17,8 +17,8 @@ from pathlib import Path
 from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node
+from pyengine._workflows.configuration.bodies import body_in
 from pyengine._workflows.configuration.checkout import Checkout
-from pyengine._workflows.configuration.evaluation import arguments
 from pyengine._workflows.migration.sources.directory import Directory
 from pyengine._workflows.migration.switch import workspaces
 from pyengine._workflows.migration.switch.completeness import (
@@ -195,7 +195,7 @@ class OldRoot:
             files.module_of(path) in (None, self.directory)
             for path in files.files_setting("workspace")
         )
-        return in_file or "default" in arguments(self.checkout.module(""), "var.workspace")
+        return in_file or "default" in body_in(self.checkout.module(""), "var.workspace")
 
     def variable_files(self, candidate: Candidate) -> InferredFiles:
         """Return the variable files that are named after a state's environment or workspace."""
@@ -216,7 +216,7 @@ class OldRoot:
             excluded.add(candidate.file)
             # The `region` of a backend is not the root module's, unless nothing else sets that.
             required = [
-                name for name in declared if "default" not in arguments(module, f"var.{name}")
+                name for name in declared if "default" not in body_in(module, f"var.{name}")
             ]
             if value_files.sets_missing_variable(candidate.file, self.directory, required):
                 certain.append(candidate.file)

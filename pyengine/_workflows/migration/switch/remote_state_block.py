@@ -24,8 +24,9 @@ from functools import cached_property
 from typing import Any, Final
 
 from pyengine._workflows.configuration.addresses import Node
+from pyengine._workflows.configuration.bodies import Body, body_in
 from pyengine._workflows.configuration.checkout import Checkout
-from pyengine._workflows.configuration.evaluation import UNKNOWN, Values, arguments
+from pyengine._workflows.configuration.evaluation import UNKNOWN, Values
 from pyengine._workflows.configuration.syntax import NativeElement
 from pyengine._workflows.migration.sources.service_locations import (
     locations_read,
@@ -46,7 +47,7 @@ from pyengine.quoting import quoted
 from pyengine.state_url import names_state
 
 # Stands for a missing argument. It is no valid expression, so its value is unknown.
-_UNKNOWN_EXPRESSION: Final = "?"
+
 # A reference to an argument of the block named %s, as in data.terraform_remote_state.net[0].config.
 _ARGUMENT_REFERENCE: Final = (
     rb"\.terraform_remote_state\.%s(?:\[(?:[^][]|\[[^]]*\])*\]|\.[*\d]+)?"
@@ -89,14 +90,14 @@ class RemoteStateBlock:
         """
         root = variants[0]  # all variants have the same files
         module = root.module(node.module)
-        expressions = arguments(module, node.key)
+        expressions = body_in(module, node.key)
         unknown_inputs = dict.fromkeys(module.keys("var"), UNKNOWN)
         without_inputs = Values(root, root.variables, node.module, known=unknown_inputs)
         instances = _instances(variants, node, expressions)
 
-        backend = without_inputs.of(expressions.get("backend", _UNKNOWN_EXPRESSION))
+        backend = without_inputs.of(expressions.get("backend"))
         is_old_backend = backend in list(ARGUMENTS)  # a list, since the value may be unhashable
-        is_rewritable = is_old_backend and re.fullmatch(r'"\w+"', expressions["backend"])
+        is_rewritable = is_old_backend and re.fullmatch(r'"\w+"', expressions.text("backend"))
         if not is_rewritable:
             self._note_other_backend([values for _, values in instances], expressions, rows)
             self.service_locations.update(filter(None, map(recorded_location, rows)))
@@ -177,13 +178,13 @@ class RemoteStateBlock:
     def _note_other_backend(
         self,
         instances: Sequence[Values],
-        expressions: Mapping[str, str],
+        expressions: Body,
         rows: Sequence[Mapping[str, Any]],
     ) -> None:
         """Set `problem`, unless every instance may already read Kilolock."""
         for values in instances:
-            backend = values.of(expressions.get("backend", _UNKNOWN_EXPRESSION))
-            config = values.of(expressions.get("config", _UNKNOWN_EXPRESSION))
+            backend = values.of(expressions.get("backend"))
+            config = values.of(expressions.get("config"))
             url = config.get("address") if isinstance(config, dict) else None
             if isinstance(url, str):
                 is_other_server = not names_state(url)
@@ -196,10 +197,10 @@ class RemoteStateBlock:
                 self.has_computed_backend = True
             elif backend != "http":
                 self.problem = f"its backend is {backend}, which kl does not rewrite"
-            elif is_other_server and not names_state(expressions.get("config", "")):
+            elif is_other_server and not names_state(expressions.text("config")):
                 self.problem = "its backend is an http server other than Kilolock"
 
-    def _is_unused_default(self, source: SourceState, expressions: Mapping[str, str]) -> bool:
+    def _is_unused_default(self, source: SourceState, expressions: Body) -> bool:
         """Return whether the files select no import, so the pipeline must pass other values."""
         if "for_each" in expressions or "count" in expressions:
             return False  # the source may be a new instance, which has no record yet
@@ -328,7 +329,7 @@ class RemoteStateBlock:
 
 
 def _instances(
-    variants: Sequence[Checkout], node: Node, expressions: Mapping[str, str]
+    variants: Sequence[Checkout], node: Node, expressions: Body
 ) -> list[tuple[Checkout, Values]]:
     """Return the values in each instance of a block, in each variant of its root module."""
     instances: list[tuple[Checkout, Values]] = []
@@ -342,12 +343,10 @@ def _instances(
 
 
 def _evaluate_source(
-    backend: str, checkout: Checkout, values: Values, expressions: Mapping[str, str]
+    backend: str, checkout: Checkout, values: Values, expressions: Body
 ) -> SourceState:
     """Evaluate a block's `config` and `workspace`."""
-    config, workspace = (
-        values.of(expressions.get(name, "null")) for name in ("config", "workspace")
-    )
+    config, workspace = (values.of(expressions.get(name)) for name in ("config", "workspace"))
     if not isinstance(config, dict):
         # If the whole config is unknown or null, then so is each argument.
         config = dict.fromkeys(ARGUMENTS[backend], config)

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
-from pyengine._workflows.configuration.evaluation import arguments
+from pyengine._workflows.configuration.bodies import body_in
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.migration.switch.environments import Environment
 from pyengine._workflows.migration.switch.layout import Layout
@@ -81,7 +81,7 @@ class StatedVariables:
             if f"var.{name}" not in module:
                 continue
             # .kl.toml is committed. A lone placeholder, such as {env}, reveals no secret.
-            is_sensitive = arguments(module, f"var.{name}").get("sensitive") == "true"
+            is_sensitive = body_in(module, f"var.{name}").text("sensitive") == "true"
             if is_sensitive and not _ONE_PLACEHOLDER.fullmatch(pattern):
                 raise invalid(
                     f"-var would write the sensitive variable {name} to .kl.toml; set TF_VAR_{name}"
@@ -131,7 +131,7 @@ def missing_variables(tables: Iterable[Table], layout: Layout) -> dict[str, list
     for table in tables:
         if table.directory not in required:
             module = layout.checkouts[table.directory].module("")
-            keys = [key for key in module.keys("var") if "default" not in arguments(module, key)]
+            keys = [key for key in module.keys("var") if "default" not in body_in(module, key)]
             required[table.directory] = {key.removeprefix("var.") for key in keys}
         if required[table.directory] and not table.is_empty:
             given = Variables(table.directory, layout.flags(table)).texts

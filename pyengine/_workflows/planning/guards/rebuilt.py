@@ -10,7 +10,7 @@ an account which the same run has destroyed, replaced, or created again.
 from collections.abc import Collection
 
 from pyengine._workflows.configuration.addresses import Node
-from pyengine._workflows.configuration.remote_states import find_uses, remote_states
+from pyengine._workflows.configuration.remote_states import readers_of
 from pyengine._workflows.planning.guards.accounts import is_cloud
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.terraform.plan import Plan
@@ -38,13 +38,7 @@ def explains_loss(
     """Return whether each lost block depends on an upstream output with one of these names."""
     if not rebuilt_outputs:
         return False
-    configuration, readers = root.configuration, set()
-    for block in remote_states(configuration):
-        uses = find_uses(root.dependents, block)
-        if uses is None:
-            readers.add(block)
-        else:
-            readers.update(user for user, name in uses if name in rebuilt_outputs)
+    configuration, readers = root.configuration, readers_of(root.dependents, rebuilt_outputs)
     return all(
         node in configuration and readers & configuration.closure([node], order=True)
         for node in lost

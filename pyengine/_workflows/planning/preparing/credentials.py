@@ -9,7 +9,7 @@
 """
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -18,10 +18,11 @@ from typing import Final, Protocol
 import msgspec
 
 from pyengine._workflows.configuration.addresses import Node, show
-from pyengine._workflows.configuration.evaluation import MISSING, UNKNOWN, Value, arguments
+from pyengine._workflows.configuration.bodies import nested_blocks, read_body
+from pyengine._workflows.configuration.evaluation import UNKNOWN, Value
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.remote_states import remote_states
-from pyengine._workflows.configuration.syntax import NativeFile
+from pyengine._workflows.configuration.terms import Term
 from pyengine._workflows.configuration.url_beginnings import UrlValues, known_text
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.invocation import Invocation
@@ -35,7 +36,6 @@ from pyengine.settings.trust import is_vouched_for, same_server
 from pyengine.state_url import names_state
 from pyengine.wording import listed
 
-_ARGUMENTS: Final = ("backend", "config")
 _MAY_READ: Final = re.compile(rb"terraform_remote_state|\bmodule\b(?!\.)")
 
 
@@ -180,7 +180,7 @@ def _token_receivers(
         given = _arguments(configuration, node)
         for module in root_values.in_module(node.module):
             for values in module.instances(given):
-                backend = values.of(given.get("backend", MISSING))
+                backend = values.of(given.get("backend"))
                 if isinstance(backend, str) and backend != "http":
                     continue
                 config = values.of(given.get("config", "{}"))
@@ -193,19 +193,9 @@ def _token_receivers(
                     yield node, address, password
 
 
-def _arguments(configuration: Configuration, node: Node) -> dict[str, str]:
-    """Return the expressions of a data source, which may be inside a `check` block."""
-    directory = configuration.module(node.module)
-    for key in directory.keys("check"):
-        if configuration.fact(Node(node.module, key), "data") != node.key:
-            continue
-        if data := arguments(directory, key).get("data"):  # in JSON syntax, it is an object
-            return {name: f"{data}{node.key.removeprefix('data')}.{name}" for name in _ARGUMENTS}
-        source, item = directory.sources[directory.files_of(key)[0].name], directory.items(key)[0]
-        (check,) = NativeFile(source[item.start : item.end] + b"\n").elements()
-        expressions: dict[str, str] = {}
-        for block in check.members():
-            if block.name == "data":
-                expressions |= {each.name: each.expression.strip() for each in block.members()}
-        return expressions
-    return arguments(directory, node.key)
+def _arguments(configuration: Configuration, node: Node) -> Mapping[str, Term]:
+    """Return the members of a data source, which may be inside a `check` block."""
+    for check in configuration.nodes("check"):
+        if check.module == node.module and configuration.fact(check, "data") == node.key:
+            return next(nested_blocks(read_body(configuration, check)["data"])).fields
+    return read_body(configuration, node)

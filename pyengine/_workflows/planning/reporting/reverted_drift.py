@@ -17,9 +17,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
+from pyengine._workflows.configuration.bodies import read_body
 from pyengine._workflows.configuration.cut import find_encryption
 from pyengine._workflows.configuration.data_files import repository_of
-from pyengine._workflows.configuration.evaluation import arguments
 from pyengine._workflows.notices import REVERTS_DRIFT, as_warning
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.terraform.plan import Json, Plan, PlannedChange
@@ -101,16 +101,13 @@ def _describe(root: RootModule, plan: Plan, change: PlannedChange) -> dict[str, 
         return {name: as_plain_json(values.get(name)) for name in names}
 
     unrefreshed = plan.state.unrefreshed_values(change.address)
-    configured: list[str] = []
-    if change.node in root.configuration:
-        configured = list(arguments(root.configuration.module(change.node.module), change.node.key))
     return {
         "address": change.stored_address,
         "type": change.node.type,
         "unrefreshed": unrefreshed and choose(unrefreshed),
         "current": choose(change.before),
         "planned": choose(planned),
-        "arguments": configured,
+        "arguments": list(read_body(root.configuration, change.node)),
     }
 
 

@@ -6,8 +6,14 @@ The rules are in sql/functions/plans/mere_reverts.sql. The server returns only a
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Final
 
+from pyengine._workflows.configuration import terms
 from pyengine._workflows.configuration.addresses import Node, node_of
-from pyengine._workflows.configuration.block_settings import Setting, read_settings
+from pyengine._workflows.configuration.bodies import (
+    has_only_blocks,
+    is_dynamic,
+    nested_blocks,
+    read_body,
+)
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.reverts.search import (
@@ -106,29 +112,40 @@ def find_unknown_arguments(root: RootModule, change: PlannedChange) -> dict[str,
         return {}
     planned = planned_values(change)
     found = {}
-    for name, setting in read_settings(root.configuration, change.node).items():
-        if unknown := list(_find_unknown(setting, planned.get(name))):
+    for name, member in read_body(root.configuration, change.node).items():
+        if unknown := list(_find_unknown(member, planned.get(name))):
             found[name] = all(unknown)
     return found
 
 
-def _find_unknown(setting: Setting, planned: Json) -> Iterator[bool]:
-    """Yield for each unknown value that the configuration sets whether that is a mere reference."""
+def _find_unknown(member: terms.Term, planned: Json) -> Iterator[bool]:
+    """Yield for each unknown value that a member sets whether that is a mere reference.
+
+    The provider computes the other parts, such as `uid` in a Kubernetes `metadata` block. So those
+    can be unknown, and still hide no edit.
+    """
     planned = without_type(planned)
-    if not has_unknown(planned):
+    if not has_unknown(planned) or member == terms.Literal(None):
         return
-    if setting.is_expression:
-        yield not setting.computes
-    if not setting.members:
-        return
-    if isinstance(planned, list):  # the nested blocks of one type
+    if not (has_only_blocks(member) and isinstance(planned, list | dict)):
+        yield _only_refers(member)
+    elif isinstance(planned, list):
         for element in planned:
-            yield from _find_unknown(setting, element)
-    elif isinstance(planned, dict):
-        for name, member in setting.members.items():
-            yield from _find_unknown(member, planned.get(name))
-    else:  # the whole block or object is unknown
-        yield not setting.computes_any_part
+            yield from _find_unknown(member, element)
+    else:
+        for block in nested_blocks(member):
+            for name, inner in block.fields.items():
+                for is_reference in _find_unknown(inner, planned.get(name)):
+                    yield is_reference and not is_dynamic(member)
+
+
+def _only_refers(term: terms.Term) -> bool:
+    """Return whether a term has no function, operator, template or dynamic block."""
+    for part in terms.walk(term):
+        is_call = isinstance(part, terms.Call) and part.function != "[*]"
+        if is_call or isinstance(part, terms.Unparsed):
+            return False
+    return True
 
 
 def find_losing_outputs(

@@ -7,9 +7,9 @@ from collections.abc import Set as AbstractSet
 
 from pyengine._workflows.configuration.addresses import Node, enclosing, parent
 from pyengine._workflows.configuration.cut import Cut
-from pyengine._workflows.configuration.evaluation import arguments
-from pyengine._workflows.configuration.expressions import DOTTED, reference_at
+from pyengine._workflows.configuration.demands import Part
 from pyengine._workflows.configuration.graph import Configuration
+from pyengine._workflows.configuration.value_flow import Read, ValueFlow
 from pyengine._workflows.refreshing.configured.mirrored_module import MirroredModule
 from pyengine._workflows.terraform.state_blocks import Key, StoredKeys, read_keys
 
@@ -46,10 +46,9 @@ def _is_repeated_by(configuration: Configuration, node: Node, variables: Abstrac
     is_stored = node.is_object or node.kind == "module"
     if not variables or not is_stored or not (repetition := configuration.repetition(node)):
         return False
-    text = arguments(configuration.module(node.module), node.key).get(repetition, "").encode()
-    references = filter(None, (reference_at(text, at.start()) for at in DOTTED.finditer(text)))
-    edges = (edge for each in references for edge in configuration.resolve(node.module, each))
-    return not variables.isdisjoint(configuration.needs_beside_resources(read for read, _ in edges))
+    reads = ValueFlow(configuration).reads(node, Part((repetition,)))
+    sources = (read.node for read in reads if isinstance(read, Read))
+    return not variables.isdisjoint(configuration.needs_beside_resources(sources))
 
 
 def _common_keys(stored: StoredKeys, node: Node) -> set[Key] | None:

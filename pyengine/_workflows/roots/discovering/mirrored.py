@@ -19,7 +19,6 @@ from pyengine._workflows.client import ServerClient, decode
 from pyengine._workflows.configuration.addresses import Node, node_of, show
 from pyengine._workflows.configuration.checkout import Checkout
 from pyengine._workflows.configuration.data_files import repository_of
-from pyengine._workflows.configuration.evaluation import arguments
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.remote_states import remote_states
 from pyengine._workflows.configuration.tree import configuration_directories
@@ -216,7 +215,7 @@ def doubtful_variables(
     doubts = {}
     for node in sorted(set(nodes).intersection(configuration.root("var"))):
         name = node.name
-        has_default = "default" in arguments(configuration.module(""), node.key)
+        has_default = configuration.fact(node, "default") is not None
         if name not in variables.texts and not has_default:
             doubts[node] = f"var.{name}; add -var or -var-file"
             continue

@@ -11,8 +11,9 @@ fallback. The apply must set those too, with a flag or with TF_VAR_NAME.
 import os
 from collections.abc import Iterable, Sequence
 
+from pyengine._workflows.configuration.bodies import body_in
 from pyengine._workflows.configuration.checkout import Checkout
-from pyengine._workflows.configuration.evaluation import UNKNOWN, Value, Values, arguments
+from pyengine._workflows.configuration.evaluation import UNKNOWN, Value, Values
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.roots.root import DiscoveredRoot
 
@@ -66,7 +67,7 @@ def _is_set_by_flag(name: str, variables: Variables, fallbacks: Variables) -> bo
 def _may_have_other_fallback(name: str, checkout: Checkout, fallbacks: Variables) -> bool:
     """Return whether a variable has a fallback that kl cannot prove equal to its value."""
     key = f"var.{name}"
-    declaration = arguments(checkout.module(""), key)
+    declaration = body_in(checkout.module(""), key)
     if not ("default" in declaration or name in fallbacks.texts or fallbacks.unreadable):
         return False  # Terraform refuses to plan without a value
 
@@ -78,8 +79,8 @@ def _may_have_other_fallback(name: str, checkout: Checkout, fallbacks: Variables
     if name in fallbacks.texts:
         has_same_text = text == fallbacks.texts[name][-1]
     else:
-        as_flag = f'raw "{declaration["default"]}"'.encode()
-        has_same_text = declaration.get("type") == "number" and text == as_flag
+        as_flag = f'raw "{declaration.text("default")}"'.encode()
+        has_same_text = declaration.text("type") == "number" and text == as_flag
     if has_same_text:
         return False
     return not _is_same(Values(checkout, variables).of(key), Values(checkout, fallbacks).of(key))

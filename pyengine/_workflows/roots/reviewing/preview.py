@@ -30,9 +30,9 @@ import msgspec
 from msgpack import ExtType
 
 from pyengine._workflows.configuration.addresses import Node, is_root_output
+from pyengine._workflows.configuration.bodies import Body, body_in
 from pyengine._workflows.configuration.cut import Cut, Scope, cut
 from pyengine._workflows.configuration.directory import ModuleDirectory
-from pyengine._workflows.configuration.evaluation import arguments
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.configuration.scratch import UNKNOWN, Scratch
 from pyengine._workflows.configuration.syntax import NativeFile, edited
@@ -202,7 +202,7 @@ def _redirect(
 
     # The arguments of the copy, whose paths and references are rewritten.
     directory = ModuleDirectory(module_path, None, tofu=root.binary.is_tofu)
-    overrides = [_override(node, arguments(directory, node.key)) for node in nodes]
+    overrides = [_override(node, body_in(directory, node.key)) for node in nodes]
     values = [_replacement(node, configuration.repetition(node)) for node in nodes]
     (module_path / _OVERRIDE).write_text("\n".join(overrides), "utf-8")
     (module_path / _FILE).write_text("\n".join([*_tables(states, paths), *values]), "utf-8")
@@ -254,13 +254,13 @@ def _tables(states: Mapping[str, PlannedState], paths: Sequence[Path]) -> list[s
     ]
 
 
-def _override(node: Node, given: Mapping[str, str]) -> str:
+def _override(node: Node, given: Body) -> str:
     """Return the override that points a remote state block to the local file for its address.
 
     Without such a file, the block keeps its `given` arguments. Terraform itself evaluates the
     address, so this works for every instance and any expression.
     """
-    backend, config = (f"({given.get(name, 'null')}\n)" for name in ("backend", "config"))
+    backend, config = (f"({given.text(name)}\n)" for name in ("backend", "config"))
     path = f'lookup(local.kl_preview_paths, try(tostring({config}.address), ""), "")'
     # `config` is chosen by an index, because both results of a conditional must have one type.
     return (
