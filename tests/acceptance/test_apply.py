@@ -118,7 +118,7 @@ def test_who_needs_the_same_is_told_who_has_it_or_waits(
         assert refused.exit_code == 1
         assert "Error acquiring the state lock" in refused.out
         assert "locked terraform_data.first, terraform_data.slow " in refused.err
-        told = plain.attempt("apply", "-auto-approve").err.replace("│", "")
+        told = plain.attempt("apply", "-auto-approve").err
         assert "holds terraform_data.first (write)" in " ".join(told.split())
         with kl.running(*command, "-lock-timeout=60s") as waiting:
             asks = "(plan) for terraform_data.first, terraform_data.slow; keeps its queue position"

@@ -61,7 +61,7 @@ def test_a_part_is_applied_elsewhere_and_committed(
     run = begin(backend)
     run.ask("reservations/acquire", want=scope["reservation_candidates"])
     refused = terraform.attempt("apply", "-auto-approve")
-    told = " ".join(refused.err.replace("│", "").split())
+    told = " ".join(refused.err.split())
     assert f"ann@kl (state engine write, run {run.id}) holds {CHILD}" in told
 
     alone = folder()

@@ -45,7 +45,7 @@ def test_ci_repeats_a_main_test_and_keeps_a_test_of_an_old_terraform(tmp_path):
 
 
 def test_the_tests_for_the_newest_opentofu_exist():
-    """Only `.ci/run --all` would notice a renamed one."""
+    """Only the nightly workflow would notice a renamed one."""
     script = (ROOT / ".ci/test-newest-tofu").read_text()
     listed = re.findall(r"(\S+\.py)::(\w+)", script)
     assert listed

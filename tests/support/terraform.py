@@ -22,6 +22,8 @@ from tests.support.forking import forked
 from tests.support.service import Backend
 
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
+# Some releases wrap the lines of an error inside a box, whose edge then splits a sentence.
+_BOX = re.compile(r"^[╷│╵] ?", re.MULTILINE)
 _PROGRESS = re.compile(r"^.*: Still \w+\.\.\. \[.* elapsed\].*\n", re.MULTILINE)
 _TIME = re.compile(r'after (\d+m)?\d+s|"@timestamp":"[^"]*"|"elapsed_seconds":\d+')
 _FOREIGN = ("TF_", "KL_", "PG", "AWS_", "GITHUB_", "CI_")
@@ -48,9 +50,13 @@ def without_times(output: str) -> str:
     return _TIME.sub("", _PROGRESS.sub("", output))
 
 
+def _plain(output: str) -> str:
+    return _BOX.sub("", _COLOUR.sub("", output))
+
+
 @dataclass(frozen=True)
 class Done:
-    """What a command left behind, without colours."""
+    """What a command left behind, without colours and boxes."""
 
     exit_code: int
     out: str
@@ -67,7 +73,7 @@ class Running:
     def finish(self) -> Done:
         """Wait for its end; `out` is all it printed."""
         code = self.process.wait(timeout=120)
-        return Done(code, _COLOUR.sub("", self.log.read_text(encoding="utf-8")), "")
+        return Done(code, _plain(self.log.read_text(encoding="utf-8")), "")
 
     def interrupt(self) -> None:
         """Press Ctrl-C."""
@@ -129,7 +135,7 @@ class Terraform:
             env=env,
             stdin=subprocess.DEVNULL,
         )
-        return Done(done.returncode, _COLOUR.sub("", done.stdout), _COLOUR.sub("", done.stderr))
+        return Done(done.returncode, _plain(done.stdout), _plain(done.stderr))
 
     def __call__(self, *words: str) -> str:
         """Run a command that must succeed; return its standard output."""
