@@ -1,5 +1,5 @@
 # Run the three parts of .ci/run --all for a pull request, every night, on request and before a release.
-# The benchmarks and the chaos tests run then too, except for a pull request.
+# The benchmarks, the chaos tests and the newest OpenTofu run then too, except for a pull request.
 name: CI
 
 on:
@@ -61,6 +61,33 @@ jobs:
         run: >-
           env --ignore-environment PATH="$PATH" HOME=/root LANG=C.UTF-8
           .ci/run --${{ matrix.target }}
+
+  newest-tofu:
+    if: github.event_name != 'pull_request'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - *checkout
+      - *micromamba
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - uses: opentofu/setup-opentofu@v1
+        with:
+          tofu_version: "~1.12.0"
+          tofu_wrapper: false
+      - name: Install Kilolock and the test tools
+        run: make setup && .ci/get-tools "$RUNNER_TEMP/tools"
+        env:
+          PIP_CONSTRAINT: ${{ github.workspace }}/deploy/constraints.txt
+      - name: Run one test of each feature
+        run: |
+          newest=$(command -v tofu)
+          # shellcheck source=/dev/null
+          . "$RUNNER_TEMP/tools/env"
+          env --ignore-environment PATH="$PATH" HOME="$HOME" LANG=C.UTF-8 \
+            KL_TEST_PROVIDER_MIRROR="$KL_TEST_PROVIDER_MIRROR" AWS_EC2_METADATA_DISABLED=true \
+            .ci/test-newest-tofu "$newest"
 
   macos:
     strategy:
