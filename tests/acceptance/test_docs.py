@@ -135,15 +135,6 @@ def test_opentofu(reader: Reader, server: Server) -> None:
     reader.read("docs/start/opentofu.md")
 
 
-@pytest.mark.costly
-def test_scoped_plans(reader: Reader) -> None:
-    _enter_big_folder(reader)
-    reader.read(
-        "docs/plan-and-apply/scoped-plans.md",
-        {"choose-a-scope": lambda: _enter_folder(reader, "prod")},
-    )
-
-
 @pytest.mark.slow
 def test_slices(reader: Reader) -> None:
     def add_output() -> None:
@@ -282,13 +273,6 @@ def _enter_folder(
     for name, text in sample.FOLDER.items():
         reader.write(name, text.replace("NAME", state))
     reader.run(f"{program} init && {program} {command}", must_succeed=True)
-
-
-def _enter_big_folder(reader: Reader) -> None:
-    """Go to a folder with 3,000 resources, where one file has changed."""
-    reader.run(f"python {BIG_STATE} ~/big http://127.0.0.1:8080/v1/states/big; cd ~/big")
-    reader.run("unset KL_STATE_URL; terraform init && kl state push applied.tfstate")
-    reader.run("kl plan -changed; sed -i s/1.0/1.1/ service_001.tf")
 
 
 def _expect_a_public_server(reader: Reader) -> None:

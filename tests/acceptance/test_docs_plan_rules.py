@@ -1,7 +1,6 @@
-"""Run the examples of the rules for scoped plans and for root modules.
+"""Run the examples of the pages on scoped plans and on root modules.
 
-The pages have their own configurations, except that cached-results.md uses the one of
-scope-rules.md. The tests add only the backend blocks, which the pages assume.
+The pages have their own configurations. The tests add only the backend blocks, which they assume.
 """
 
 from collections.abc import Iterator
@@ -44,12 +43,10 @@ def reader(tmp_path: Path, newest_cluster: Cluster) -> Iterator[Reader]:
 
 
 @pytest.mark.costly
-def test_plan_rules(reader: Reader) -> None:
+@pytest.mark.parametrize("page", ["scoped-plans.md", "changed-plans.md"])
+def test_plans(reader: Reader, page) -> None:
     reader.write("backend.tf", BACKEND.replace("NAME", "prod"))
-    reader.read(
-        "docs/plan-and-apply/scope-rules.md",
-        {"dependencies": lambda: reader.read("docs/plan-and-apply/cached-results.md")},
-    )
+    reader.read(f"docs/plan-and-apply/{page}")
 
 
 def _add_roots(reader: Reader) -> None:
