@@ -17,6 +17,7 @@ as $$
 declare
     v_state kl_internal.states%rowtype := kl_internal.lock_state_row(p_state, p_create => true);
     v_paths constant kl_internal.slice_paths := kl_internal.lock_paths(v_state.id, p_slice);
+    v_names kl_internal.planned_name[];
     v_turns kl_internal.paths;
 begin
     if (json_typeof(p_types), json_typeof(p_names), json_typeof(p_updates))
@@ -25,10 +26,19 @@ begin
         raise exception using
             errcode = 'KL001', detail = '{}', message = 'types, names and updates must be arrays';
     end if;
-    v_turns := kl_internal.turns_of_types(p_types)
-        + kl_internal.turns_of_names(p_names, p_slice)
-        + kl_internal.turns_of_updates(p_updates, p_slice)
-        + kl_internal.turns_of_new_parents(v_state.id, p_names, v_paths.writes + v_paths.reads);
+    v_names := array(
+        select given from json_populate_recordset(null::kl_internal.planned_name, p_names) as given
+    );
+    v_turns := kl_internal.turns_of_types(array(
+            select given
+            from json_populate_recordset(null::kl_internal.changed_type, p_types) as given
+        ))
+        + kl_internal.turns_of_names(v_names, p_slice)
+        + kl_internal.turns_of_updates(array(
+            select given
+            from json_populate_recordset(null::kl_internal.planned_name, p_updates) as given
+        ), p_slice)
+        + kl_internal.turns_of_new_parents(v_state.id, v_names, v_paths.writes + v_paths.reads);
 
     update kl_internal.slices as slice
     set turns = v_turns
@@ -48,13 +58,9 @@ $$;
 comment on function kl.request_turns(text, text, json, json, json) is
 'Record what the plan over a temporary slice may rewrite, so that its apply takes those turns.
 
-Each row of the three arrays has "provider" and "type".
-p_types: the changed types. The flags "is_independent" and "is_added" say whether the settings
-independent_types and take_turns match the type, and "is_provisioned" whether its provisioners run.
-p_names: "argument" and "value" for the arguments that kl.turn_arguments lists, before and after the
-change. An unknown value is null, and has "origins": [{"provider", "is_created", "attribute"}] for
-the unknown attributes that it reads.
-p_updates: "value" for each identifier of an updated object.
+p_types: the changed types, as rows of kl_internal.changed_type.
+p_names: the arguments that kl.turn_arguments lists, as rows of kl_internal.planned_name.
+p_updates: the identifiers of the updated objects, as the same kind of rows.
 Without this call, the apply takes all turns.
 Returns true if the apply needs a turn, and no lock conflicts with its addresses now.
 Locks: state row. Raises: KL001, KL002, KL101, KL102, KL205, KL206.
@@ -112,18 +118,12 @@ Raises: KL101, KL102.
 Tags: private.';
 
 -- Return the turns that follow from a type alone.
-create or replace function kl_internal.turns_of_types(p_types json)
+create or replace function kl_internal.turns_of_types(p_types kl_internal.changed_type[])
 returns kl_internal.paths
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
-    with types as (
-        select given.*
-        from json_to_recordset(p_types) as given (
-            provider text, type text, is_independent boolean, is_added boolean,
-            is_provisioned boolean
-        )
-    )
+    with types as (select given.* from unnest(p_types) as given)
     select kl_internal.paths_below(array(
         select kl_internal.provider_turn(member.name)
         from types
@@ -149,7 +149,10 @@ as $$
 $$;
 
 -- Return the turns of the parents that entries name.
-create or replace function kl_internal.turns_of_names(p_names json, p_slice text)
+create or replace function kl_internal.turns_of_names(
+    p_names kl_internal.planned_name[],
+    p_slice text
+)
 returns kl_internal.paths
 language sql stable
 set search_path = pg_catalog, pg_temp
@@ -180,7 +183,10 @@ $$;
 
 -- Return the turns of updated objects. Each is below the turn of the entries that name the object.
 -- So an update conflicts with those entries, but not with the update of a namesake.
-create or replace function kl_internal.turns_of_updates(p_updates json, p_slice text)
+create or replace function kl_internal.turns_of_updates(
+    p_updates kl_internal.planned_name[],
+    p_slice   text
+)
 returns kl_internal.paths
 language sql stable
 set search_path = pg_catalog, pg_temp
@@ -204,7 +210,7 @@ $$;
 -- object, the two locks would conflict anyway.
 create or replace function kl_internal.turns_of_new_parents(
     p_state_id uuid,
-    p_names    json,
+    p_names    kl_internal.planned_name[],
     p_locked   kl_internal.paths
 )
 returns kl_internal.paths
@@ -250,7 +256,7 @@ end;
 $$;
 
 -- Return the rows of p_names or p_updates, once for each group of the row's provider.
-create or replace function kl_internal.read_names(p_rows json)
+create or replace function kl_internal.read_names(p_rows kl_internal.planned_name[])
 returns table (
     provider      text,
     type          text,
@@ -258,34 +264,33 @@ returns table (
     argument      text,
     key           text,
     digest        uuid,
-    origins       jsonb
+    origins       kl_internal.unknown_attribute[]
 )
 language sql stable
 set search_path = pg_catalog, pg_temp
 set jit = off
 as $$
     with types as materialized (
-        select given.provider, given.type, array_agg(given.row) as rows
-        from (
-            select each.value ->> 'provider', each.value ->> 'type', each.value
-            from jsonb_array_elements(p_rows::jsonb) as each
-        ) as given (provider, type, row)
+        select given.provider, given.type, array_agg(given) as rows
+        from unnest(p_rows) as given
         group by given.provider, given.type
     )
     select
         types.provider, types.type, kl_internal.provider_turn(member.name),
-        given.row ->> 'argument', parent.key, kl_internal.text_digest(parent.key),
-        nullif(given.row -> 'origins', 'null')
+        given.argument, parent.key, kl_internal.text_digest(parent.key), given.origins
     from types
     cross join lateral kl_internal.describe_provider(types.provider, types.type) as known
     cross join unnest(known.groups) as member (name)
-    cross join unnest(types.rows) as given (row)
-    cross join kl_internal.parent_key(given.row ->> 'value') as parent (key);
+    cross join unnest(types.rows) as given
+    cross join kl_internal.parent_key(given.value) as parent (key);
 $$;
 
 -- Whether an unknown value can only identify an object that the same apply creates. Any other
 -- attribute of such an object may name an existing one, as the vpc_id of a new load balancer does.
-create or replace function kl_internal.is_new_parent(p_provider text, p_origins jsonb)
+create or replace function kl_internal.is_new_parent(
+    p_provider text,
+    p_origins  kl_internal.unknown_attribute[]
+)
 returns boolean
 language sql immutable
 set search_path = pg_catalog, pg_temp
@@ -294,8 +299,7 @@ as $$
         origin.is_created and origin.attribute in ('id', 'arn', 'name', 'self_link')
         and kl_internal.provider_source(origin.provider) = kl_internal.provider_source(p_provider)
     ), false)
-    from jsonb_to_recordset(p_origins)
-        as origin (provider text, is_created boolean, attribute text);
+    from unnest(p_origins) as origin;
 $$;
 
 -- The turn of a whole group of providers (describe_provider). Inlined.
