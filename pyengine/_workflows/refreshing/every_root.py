@@ -13,7 +13,8 @@ from pyengine._workflows.refreshing.summary import (
     RefreshTarget,
     summarize,
 )
-from pyengine._workflows.roots.discovering.repository import Repository, describe_uncovered
+from pyengine._workflows.roots.discovering.repository import Repository
+from pyengine._workflows.roots.discovering.selection import describe_uncovered
 from pyengine._workflows.roots.root import DiscoveredRoot
 from pyengine._workflows.roots.running.jobs import Jobs
 from pyengine.errors import KilolockError

@@ -9,11 +9,9 @@ A state's *head* is its current version number, with a digest of its contents or
 `after` is a key of a [[root]] table in .kl.toml. It lists the roots that must run before that root.
 """
 
-import os
 from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from fnmatch import fnmatchcase
 from functools import cached_property
 from pathlib import Path, PurePosixPath
 from types import MappingProxyType
@@ -24,6 +22,12 @@ from pyengine._workflows.configuration.remote_state_urls import StateRead
 from pyengine._workflows.notices import as_warning
 from pyengine._workflows.reporter import Reporter
 from pyengine._workflows.roots.discovering.discovery import Discovery
+from pyengine._workflows.roots.discovering.selection import (
+    describe_uncovered,
+    matches,
+    require_matches,
+    require_roots,
+)
 from pyengine._workflows.roots.discovering.servers import (
     Servers,
     StateHead,
@@ -72,7 +76,7 @@ class Repository:
         discovery = Discovery(top, flags, scratch)
         unswitched = discovery.unswitched if with_unswitched else []
         if not unswitched:
-            _require_roots(discovery, top, for_refresh=with_unswitched)
+            require_roots(discovery, top, for_refresh=with_unswitched)
         # For a refresh: the selected directories whose states may be mirrored, each with the
         # reason why other commands do not cover it.
         self.unswitched: Final = {
@@ -116,7 +120,7 @@ class Repository:
 
     def selects(self, name: str) -> bool:
         """Return whether -only and -exclude select a root or a directory."""
-        return not _matches(name, self.exclude) and (not self.only or _matches(name, self.only))
+        return not matches(name, self.exclude) and (not self.only or matches(name, self.only))
 
     def selected_states(self, root: DiscoveredRoot) -> frozenset[str]:
         """Return the names of the selected states and slices on the server of a root."""
@@ -256,8 +260,8 @@ class Repository:
     ) -> tuple[DiscoveredRoot, ...]:
         """Return the selected roots. Raises if there are none, or a pattern matches nothing."""
         names = [root.name for root in (*discovery.roots, *unswitched)]
-        _require_matches("-only", self.only, names)
-        _require_matches("-exclude", self.exclude, [*names, *discovery.uncovered])
+        require_matches("-only", self.only, names)
+        require_matches("-exclude", self.exclude, [*names, *discovery.uncovered])
 
         selected = tuple(root for root in discovery.roots if self.selects(root.name))
         if not selected and not self.unswitched:
@@ -290,7 +294,7 @@ class Repository:
     def _refuse_shared_states(self) -> None:
         """Fail the roots whose states overlap, because each would destroy the other's objects."""
         for roots in self._by_state.values():
-            included = (root for root in roots if not _matches(root.name, self.exclude))
+            included = (root for root in roots if not matches(root.name, self.exclude))
             addresses = {root: self.canonical(root.address) for root in included if root.address}
             for root, own in addresses.items():
                 others = []
@@ -343,26 +347,6 @@ class Repository:
         return warnings
 
 
-def _require_roots(discovery: Discovery, top: Path, *, for_refresh: bool) -> None:
-    """Raise if there is no root, with advice about the directories that were found instead."""
-    if discovery.roots:
-        return
-    advice = "".join(f"; {line}" for line in describe_uncovered(discovery.uncovered, most=3))
-    reasons = set(discovery.uncovered.values())
-    if "a Terragrunt unit" in reasons:
-        advice += "; -recursive does not cover Terragrunt units, see docs/start/terragrunt.md"
-    elif reasons and for_refresh:
-        advice += (
-            "; -recursive finds mirrored states only in a bucket or in HCP Terraform;"
-            " for another imported state, run kl refresh STATE in its directory"
-        )
-    elif reasons:
-        advice += "; to import them, run kl migrate from, then kl migrate switch"
-    raise KilolockError(
-        "invalid_request", f"no root module below {top} has a Kilolock backend{advice}"
-    )
-
-
 def _lost_state_warning(address: StateUrl, directory: str) -> str:
     abandon = "use kl state rm" if address.slice else f"run: kl delete {address.state}"
     return as_warning(
@@ -370,35 +354,3 @@ def _lost_state_warning(address: StateUrl, directory: str) -> str:
         " resources are not destroyed. To destroy them, restore the root module and run"
         f" kl apply -destroy there. To leave them unmanaged, {abandon}"
     )
-
-
-def _matches(name: str, patterns: Sequence[str]) -> bool:
-    """Return whether a pattern matches a root, its directory, or a parent directory."""
-    for pattern in patterns:
-        if name == pattern:  # a name may itself contain wildcard characters
-            return True
-        path = os.path.normpath(pattern)
-        if any(fnmatchcase(name, path + ending) for ending in ("", "/*", ":*")):
-            return True
-    return False
-
-
-def _require_matches(flag: str, patterns: Sequence[str], names: Sequence[str]) -> None:
-    for pattern in patterns:
-        if not any(_matches(name, [pattern]) for name in names):
-            closest = sorted(names, key=lambda name: pattern not in name)
-            raise KilolockError(
-                "invalid_request",
-                f"{flag} {pattern} matches no root module; the names are {listed(closest, 5)}",
-            )
-
-
-def describe_uncovered(found: dict[str, str], most: int = 0) -> list[str]:
-    """Return a line for each reason in `found`, with up to `most` directories, or all for 0."""
-    by_reason = defaultdict(list)
-    for name, reason in found.items():
-        by_reason[reason].append(name)
-    return [
-        f"not covered ({reason}): {listed(names, most or len(names))}"
-        for reason, names in by_reason.items()
-    ]
