@@ -263,8 +263,6 @@ async def _fetch_notices(conn: db.Connection, query: str, values: tuple[object, 
         # The rollback releases the function's locks, which a later call would take for reads.
         async with conn.transaction(force_rollback=True):
             cursor = await conn.execute(query.encode(), values)
-    except psycopg.errors.UndefinedFunction:
-        return ["could not check whether the result is complete: the database needs kld migrate"]
     except psycopg.Error as exc:
         reason = _shortened(exc.diag.message_primary) or "the connection was lost"
         return [f"could not check whether the result is complete: {reason}"]

@@ -14,9 +14,8 @@
 -- "tags.Team", "reviewed": ..., "planned": ...}, or {"path": "password", "is_masked": true} if a
 -- digest differs.
 -- p_reviewed has the object's values from the review file, and unbound_attributes under the key
--- "unbound". Review files before format version 4 have no digests, so their masked values are not
--- compared. p_before and p_after are the plan's unmasked values, p_shown is p_after with masks, and
--- p_key is the HMAC key of the object's digests.
+-- "unbound". p_before and p_after are the plan's unmasked values, p_shown is p_after with masks,
+-- and p_key is the HMAC key of the object's digests.
 create or replace function kl_internal.unreviewed_values(
     p_type     text,
     p_reviewed jsonb,
