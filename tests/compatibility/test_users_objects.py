@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from pyengine import install
 from pyengine.errors import KilolockError
 from pyengine.install import tree
-from tests.support.releases import FORMAT_1, FORMAT_2, LATEST, as_params, rows
+from tests.support.releases import FORMAT_1, FORMAT_2, as_params, rows
 
 pytestmark = pytest.mark.slow
 
@@ -66,7 +66,7 @@ def test_a_view_on_any_function_or_view_survives(cluster, old_database, commit):
 
 def test_a_view_on_a_removed_name_stops_the_upgrade(cluster, old_database):
     removed = "select to_regclass('kl.drift_findings'), to_regproc('kl.known_path')"
-    with cluster.clone(old_database(cluster, LATEST)) as old, old.connect("postgres") as conn:
+    with cluster.clone(old_database(cluster, "9cb378a")) as old, old.connect("postgres") as conn:
         conn.execute("""
             create view on_view as select address from kl.drift_findings;
             create view on_function as select kl.known_path('prod', 'terraform_data.b');

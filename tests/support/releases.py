@@ -21,7 +21,7 @@ from tests.support.terraform import environment
 ROOT = Path(__file__).parents[2]
 RECORDS = ROOT / "tests" / "compatibility" / "releases"
 FORMAT_1, FORMAT_2 = "6c6b1b9", "1be1d32"
-LATEST = "9cb378a"  # the quick tests upgrade only this release
+LATEST = "80e4670"  # the quick tests upgrade only this release
 RELEASES = sorted(path.name.partition(".")[0] for path in RECORDS.glob("*.json.xz"))
 # Every CI run tests these on each PostgreSQL, with users' views, and from a backup.
 FULLY_TESTED = (FORMAT_1, LATEST)
@@ -40,6 +40,7 @@ FORMATS = (
     "dffd939",
     "0519b36",
     "c0fd510",
+    "9cb378a",
 )
 
 _SECRET = {"name": "password", "type": "string", "optional": True, "sensitive": True}
