@@ -1093,6 +1093,9 @@ create table kl_internal.slices (
     -- The blocks that refer to one that the plan updates: {BLOCK: [UPDATED BLOCK]}. See
     -- functions/plans/changed_children.sql.
     referrers          jsonb,
+    -- For a temporary slice, the permanent slice in the address of the root module that has made
+    -- the plan. It is '' for the whole state. See functions/slices/whole_address.sql.
+    root_slice         text not null default '',
     constraint slices_pkey primary key (state_id, name),
     constraint slices_state_id_fkey foreign key (state_id) references kl_internal.states(id) on
         delete cascade

@@ -40,6 +40,8 @@ def test_a_replacement_with_equal_attributes(apply, terraform, backend):
     apply(databases(orders="orders"))
     (first_seen,) = select(backend, "first_seen_at", "inventory")
     part = backend.slice("orders", "postgresql_database.orders")
+    terraform.point_at(part.address)
+    terraform("init", "-reconfigure")
     documents = backend.get().json(), part.get().json()
 
     actions = apply(databases(orders="orders"), "-replace=postgresql_database.orders")

@@ -89,7 +89,7 @@ def test_two_slices_write_the_same_outputs(
     for each, value in ((team, "of network"), (rest, "app")):
         assert each("output") == f'app = "{value}"\nvpc = "{value}"\n'
         assert "No changes" in each("plan")
-    assert terraform("output", "-json") == "{}\n"  # both are disputed
+    assert terraform.attempt("output").exit_code == 1  # both are disputed
     exported = backend.get("current").json()["outputs"]
     assert (exported["app"]["value"], exported["vpc"]["value"]) == ("app", "of network")
     assert "app: slice network has its own value" in run(terraform, "status").out

@@ -52,11 +52,13 @@ def test_it_cannot_test_a_guess(backend, call_for_slice, slice_name, differing):
 
 def test_it_learns_no_names_of_other_outputs(backend, call_for_slice):
     outputs = {"theirs": {"value": "x", "type": "string"}}
+    backend.server.call("delete_slice", state=backend.name, slice="mine")
     begin(backend, "", {"output.theirs": {"digest": "", "reads": [["terraform_data.mine", "id"]]}})
     save(backend, state(10, resource("mine"), resource("theirs"), outputs=outputs))
     run = begin(backend, "", {})
     changed = resource("mine", instance({"id": "new"}))
     save(backend, state(11, changed, resource("theirs"), outputs=outputs))
+    backend.slice("mine", "terraform_data.mine")
 
     whole = backend.server.call("unwritten_outputs", state=backend.name, slice="", apply_id=run)
     assert whole["reading_changes"] == ["theirs"]

@@ -82,7 +82,11 @@ def finished_run(backend, slice_name, size, name="a"):
 
 @pytest.mark.parametrize(("slice_name", "is_own"), [("team", True), ("", False)])
 def test_it_reads_only_the_finished_runs_of_its_slice(backend, call_as_team, slice_name, is_own):
+    if not is_own:  # the runs predate the slice
+        backend.server.call("delete_slice", state=backend.name, slice="team")
     first, last = (finished_run(backend, slice_name, size) for size in (1, 2))
+    if not is_own:
+        backend.slice("team", A)
     place = {"state": backend.name, "slice": "team"}
 
     (run,) = call_as_team("last_runs", **place, objects=[{"address": A}], actor="bob").json()

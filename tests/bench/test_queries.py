@@ -93,4 +93,4 @@ def add_activity(server, dated):
     put(server.database, dated.name, document, source="refresh")
     server.call("set_tag", state=dated.name, tag="audited")
     backend.slice("first", "module.app0")
-    backend.lock(lock_info(f"held-{dated.no}")).raise_for_status()
+    backend.lock(lock_info(f"held-{dated.no}", "state-mv")).raise_for_status()

@@ -40,10 +40,10 @@ pytestmark = pytest.mark.slow
 # The clients of one state. tests/support/chaos_client.py tells what they do.
 KINDS = (
     "backend",
-    "terraform",
+    "slice",
     "refresh",
     "reader",
-    "slice",
+    "terraform",
     "sleeper",
     "key",
     "key",
@@ -189,7 +189,7 @@ def _create_slice(url: str, state: str, kind: str, name: str) -> None:
     place = {"state": state, "slice": name}
     writes = list(map(address_of, scope_of(kind, name)))
     blocks = [address.partition("[")[0] for address in writes]
-    created = place | {"writes": blocks, "permanent": kind != "key"}
+    created = place | {"writes": blocks, "permanent": kind != "key", "root_slice": "rest"}
     httpx.post(f"{url}/v1/call/create_slice", json=created).raise_for_status()
     if kind == "key":
         narrowed = place | {"writes": writes, "reads": []}

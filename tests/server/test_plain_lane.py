@@ -215,6 +215,7 @@ def test_a_repeated_unlock_succeeds_and_releases_nothing(backend: Backend, targe
 def test_an_unlock_repeats_only_a_release_of_its_own(written: Backend) -> None:
     for other in (written.server.backend(), written.slice("a", "terraform_data.a")):
         assert other.lock(A).status_code == other.unlock(A).status_code == 200
+    written.server.call("delete_slice", state=written.name, slice="a")
     assert written.lock(A).status_code == 200
     written.server.call("force_unlock", state=written.name)
     assert written.lock(B).status_code == 200
@@ -275,7 +276,9 @@ def test_delete_frees_the_name(written: Backend) -> None:
 
 
 def test_a_refused_apply_is_not_starved_by_smaller_writers(written: Backend) -> None:
-    written.server.call("create_slice", state=written.name, slice="a", writes=["module.a"])
+    written.server.call(
+        "create_slice", state=written.name, slice="a", writes=["module.a"], permanent=False
+    )
     part = written.slice("a")
     assert part.lock(A).status_code == 200
     assert written.lock(B).status_code == 423

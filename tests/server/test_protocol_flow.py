@@ -69,6 +69,7 @@ def test_an_id_that_is_in_use_gives_no_share_in_a_lock(run):
     backend.lock(lock_info(run.id))
     run.acquire(A, expected=400)
     assert backend.slice("a", A).lock(lock_info(run.id)).status_code == 400
+    backend.server.call("delete_slice", state=backend.name, slice="a")
     backend.post(state(48, block(A)), run.id)
     backend.unlock(lock_info(run.id))
     run.acquire(A, expected=400)

@@ -104,14 +104,14 @@ def test_a_data_source_that_both_have_is_not_a_conflict(whole: Backend) -> None:
 def test_slices_lock_only_their_part(whole: Backend) -> None:
     network, rest = whole.slice("network", "module.network"), whole.slice("rest")
     assert network.lock(A).status_code == rest.lock(B).status_code == 200
-    conflict = whole.lock(lock_info("c"))
+    conflict = whole.lock(lock_info("c", "state-mv"))
     assert conflict.status_code == 423
     assert "ann@ci-1" in conflict.json()["ID"]  # older releases of Terraform show only the ID
     assert network.lock(lock_info("c")).json()["ID"] == "a"
     assert network.unlock(None).status_code == 200
     assert rest.lock(B).status_code == 200  # still held
     scope = {"slice": "part", "writes": ["terraform_data.root"], "permanent": False}
-    whole.server.call("create_slice", state=whole.name, **scope)
+    whole.server.call("create_slice", state=whole.name, root_slice="rest", **scope)
     part = whole.slice("part")
     assert 'holds slice "rest" (write)' in part.lock(lock_info("c")).json()["ID"]
 

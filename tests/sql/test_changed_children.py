@@ -30,7 +30,7 @@ def write(backend, serial, grants, dependencies=("t.role",), **options):
 def backend(each_service):
     made = each_service.backend()
     write(made, 1, {"old": "4711", "other": "wiki"})
-    made.server.call("create_slice", state=made.name, slice="p", writes=["t.role"], permanent=False)
+    call(made.slice("p"), "create_slice", writes=["t.role"], permanent=False, root_slice="rest")
     return made
 
 

@@ -71,7 +71,7 @@ def test_holders(each_service: Server, name: str) -> None:
     part = backend.slice("part", "module.m")
     assert part.lock(lock_info("part")).status_code == 200
     assert holders() == [(one, "ann@ci-1", True)]
-    assert backend.lock(lock_info("whole", Who="bob@laptop")).status_code == 423
+    assert backend.lock(lock_info("whole", "state-mv", Who="bob@laptop")).status_code == 423
     query = "select h.who, h.waits from kl.holders as h where h.state_name = %(name)s order by 1"
     assert backend.rows(query) == [("ann@ci-1", False), ("bob@laptop", True)]
     counts = each_service.call("count_resources", state=name)

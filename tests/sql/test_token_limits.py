@@ -67,6 +67,12 @@ def log_in(conn, member_of):
     conn.execute("set local session authorization kl_test_caller")
 
 
+@pytest.fixture
+def unsliced(conn):
+    """Let the whole of "a" take applies."""
+    call(conn, "delete_slice", state="a", slice="team")
+
+
 def lock(conn, name, lock_id="mine", slice_name=""):
     return call(conn, "lock_state", state=name, slice=slice_name, lock_info=lock_info(lock_id))
 
@@ -199,7 +205,7 @@ def test_an_expired_token_that_only_reads_has_nothing_to_finish(conn):
         conn.execute("select kl.touch_token(p_finishing => true)")
 
 
-@pytest.mark.usefixtures("writer")
+@pytest.mark.usefixtures("unsliced", "writer")
 @pytest.mark.parametrize("start", [lock, begin_apply])
 def test_an_expired_token_finishes_only_in_the_state_of_its_apply(conn, other, start):
     start(conn, "a")
@@ -209,7 +215,7 @@ def test_an_expired_token_finishes_only_in_the_state_of_its_apply(conn, other, s
     assert access(conn, f"{other}/a", "finish") == "KL101"
 
 
-@pytest.mark.usefixtures("writer")
+@pytest.mark.usefixtures("unsliced", "writer")
 def test_an_expired_token_reads_only_an_empty_state_that_it_has_locked(conn):
     lock(conn, "a")
     lock(conn, "locked")
@@ -221,6 +227,7 @@ def test_an_expired_token_reads_only_an_empty_state_that_it_has_locked(conn):
     assert access(conn, "a", "outputs:read") == "KL101"
 
 
+@pytest.mark.usefixtures("unsliced")
 def test_an_expired_token_needs_more_than_a_place_in_the_queue(conn, writer):
     act(conn, auth="open")
     lock(conn, "a", "theirs")
@@ -231,7 +238,7 @@ def test_an_expired_token_needs_more_than_a_place_in_the_queue(conn, writer):
     assert access(conn, "a", "finish") == "KL101"
 
 
-@pytest.mark.usefixtures("writer")
+@pytest.mark.usefixtures("unsliced", "writer")
 def test_an_expired_token_has_nothing_to_finish_in_a_deleted_state(conn):
     begin_apply(conn, "a")
     call(conn, "delete_state", state="a")
@@ -248,7 +255,7 @@ def test_an_expired_token_renews_the_lease_of_its_run(conn):
     assert call(conn, "renew_reservations", apply_id=run)["ok"] is True
 
 
-@pytest.mark.usefixtures("writer")
+@pytest.mark.usefixtures("unsliced", "writer")
 def test_an_expired_token_records_results_only_during_its_kl_apply(conn):
     results = {"state": "a", "modules": {}, "providers": {}}
     call(conn, "record_inventory", **results)
@@ -261,7 +268,7 @@ def test_an_expired_token_records_results_only_during_its_kl_apply(conn):
         call(conn, "record_inventory", **results)
 
 
-@pytest.mark.usefixtures("writer")
+@pytest.mark.usefixtures("unsliced", "writer")
 def test_an_expired_token_releases_a_reused_lock_id_and_may_repeat_that(conn):
     lock(conn, "a")
     call(conn, "unlock_state", state="a", lock_id="mine")
@@ -274,6 +281,7 @@ def test_an_expired_token_releases_a_reused_lock_id_and_may_repeat_that(conn):
     assert lock(conn, "a", "next") is None
 
 
+@pytest.mark.usefixtures("unsliced")
 def test_an_unlock_is_a_retry_only_for_the_same_caller(conn, writer):
     act(conn, auth="open")
     lock(conn, "a", "old")
@@ -285,6 +293,7 @@ def test_an_unlock_is_a_retry_only_for_the_same_caller(conn, writer):
         call(conn, "unlock_state", state="a", lock_id="old")
 
 
+@pytest.mark.usefixtures("unsliced")
 def test_an_unlock_is_a_retry_only_for_a_day(conn):
     lock(conn, "a", "old")
     call(conn, "unlock_state", state="a", lock_id="old")

@@ -51,7 +51,7 @@ def provisioner(resource_type, **more):
 def plan(backend, name, *rows, writes=None, reads=()):
     """Create the slice of a plan, request its turns, and return whether it may wait for them."""
     members = {"writes": writes or [f"t.{name}"], "reads": reads}
-    call(backend.slice(name), "create_slice", **members, permanent=False)
+    call(backend.slice(name), "create_slice", **members, permanent=False, root_slice="rest")
     return request(backend, name, *rows)
 
 

@@ -6,7 +6,7 @@ numbers tell a reader which version it sees. tests/chaos/test_chaos.py reads the
 
 | kind | does |
 |---|---|
-| `terraform` | applies a resource with the real program, under a lock of the whole state |
+| `terraform` | applies a resource with the real program, under a lock of the slice `rest` |
 | `backend`, `slice` | the requests of Terraform, under a lock of the whole state or of a slice |
 | `key` | the same under a lock of one key of a block, as in `kl apply -changed` |
 | `protocol`, `sleeper` | changes an object over the state engine protocol; a sleeper may be late |
@@ -119,7 +119,9 @@ class Client:
         """Send what Terraform sends."""
         path, number = f"/v1/states/{self.state}", next(self._numbers)
         part = {"slice": self.name} if self.kind in IN_SLICE else {}
-        info = lock_info(f"{self.name}-{number}", Who=self.name)
+        # The whole of a sliced state takes repairs, but no apply.
+        operation = "OperationTypeApply" if self.kind in IN_SLICE else "state-mv"
+        info = lock_info(f"{self.name}-{number}", operation, Who=self.name)
         self.note("hold", scope=scope_of(self.kind, self.name), lock=info["ID"])
         while (answer := self.send("LOCK", path, info, **part)).status_code != 200:
             self.note("refused", holder=answer.json()["Who"])
@@ -191,7 +193,7 @@ class Client:
         numbers = lists_of(document["resources"])[OWN]
         text = f'resource "terraform_data" "{OWN}" {{\n  input = {[*numbers, number]}\n}}\n'
         since = time.monotonic()
-        self.note("hold", scope=[*ALL, *KEYS, OWN], who=_TERRAFORM)
+        self.note("hold", scope=sorted({*ALL, *KEYS, OWN} - {*SLICE}), who=_TERRAFORM)
         self.terraform.apply(text, f"-target=terraform_data.{OWN}", "-lock-timeout=10m")
         self.note("written", since=since, seen={OWN: number})
         self.note("free")
@@ -200,7 +202,7 @@ class Client:
     def terraform(self) -> Terraform:
         """Terraform in a folder of its own. It waits for a server that is down."""
         made = Terraform(Path(self.notes.name).with_suffix(""), next(iter(programs().values())))
-        made.point_at(f"{self.url}/v1/states/{self.state}")
+        made.point_at(f"{self.url}/v1/states/{self.state}?slice=rest")
         made.variables.update(TF_HTTP_RETRY_MAX="1000", TF_HTTP_RETRY_WAIT_MIN="1")
         made.variables.update(TF_HTTP_RETRY_WAIT_MAX="1")
         made("init")

@@ -15,7 +15,7 @@ def call(plan: Backend, function: str, **arguments: Any) -> Any:  # noqa: ANN401
 def create_plan(backend: Backend, name: str, *writes: str, **members: Any) -> Backend:  # noqa: ANN401
     """Create a temporary slice whose apply needs no turn, and return its client."""
     plan = backend.slice(name)
-    call(plan, "create_slice", writes=writes, permanent=False, **members)
+    call(plan, "create_slice", writes=writes, permanent=False, root_slice="rest", **members)
     need_no_turn(plan)
     return plan
 

@@ -83,6 +83,10 @@ def apply_request(
 
     `case_of` adds the facts of the caller's entrance to a plan, for the guards.
     """
+    # Ask first: the guards would object to the other slices' objects, with the wrong advice.
+    if refusal := root.state.call("slice_access", slice=root.state.slice_name)["apply_refusal"]:
+        raise KilolockError("invalid_request", refusal)
+
     planner = Planner(root, is_plain=request.is_plain)
     attempt = partial(_attempt, planner, request, case_of)
     # `terraform apply` keeps its lock from the plan to the apply, so it never has a stale plan.

@@ -23,7 +23,6 @@ from pyengine._workflows.planning.moves import settle_followed
 from pyengine._workflows.planning.named.strategy import NamedScope
 from pyengine._workflows.planning.plain import PlainScope
 from pyengine._workflows.planning.planner import Planner, Strategy
-from pyengine._workflows.planning.preparing.output_clashes import require_undisputed_outputs
 from pyengine._workflows.planning.preparing.program import require_same_program
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.records import state_reads
@@ -116,7 +115,6 @@ def plan_request(planner: Planner, request: Request) -> Planned:
     variables = Variables(root.directory, request.flags)
     if terraform_flags.allows_input(request.flags) and not variables.unreadable:
         _ask_for_missing(root, variables)
-    require_undisputed_outputs(root, variables)
     strategy, version_no = _choose_strategy(root, variables, request)
     seen_no = _version_before_plan(root, request, version_no)
     origins = Origins(root, variables, request.flags, planner.fallback)

@@ -45,6 +45,12 @@ begin
             where s.environment_id = v_place.environment_id and s.name = v_place.name
                 and s.deleted_at is null and r.slice = p_slice and not r.waits
             order by r.created_at
+        ),
+        'apply_refusal', (
+            select kl_internal.whole_address_refusal(state.id, p_slice)
+            from kl_internal.states as state
+            where state.environment_id = v_place.environment_id and state.name = v_place.name
+                and state.deleted_at is null
         )
     );
 end;
@@ -54,6 +60,7 @@ comment on function kl.slice_access(text, text) is
 'Show whether the caller''s token is limited to a slice, and the active locks of that slice.
 
 The locks are included because a token for a slice cannot read them with kl.state_status.
+apply_refusal: why this address takes no apply, if it is the whole of a state with slices.
 The caller needs state:read for exactly this slice, or for
 the whole state if p_slice is "".
 Raises: KL001, KL101, KL102, KL206, KL310.

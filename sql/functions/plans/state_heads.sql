@@ -8,11 +8,10 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_wanted  record;
-    v_place   record;
-    v_state   record;
-    v_paths   kl_internal.slice_paths;
-    v_omitted text[];
+    v_wanted record;
+    v_place  record;
+    v_state  record;
+    v_paths  kl_internal.slice_paths;
 begin
     for v_wanted in
         select w.state, coalesce(w.slice, '') as slice
@@ -37,14 +36,14 @@ begin
         outputs := null;
         is_tofu := false;
         if v_state.encrypted is false and p_outputs then
-            v_omitted := kl_internal.omitted_outputs(v_state.id, v_wanted.slice);
             select coalesce(json_object_agg(o.name, kl_internal.text_digest(o.body::text)), '{}')
             into outputs
             from kl_internal.visible_outputs(
                 v_state.id, v_state.version_no, v_wanted.slice,
                 v_paths.writes + v_paths.reads + v_paths.seen
             ) as o
-            where o.name <> all (v_omitted collate "C");
+            having v_wanted.slice <> ''
+                or not exists (select from kl_internal.disputed_outputs(v_state.id));
         elsif v_state.encrypted is false then
             digest := kl_internal.head_digest(v_state.id, version_no, v_wanted.slice, v_paths);
             is_tofu := kl_internal.has_tofu_providers(v_state.id, v_paths.writes);
@@ -64,6 +63,7 @@ version_no: 0 if there is no state yet. digest: changes whenever a plan would se
 contents. p_outputs: return a digest of each output instead, for which outputs:read is enough.
 digest and outputs are null for a state that is encrypted or does not exist. digest is also null
 while the state or slice has an object that a refresh has reported as deleted in the cloud.
+outputs is also null for a whole state whose slices have different values for an output.
 is_tofu: an object has a provider from OpenTofu''s registry. It is false with p_outputs.
 Raises: KL001, KL002, KL101, KL102, KL205, KL206, KL310.
 Tags: private.';

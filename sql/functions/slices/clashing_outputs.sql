@@ -4,8 +4,9 @@
 -- Example: the slice net owns the output id, and the slice app uploads an output id too. The whole
 -- state keeps net's value. app's value is stored in app's row of the table slices, where it has no
 -- history. If net gives up the name, as when an output moves to another slice, the whole state's
--- readers get app's value. Until then, a request for the whole state's outputs alone fails, unless
--- the two values are equal.
+-- readers get app's value. Until then, the output is disputed, unless the two values are equal. A
+-- request for it fails, and so does Terraform's request for the whole state: a document that merely
+-- lacked the output would let a reader take its default. An export has net's value.
 create or replace view kl.output_clashes
 with (security_barrier)
 as

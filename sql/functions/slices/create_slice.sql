@@ -1,11 +1,12 @@
 create or replace function kl.create_slice(
-    p_state     text,
-    p_slice     text,
-    p_writes    text[],
-    p_reads     text[] default '{}',
-    p_seen      text[] default '{}',
-    p_permanent boolean default true,
-    p_hidden    text[] default '{}'
+    p_state      text,
+    p_slice      text,
+    p_writes     text[],
+    p_reads      text[] default '{}',
+    p_seen       text[] default '{}',
+    p_permanent  boolean default true,
+    p_hidden     text[] default '{}',
+    p_root_slice text default ''
 )
 returns text
 language plpgsql volatile security definer
@@ -43,12 +44,13 @@ begin
     delete from kl_internal.slices as s
     where s.state_id = v_state.id and kl_internal.is_forgotten(s);
     insert into kl_internal.slices (
-        state_id, name, permanent, writes, reads, seen, serial_no, actor, narrower, base_no, hidden
+        state_id, name, permanent, writes, reads, seen, serial_no, actor, narrower, base_no, hidden,
+        root_slice
     )
     values (
         v_state.id, p_slice, p_permanent, p_writes, p_reads, p_seen, v_state.version_no,
         kl_internal.actor(), case when not p_permanent then (kl_internal.caller()).principal end,
-        v_state.version_no, p_hidden
+        v_state.version_no, p_hidden, p_root_slice
     );
     return p_slice;
 exception
@@ -59,7 +61,7 @@ exception
 end;
 $$;
 
-comment on function kl.create_slice(text, text, text[], text[], text[], boolean, text[]) is
+comment on function kl.create_slice(text, text, text[], text[], text[], boolean, text[], text) is
 'Create a slice: a named subset of a state that Terraform can use as a separate state.
 
 p_writes: the modules, resources and outputs that may change. p_reads: their dependencies. p_seen:
@@ -68,6 +70,8 @@ p_writes. A temporary slice serves one scoped plan. Returns the name of the slic
 Once a permanent slice exists, the slice "rest" contains everything else. The permission
 state:read is enough to create a temporary slice, but not to write to it. p_hidden: the instances
 to leave out of a temporary slice, although the other addresses cover them.
+p_root_slice: for a temporary slice, the permanent slice of the root module that plans. A state with
+permanent slices takes no apply without one.
 Locks: state row. Raises: KL001, KL002, KL101, KL102, KL201, KL206, KL303, KL308.
 Tags: public, repeatable.';
 

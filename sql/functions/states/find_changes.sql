@@ -54,7 +54,7 @@ begin
     end if;
 
     if p_slice.writes = '{(,)}' then
-        v_changes.closed := kl_internal.without_omitted(p_state_id, p_slice_name, v_found.gone);
+        v_changes.closed := v_found.gone;
     else
         v_outside := kl_internal.changes_outside(p_state_id, p_slice, v_found.gone);
         perform kl_internal.refuse_taken(p_state_id, v_outside.taken);
