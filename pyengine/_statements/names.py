@@ -177,6 +177,27 @@ def find_named_paths(
     return named
 
 
+def find_tag_paths(
+    nodes: Sequence[Placed], scans: Sequence[Scan], decides: set[int]
+) -> list[NamedPath]:
+    """Return the keys of the column `tags` whose values a statement compares or groups by."""
+    if not any(scan.source == "inventory" for scan in scans):
+        return []
+    named: list[NamedPath] = []
+    for node, parents in nodes:
+        if column_name(node) != "tags":
+            continue
+        item = _find_item(node, parents)
+        types = item.required("type") if item else None
+        states = item.required("state_name") if item else None
+        for path in find_paths(node, parents):
+            found = NamedPath(*path, "tags", ["inventory"], types, states, is_clear=True)
+            is_read = path.is_grouped or (path.is_compared and id(node) in decides)
+            if path.steps and is_read and found not in named:
+                named.append(found)
+    return named
+
+
 def find_typed_paths(
     nodes: Sequence[Placed], scans: Sequence[Scan], decides: set[int]
 ) -> list[NamedPath]:

@@ -22,6 +22,7 @@ from pyengine._statements.names import (
     find_named_paths,
     find_outputs,
     find_scans,
+    find_tag_paths,
     find_typed_paths,
     find_types,
 )
@@ -58,6 +59,7 @@ class Reads(Struct):
     types: set[str] = set()
     paths: list[NamedPath] = []
     typed_paths: list[NamedPath] = []
+    tag_paths: list[NamedPath] = []
     words: list[Word] = []
     # The only outputs that its conditions allow. None means any.
     outputs: list[str] | None = None
@@ -83,6 +85,7 @@ def find_reads(statement: ast.Node) -> Reads:
         types=find_types(nodes),
         paths=paths + (compared_changes or []),
         typed_paths=find_typed_paths(nodes, scans, decides),
+        tag_paths=find_tag_paths(nodes, scans, decides),
         words=find_words(nodes),
         outputs=find_outputs(nodes),
     )

@@ -203,6 +203,7 @@ async def _renew_derived(conn: db.Connection, *, gains_shapes: bool) -> None:
             "select kl_internal.follow_schemas(null, array_agg(distinct block.type))"
             " from kl_internal.blocks as block"
         )
+    await conn.execute("select kl_internal.mask_stored_listings()")
     await conn.execute(
         "select kl_internal.invalidate_states(array(select s.id from kl_internal.states as s))"
     )

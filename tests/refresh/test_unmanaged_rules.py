@@ -1,6 +1,7 @@
 """Which unmanaged objects are ignored, how they are masked, and which are news."""
 
 import pytest
+from psycopg.types.json import Jsonb
 
 from tests.support.findings import Team
 from tests.support.listing import (
@@ -59,6 +60,19 @@ def test_tags_are_masked_also_in_names_and_for_rules(service, team):
         "u": None,
     }
     assert service.call("ignore_unmanaged", tag="password=hunter*", reason="a guess") == 0
+
+
+@pytest.mark.variant
+def test_a_token_in_a_tag_is_hidden_also_in_a_stored_listing(service, team):
+    tags = {"Build": "ghp_k7Qx9Lm2Vb8Rt4Zp6Hn3", "Team": "data"}
+    shown = [({"Build": "(sensitive value)", "Team": "data"},)]
+    list_logs(team, tagged("hand", tags))
+    assert service.rows("select tags from kl.unmanaged") == shown
+
+    with service.database.connect("postgres") as admin:  # as an earlier release has left it
+        admin.execute("update kl_internal.unmatched_objects set tags = %s", [Jsonb(tags)])
+        admin.execute("select kl_internal.mask_stored_listings()")
+    assert service.rows("select tags from kl.unmanaged") == shown
 
 
 @pytest.mark.variant

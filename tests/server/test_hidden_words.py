@@ -205,6 +205,30 @@ def test_an_exemption_and_its_end(database):
             analyst.execute(exempt, {"on": True})
 
 
+def test_a_script_in_the_views(database):
+    script = f"#!/bin/sh\nlogin treetop {OLD}"
+    for serial, text in enumerate((script + " --old", script), start=1):
+        put(database, "app", state(serial, block("acme_agent", {"boot": text})))
+    query = "select attributes ->> 'boot', hidden_words from kl.resources"
+    with database.connect("postgres") as admin:
+        assert admin.execute(query).fetchone() == (MASK, ["boot"])
+        diff = admin.execute("select changes from kl.diff_versions('app', 'v1', 'v2')")
+        assert diff.fetchone() == ([{"path": "boot", "old": MASK, "new": MASK}],)
+        admin.execute("select kl.exempt_attribute('acme_agent', 'boot')")
+        assert admin.execute(query).fetchone() == (script.replace(OLD, MASK), ["boot"])
+
+
+@pytest.mark.variant
+def test_a_filter_by_a_tag_is_warned_only_if_that_tag_is_hidden(server):
+    tagged = block("aws_vpc", {"id": "v", "tags_all": {"Name": "web-01", "Build": OLD}})
+    server.backend("tagged").post(state(1, tagged)).raise_for_status()
+    query = "select address from inventory where type = 'aws_vpc' and tags ->> '{}' = 'web-01'"
+    assert len(server.as_kl_server(query.replace("inventory", "kl.inventory").format("Name"))) == 1
+    assert "exempt_attribute" not in str(warnings_of(server, query.format("Name")))
+    [warning] = warnings_of(server, query.format("Build"))
+    assert "kl.exempt_attribute('aws_vpc', 'tags_all')" in warning
+
+
 @pytest.mark.variant
 def test_an_exemption_unmasks_no_secret(database):
     put(database, "app", state(1, block("acme_agent", {"env": {"DB_PASSWORD": OLD}})))

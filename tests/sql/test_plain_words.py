@@ -8,6 +8,7 @@ from psycopg.types.json import Jsonb
 
 MASK = "(sensitive value)"
 TOKEN = "k7Qx9Lm2Vb8Rt4Zp6Hn3"
+HEX = "4f9a1c7e2b6d80354f9a1c7e2b6d8035"
 UUID = "3f0c9a52-7d1e-4b6a-9c38-5e2f8a41d7b0"
 CERTIFICATE = f"-----BEGIN CERTIFICATE-----\n{TOKEN}\n{TOKEN}==\n-----END CERTIFICATE-----\n"
 SSH_KEY = f"ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAI{TOKEN} ann@example.com"
@@ -26,7 +27,7 @@ def shown(conn, attributes):
     "text",
     [
         "@",
-        "#!/bin/sh\r\n\tagent  join\t@ --port 443\r\n\n",
+        "set -e\r\n\tagent  join\t@ --port 443\r\n\n",
         "export SALT=@ && run --seed=@",
         "routing:\n  - @\n",
         "line\n" * 120 + "last @",
@@ -67,6 +68,10 @@ def test_only_the_word_is_hidden(owner_conn, text):
         ("secret_id", UUID),
         ("password_hash", TOKEN),
         ("data", encoded(CERTIFICATE + TOKEN)),
+        ("build_id", f"xoxb-2048-4096-{TOKEN}"),
+        ("user_name", "glpat-k7Qx9Lm2_b8Rt4Zp-Hn3"),
+        ("commit_sha", f"ghp_{TOKEN}"),
+        ("shared_id", TOKEN),
     ],
 )
 def test_a_name_or_a_form_that_only_seems_harmless(owner_conn, name, value):
@@ -77,6 +82,66 @@ def test_a_name_or_a_form_that_only_seems_harmless(owner_conn, name, value):
 def test_an_identifier_does_not_cover_the_next_assignment(owner_conn, separator):
     script = f"helm install --set image.tag=1.2{separator}license={TOKEN}"
     assert shown(owner_conn, {"a": script}) == {"a": f"helm install --set image.tag={MASK}"}
+
+
+@pytest.mark.parametrize("word", [TOKEN, HEX])
+def test_tags_are_judged_like_any_text(owner_conn, word):
+    def places(value):
+        return {
+            "tags": [value],
+            "tags_all": {"Build": value},
+            "tag": [{"key": "Build", "value": value}],
+            "metadata": [{"labels": {"build": value}}],
+        }
+
+    assert shown(owner_conn, places(word)) == places(MASK)
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        "#!/bin/sh\nadd_user shop treetop\n",
+        "\ufeff#cloud-config\nruncmd: [login treetop]",
+        "\n  <PowerShell>Register treetop</PowerShell>",
+        "<script>register treetop</script>",
+        "Content-Type: multipart/mixed\n\n--part\n#!/bin/sh\nlogin treetop",
+    ],
+)
+def test_a_script_is_masked_whole(owner_conn, script):
+    def places(value):
+        document = json.dumps({"e": value, "f": "t3.small"})
+        return {"a": value, "b": [{"c": [1, value]}], "d": document}
+
+    given = places(script)
+    given["d"] = given["d"].replace("<", "\\u003c").replace(">", "\\u003e")  # as jsonencode does
+    assert shown(owner_conn, given) == places(MASK)
+
+
+def test_a_script_is_known_by_its_name(owner_conn):
+    def places(value):
+        return {
+            "user_data": value,
+            "user_data_replace_on_change": True,
+            "os_profile": [{"custom_data": value, "user_data": "", "vendor_data": None}],
+            "metadata": {"windows-startup-script-ps1": value, "startup-script-url": "gs://a/b"},
+            "items": [{"key": "startup-script", "value": value}],
+            "description": "Runs a script that starts with #!",
+        }
+
+    assert shown(owner_conn, places("login treetop")) == places(MASK)
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("git::https://treetop@example.com/a", f"git::https://{MASK}@example.com/a"),
+        (f"clone http://treetop@example.com/{TOKEN} here", f"clone {MASK} here"),
+        ("https://example.com?to=ann@example.com", "https://example.com?to=ann@example.com"),
+        ("ssh://git@example.com/a", "ssh://git@example.com/a"),
+    ],
+)
+def test_the_user_of_an_http_url_is_hidden(owner_conn, text, expected):
+    assert shown(owner_conn, {"a": text}) == {"a": expected}
 
 
 def test_a_uuid_needs_a_name_unless_it_is_an_attribute(owner_conn):
@@ -101,14 +166,16 @@ def test_a_uuid_needs_a_name_unless_it_is_an_attribute(owner_conn):
         {"a": f"https://www.googleapis.com/compute/v1/projects/shop/global/networks/{TOKEN}"},
         {"a": "curl -fsSL example.com && usermod -aG docker ann", "b": "PT4H0M0S"},
         {"a": "AROAZI2LIUFWFKJK7K2JW serviceAccount:ci-y3hu@shop123.iam.gserviceaccount.com"},
-        {"user_data": "9fceb02d0ae598e95dc970b74767f19372d61af8", "md5hash": TOKEN, "crn": TOKEN},
-        {"tags": {"Build": TOKEN}, "metadata": [{"labels": {"build": TOKEN}}]},
+        {"user_data": "9fceb02d0ae598e95dc970b74767f19372d61af8", "md5hash": TOKEN, "crn": HEX},
+        {"tags": {"Name": "web-01", "Team": "DevOps", "CostCenter": "CC1234", "Commit": HEX}},
+        {"role_name": "Shop-TaskRole-Ab3dE9xYz1Qw", "image_tags": [HEX], "tag": HEX},
+        {"public_key": encoded(TOKEN), "fingerprint": f"SHA256:{TOKEN}", "etag": f'"{HEX}"'},
         {"id": f"zone/{TOKEN}", "part": TOKEN},
-        {"source_code_hash": TOKEN, "env": [{"name": "GIT_COMMIT", "value": TOKEN}]},
-        {"script": f"login --tenant-id {UUID} KEY_ID={UUID}\nclientId: {UUID}\nzone_id = {TOKEN}"},
-        {"command": ["run", "--key-id", TOKEN]},
+        {"source_code_hash": TOKEN, "env": [{"name": "GIT_COMMIT", "value": HEX}]},
+        {"script": f"login --tenant-id {UUID} KEY_ID={UUID}\nclientId: {UUID}\nzone_id = {HEX}"},
+        {"command": ["run", "--key-id", HEX]},
         {"a": CERTIFICATE, "b": encoded(CERTIFICATE), "c": f"keys:\n  - {SSH_KEY}\n"},
-        {"document": f'{{ "keyId":"{TOKEN}" }}'},
+        {"document": f'{{ "keyId":"{HEX}" }}'},
     ],
 )
 def test_what_shows(owner_conn, attributes):

@@ -96,6 +96,7 @@ PLACES = {
     "URL query": lambda secret: {"uri": f"https://jobs.example.com/run?code={secret}"},
     "header": lambda secret: {"custom_header": [{"name": "X-Origin-Verify", "value": secret}]},
     "Helm values": lambda secret: {"values": [f"agent:\n  site: eu\n  license: {secret}\n"]},
+    "tag": lambda secret: {"tags": {"Registration": secret}},
     "policy": lambda secret: {"policy": _policy(secret)},
 }
 

@@ -68,7 +68,7 @@ HARMLESS = {
     "structure": {"secret": {"secretName": "shop-tls"}, "imagePullSecrets": ["registry"]},
     "task": json.dumps([{"secrets": [{"name": "DB_PASSWORD", "valueFrom": ARN}]}], indent=1),
     "script": 'DB_PASSWORD=$(cat /run/db)\nTOKEN="$1"\nAPI_KEY=$API_KEY\n[ $TOKEN == x ]\nPWD=/srv',
-    "cloud_init": "sudo: ALL=(ALL) NOPASSWD: ALL\nlock_passwd: false\npassword:\n  length: 12",
+    "login_rules": "sudo: ALL=(ALL) NOPASSWD: ALL\nlock_passwd: false\npassword:\n  length: 12",
     "helm": 'existingSecret: shop-db\npassword: ""\ntoken: {{ .Values.token }}\nsecret: {}',
     "comment": "password: # set by the pipeline\n",
     "urls": [

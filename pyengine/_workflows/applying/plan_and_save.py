@@ -93,7 +93,7 @@ def _summary_of(root: RootModule, request: Request, planned: Planned, verdict: V
     values = PlanValues()
     if request.with_values:
         show = Workplace(root, planned.last.run, request.flags).show
-        values = read_values(root, planned.last.plan, show)
+        values = read_values(root, planned.last.plan, show, flags=request.flags)
     notices += planned.notices + planned.policies.notices() + values.notices
     masked = mask_keys(addresses_in(changes), values.secrets)
     section = section_of("", notices, changes, values.changes, masked)

@@ -9,7 +9,7 @@ git is optional. If it is missing or fails, the functions return None or False. 
 """
 
 import os
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from pyengine._workflows.git.command import output, paths
@@ -83,6 +83,18 @@ def last_content(path: Path) -> bytes | None:
         if (content := output(path.parent, "show", f"{commit}:./{path.name}")) is not None:
             return content
     return None
+
+
+def committed_text(directory: Path, files: Iterable[Path]) -> str:
+    """Return the joined contents that HEAD has for some files. No filter decrypts them."""
+    printed = output(directory, "rev-parse", "--show-toplevel")
+    if printed is None:
+        return ""
+    top = Path(os.fsdecode(printed.removesuffix(b"\n")))
+    inside = [path for path in map(Path.resolve, files) if path.is_relative_to(top)]
+    names = [b"HEAD:" + os.fsencode(path.relative_to(top)) for path in inside]
+    # With an empty format, git prints no header for a file that it has.
+    return (output(top, "cat-file", "--batch=", lines=names) or b"").decode(errors="replace")
 
 
 def default_branch(directory: Path) -> str | None:

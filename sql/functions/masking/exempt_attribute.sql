@@ -50,7 +50,8 @@ comment on function kl.exempt_attribute(text, text, boolean) is
 
 p_type: a resource type, or "output". p_attribute: a path such as environment.variables.RELEASE, or
 the name of an output. It covers all list elements, and everything below it. p_is_exempt: false
-hides the words again. A value that is marked sensitive, or named like a secret, stays masked.
+hides the words again. A value that is marked sensitive, or named like a secret, stays masked. A
+script, which the views otherwise mask whole, shows only its plain words.
 Needs admin for the whole installation, and is recorded in kl.events.
 Raises: KL001, KL002, KL101, KL102.
 Tags: public.';
@@ -62,4 +63,18 @@ returns text
 language sql immutable parallel safe
 as $$
     select array_to_string(p_steps[:1] || array_remove(p_steps[2:], 'value'), '.');
+$$;
+
+-- Whether the value at the keys p_steps is at or below one of the paths p_exempt.
+create or replace function kl_internal.is_exempt(p_steps text[], p_exempt text[])
+returns boolean
+language plpgsql immutable parallel safe
+as $$
+begin
+    return p_exempt <> '{}' and exists (
+        select
+        from generate_subscripts(p_steps, 1) as depth
+        where kl_internal.exempt_path(p_steps[:depth]) = any (p_exempt)
+    );
+end;
 $$;

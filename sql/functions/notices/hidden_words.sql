@@ -30,6 +30,35 @@ begin
 end;
 $$;
 
+-- The warning for a statement that compares one key of the inventory's column tags, or no row if no
+-- value of that key is masked. p_path is as in name_notices.sql.
+create or replace function kl_internal.describe_hidden_tag(p_path jsonb, p_environment text)
+returns setof text
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_key       constant text := p_path #>> '{steps,0}';
+    v_state_ids constant uuid[] :=
+        kl_internal.states_in_focus(p_environment, kl_internal.strings_of(p_path -> 'states'));
+begin
+    return query
+    select format(
+        'results may be incomplete: the tag %s is masked in objects of %s, so the statement cannot'
+            ' see its value; if its hidden words are harmless, an administrator can show them with'
+            ' kl.exempt_attribute(%L, %L)',
+        v_key, kl_internal.first_names(array_agg(distinct alike.type collate "C")), min(alike.type),
+        replace((kl_internal.tag_paths(min(alike.type)))[1], '.0.', '.')
+    )
+    from kl_internal.object_groups(kl_internal.strings_of(p_path -> 'types'), v_state_ids, false)
+        as alike
+    where alike.mode = 'managed' and strpos(
+        kl_internal.object_tags(alike.type, alike.attributes) ->> v_key, '(sensitive value)'
+    ) > 0
+    having count(*) > 0;
+end;
+$$;
+
 -- The warning for a statement that searches the whole text of the attributes, or no row if no word
 -- is hidden there. p_environment, p_states and p_types select the objects. Null means all.
 create or replace function kl_internal.describe_hidden_text(

@@ -121,7 +121,7 @@ as $$
     from jsonb_array_elements(p_differences) with ordinality as difference (value, no)
     cross join lateral (
         select replace(
-            kl_internal.plain_value(difference.value -> 'reviewed', '')::text,
+            kl_internal.plain_value(difference.value -> 'reviewed', '', p_is_review => true)::text,
             '(unmatched word)', '(sensitive value)'
         )::jsonb
     ) as shown (reviewed);

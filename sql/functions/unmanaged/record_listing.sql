@@ -252,7 +252,7 @@ create or replace function kl_internal.masked_listing(
     out name text,
     out tags jsonb
 )
-language sql immutable
+language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
     select
@@ -260,5 +260,6 @@ as $$
         nullif(masked -> 'tags', 'null')
     from kl_internal.masked_attributes(
         jsonb_build_object('attributes', jsonb_build_object('tags', p_tags)), p_type, '{}'
-    ) as masked;
+    ) as with_words
+    cross join kl_internal.plain_value(with_words, p_type) as masked;
 $$;

@@ -83,3 +83,18 @@ as $$
     where mark.state_id in (select namesake.state_id from kl_internal.deleted_namesakes as namesake)
     group by mark.state_id;
 $$;
+
+-- Apply this release's masks to the unmanaged objects, which are stored only in masked form.
+create or replace function kl_internal.mask_stored_listings()
+returns void
+language sql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+    update kl_internal.unmatched_objects as object
+    set (name, tags) = (
+        select shown.name, shown.tags
+        from kl_internal.masked_listing(object.type, object.resource_id, object.name, object.tags)
+            as shown
+    )
+    where object.tags is not null;
+$$;

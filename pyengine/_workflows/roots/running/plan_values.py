@@ -60,6 +60,7 @@ def add_values(
             module,
             last.plan,
             show,
+            flags=task.request.flags,
             previewed=previewed,
             more_secrets=SecretOutputs(module, task).of,
             review_id=task.options.review_id,
