@@ -111,6 +111,15 @@ def test_ctrl_c_lets_a_creation_finish(terraform, cloud, backend):
     assert stored(backend) == ["a"]
 
 
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGUSR1], ids=["SIGINT", "SIGUSR1"])
+def test_a_signal_for_each_process_lets_a_creation_finish(terraform, cloud, backend, number):
+    with creating(terraform, cloud) as run:
+        for process in psutil.Process(run.process.pid).children(recursive=True):
+            process.send_signal(number)
+    run.finish()
+    assert "a" in stored(backend)
+
+
 def test_nothing_remains_of_a_killed_job(terraform, cloud):
     with creating(terraform, cloud) as run:
         os.killpg(run.process.pid, signal.SIGKILL)

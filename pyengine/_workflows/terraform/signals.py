@@ -17,6 +17,14 @@ from pathlib import Path
 from typing import Final
 
 STOP_SIGNALS: Final = frozenset({signal.SIGINT, signal.SIGTERM})
+# The signals that a process of the provider relay survives. A Go program, such as a plugin, ignores
+# nearly all. Left out are those that report a crash, and those of job control.
+SURVIVED_SIGNALS: Final = signal.valid_signals() - {
+    *(signal.SIGKILL, signal.SIGQUIT, signal.SIGABRT, signal.SIGTRAP, signal.SIGSYS),
+    *(signal.SIGSEGV, signal.SIGBUS, signal.SIGFPE, signal.SIGILL),
+    *(signal.SIGSTOP, signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU, signal.SIGCONT),
+    signal.SIGCHLD,
+}
 _BINARY_NAME: Final = re.compile(r"terraform(?!-provider)|(open)?tofu")
 
 

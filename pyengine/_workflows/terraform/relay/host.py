@@ -6,7 +6,7 @@ line, or when both kl and Terraform have exited, which closes the pipe. But it n
 Terraform is connected: kl may have seen only the end of a wrapper script.
 
 The host stays in kl's process group, so that a signal for the group reaches the plugins as it does
-without kl, and a credential program can prompt. The host itself ends at no signal but SIGKILL.
+without kl, and a credential program can prompt. The host survives every signal that a plugin does.
 """
 
 import os
@@ -24,7 +24,7 @@ import msgspec
 from msgspec import Struct
 
 from pyengine._workflows.terraform.relay.plugins import Plugin
-from pyengine._workflows.terraform.signals import STOP_SIGNALS
+from pyengine._workflows.terraform.signals import SURVIVED_SIGNALS
 
 _TO_KL: Final = 1  # the descriptor of the host's standard output
 
@@ -76,9 +76,9 @@ def hosting(
 
 
 def _serve(lifeline_descriptor: int) -> None:
-    signal.signal(signal.SIGHUP, signal.SIG_IGN)  # as for Terraform and its own plugins
-    for number in STOP_SIGNALS:
+    for number in SURVIVED_SIGNALS:
         signal.signal(number, lambda *_: None)  # the plugins would inherit SIG_IGN
+    signal.signal(signal.SIGHUP, signal.SIG_IGN)  # as for Terraform and its own plugins
     # Only the host needs gRPC, which takes time to import.
     from pyengine._workflows.terraform.relay.session import RelaySession
 

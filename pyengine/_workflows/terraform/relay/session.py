@@ -24,6 +24,7 @@ import msgspec
 from pyengine._workflows.terraform.relay import schemas
 from pyengine._workflows.terraform.relay.plugins import Plugin
 from pyengine._workflows.terraform.relay.router import Router
+from pyengine._workflows.terraform.signals import SURVIVED_SIGNALS
 from pyengine.provider.address import parse_source
 from pyengine.provider.process import socket_directory
 
@@ -109,9 +110,11 @@ class RelaySession:
             resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(_OPEN_FILES, hard)), hard))
         sockets = socket_directory()  # mode 0700: a configured provider holds credentials
         # This process removes the sockets even if kl is killed. Terraform also needs a process ID
-        # for each provider, and gets this one so that it can never kill kl.
+        # for each provider, and gets this one so that it can never kill kl. Terraform cancels its
+        # calls when that process ends, so it must survive every signal that a plugin survives.
+        ignored = " ".join(str(int(number)) for number in SURVIVED_SIGNALS)
         cleaner = await asyncio.create_subprocess_exec(
-            *("/bin/sh", "-c", 'read -r _; rm -rf -- "$0"', sockets),
+            *("/bin/sh", "-c", f'trap "" {ignored}; read -r _; rm -rf -- "$0"', sockets),
             stdin=PIPE,
             start_new_session=True,
         )
