@@ -7,9 +7,11 @@ the client's end. Such a server listens on loopback, so that socket is on this m
 import asyncio
 import os
 import socket
+import struct
 import sys
 from contextlib import suppress
 from ipaddress import IPv6Address, ip_address
+from pathlib import Path
 from typing import Final
 
 from sanic import Request
@@ -21,6 +23,10 @@ from server.auth import is_public
 Endpoint = tuple[str, int]
 
 _ROOT: Final = 0
+# An IPv6 socket can connect to an IPv4 address, too.
+_SOCKET_TABLES: Final = (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))
+_ESTABLISHED: Final = "01"
+_READINGS: Final = 3  # a reading can miss a socket while others close
 
 
 async def refuse_other_users(request: Request) -> None:
@@ -45,34 +51,54 @@ async def refuse_other_users(request: Request) -> None:
         )
 
 
+def can_find_owners(host: str) -> bool:
+    """Return whether this system names the owner of a connection that the server makes itself."""
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    with (
+        socket.create_server((host, 0), family=family) as listener,
+        socket.create_connection(listener.getsockname()[:2]) as client,
+        listener.accept()[0],
+    ):
+        return _search(client.getsockname(), client.getpeername()) is not None
+
+
 async def _find_owner(client: Endpoint | None, server: Endpoint | None) -> int | None:
     if not client or not server:  # the client has already disconnected
         return None
-    find = ask_linux if sys.platform == "linux" else search_processes
-    return await asyncio.to_thread(find, client[:2], server[:2])
+    return await asyncio.to_thread(_search, client, server)
 
 
-def ask_linux(client: Endpoint, server: Endpoint) -> int | None:
+def _search(client: Endpoint, server: Endpoint) -> int | None:
+    search = search_proc_net if sys.platform == "linux" else search_processes
+    return search(client[:2], server[:2])
+
+
+def search_proc_net(client: Endpoint, server: Endpoint) -> int | None:
     """Return the user ID of a client's socket, as the kernel has it.
 
     psutil cannot do this job on Linux. It knows a socket's owner only from the open files of each
     process, so it is slow on a busy machine, and an ordinary user cannot recognize root with it.
+    Netlink's socket diagnostics would be faster, but gVisor lacks them.
     """
-    from pyroute2.netlink.diag import SS_ESTABLISHED, DiagSocket
-
     wanted = _normalized(client), _normalized(server)
-    with suppress(OSError), DiagSocket() as kernel:
-        # An IPv6 socket can connect to an IPv4 address too.
-        for family in (socket.AF_INET, socket.AF_INET6):
-            # Only open sockets count: the kernel reports root as the owner of a closed one.
-            for each in kernel.get_sock_stats(
-                family, states=1 << SS_ESTABLISHED, sport=client[1], dport=server[1]
-            ):
-                source = _normalized((each["idiag_src"], each["idiag_sport"]))
-                target = _normalized((each["idiag_dst"], each["idiag_dport"]))
-                if (source, target) == wanted:
-                    return int(each["idiag_uid"])
+    port = f":{client[1]:04X} "
+    for table in _SOCKET_TABLES * _READINGS:
+        with suppress(OSError), table.open() as lines:
+            for line in lines:
+                if port in line:
+                    _, source, target, status, _, _, _, user_id, *_ = line.split()
+                    # The kernel reports root as the owner of a closed socket.
+                    if status == _ESTABLISHED and (_parsed(source), _parsed(target)) == wanted:
+                        return int(user_id)
     return None
+
+
+def _parsed(text: str) -> Endpoint:
+    """Read an endpoint such as 0100007F:1F90. The address is 32-bit numbers in native order."""
+    address, _, port = text.partition(":")
+    words = struct.unpack(f">{len(address) // 8}I", bytes.fromhex(address))
+    packed = struct.pack(f"={len(words)}I", *words)
+    return _normalized((str(ip_address(packed)), int(port, 16)))
 
 
 def search_processes(client: Endpoint, server: Endpoint) -> int | None:

@@ -31,6 +31,10 @@ _DRAIN_SECONDS = 25  # Kubernetes kills after 30
 _BACKLOG = 1024
 _OPEN_FILES = 65536
 _HANDSHAKE_SECONDS = 10
+_WITHOUT_OWNERS = (
+    "this system does not tell which user owns a connection, so the server will refuse every"
+    " client; use --auth database and a token, or add --insecure-open to accept all users"
+)
 _MIGRATE = "kld migrate"
 _PRIVILEGES = """
     select
@@ -183,7 +187,7 @@ async def _run_app(
 ) -> None:
     from server.app import create_app
     from server.connections import Connection
-    from server.peers import refuse_other_users
+    from server.peers import can_find_owners, refuse_other_users
 
     # server/connections.py bounds connections only after their TLS handshake.
     _allow_open_files(_OPEN_FILES)
@@ -192,6 +196,8 @@ async def _run_app(
     app: Sanic[Any, Any] = create_app(settings, data_dir)
     if settings.auth == "open" and not insecure_open:
         app.register_middleware(refuse_other_users, "request")
+        if not can_find_owners(listener.getsockname()[0]):
+            click.echo(f"kilolock: warning: {_WITHOUT_OWNERS}", err=True)
     server = await app.create_server(
         sock=listener,
         protocol=Connection,

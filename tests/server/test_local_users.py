@@ -88,8 +88,17 @@ peers._find_owner = find_owner
     assert found == [[400], [400], [403]]
 
 
+@on_linux
+@pytest.mark.variant
+def test_a_server_that_cannot_identify_its_connections_says_so(service, capfd):
+    prelude = "from server import peers\npeers._SOCKET_TABLES = ()"
+    with serving(prelude=prelude, KL_DATABASE_URL=service.database.conninfo()) as (_, url):
+        assert statuses(None, url, ["/ui"]) == [403]
+    assert "does not tell which user owns a connection" in capfd.readouterr().err
+
+
 @pytest.mark.parametrize(
-    "find", [pytest.param(peers.ask_linux, marks=on_linux), peers.search_processes]
+    "find", [pytest.param(peers.search_proc_net, marks=on_linux), peers.search_processes]
 )
 @pytest.mark.parametrize(
     ("listen", "target"),
