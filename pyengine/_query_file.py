@@ -12,7 +12,8 @@ row is still an error, and never the end of a shorter result. A slow reader hold
 """
 
 import tempfile
-from collections.abc import Iterator
+import weakref
+from collections.abc import Callable, Iterator
 from typing import IO, Final
 
 import msgspec
@@ -47,13 +48,18 @@ class Answer(Struct, frozen=True, omit_defaults=True):
 class QueryFile:
     """A temporary file for one result. A small result stays in memory."""
 
-    def __init__(self) -> None:
+    def __init__(self, on_close: Callable[[], None] = lambda: None) -> None:
+        """`on_close` runs once, even if a cancelled request drops the result without closing it."""
+        self._report_close = weakref.finalize(self, on_close)
         self.file: IO[bytes] = tempfile.SpooledTemporaryFile(_MEMORY_BYTES)  # noqa: SIM115 - see close
         self._separator = b"\n"
 
     def close(self) -> None:
         """Delete the file."""
-        self.file.close()
+        try:
+            self.file.close()
+        finally:
+            self._report_close()
 
     def write_start(self, columns: list[Column]) -> None:
         """Write what precedes the rows."""

@@ -9,7 +9,15 @@ subquery of a statement that turns its rows into JSON.
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
-from contextlib import ExitStack, aclosing, asynccontextmanager
+from contextlib import (
+    AbstractAsyncContextManager,
+    ExitStack,
+    aclosing,
+    asynccontextmanager,
+    nullcontext,
+    suppress,
+)
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -113,12 +121,18 @@ class QueryDoor:
 
         Raises what `ask` raises, and `disk_full`.
         """
-        async with self.session() as conn:
-            return await self.export_in(conn, text)
+        return await self._export(self._transaction(), text)
 
     async def export_in(self, conn: db.Connection, text: str) -> QueryFile:
-        """Like `export`, in any transaction. Outside `session`, no user may have written `text`."""
-        result = QueryFile()
+        """Like `export`, in any transaction. No user may have written `text`."""
+        return await self._export(nullcontext(conn), text)
+
+    async def _export(
+        self, transaction: AbstractAsyncContextManager[db.Connection], text: str
+    ) -> QueryFile:
+        """Write a result, which keeps its slot until it is closed. That bounds the disk's use."""
+        await self._take_slot()
+        result = QueryFile(partial(self._release_slot, asyncio.get_running_loop()))
         rows = size = 0
 
         def write(row: bytes) -> None:
@@ -133,19 +147,42 @@ class QueryDoor:
 
         with ExitStack() as on_failure:
             on_failure.callback(result.close)
-            try:
-                most = self.limits.exported_rows + 1
-                result.write_end(await self._run(conn, text, most, result.write_start, write))
-                result.file.flush()
-            except OSError as exc:
-                message = f"cannot write the result to a temporary file: {exc.strerror}; set TMPDIR"
-                raise KilolockError("disk_full", message) from exc
+            async with transaction as conn:
+                try:
+                    most = self.limits.exported_rows + 1
+                    result.write_end(await self._run(conn, text, most, result.write_start, write))
+                    result.file.flush()
+                except OSError as exc:
+                    message = f"cannot write the result to a temporary file: {exc.strerror}"
+                    raise KilolockError("disk_full", f"{message}; set TMPDIR") from exc
             on_failure.pop_all()
         return result
 
     @asynccontextmanager
     async def session(self) -> AsyncIterator[db.Connection]:
         """Yield a read-only transaction of the role. Raises `query_busy`, `query_door_closed`."""
+        await self._take_slot()
+        try:
+            async with self._transaction() as conn:
+                yield conn
+        finally:
+            self._slots.release()
+
+    async def _take_slot(self) -> None:
+        try:
+            async with asyncio.timeout(self.limits.patience):
+                await self._slots.acquire()
+        except TimeoutError as exc:
+            message = "too many queries or downloads at once; try again"
+            raise KilolockError("query_busy", message) from exc
+
+    def _release_slot(self, loop: asyncio.AbstractEventLoop) -> None:
+        """Release a slot from any thread."""
+        with suppress(RuntimeError):  # the loop has ended, so nothing waits for a slot
+            loop.call_soon_threadsafe(self._slots.release)
+
+    @asynccontextmanager
+    async def _transaction(self) -> AsyncIterator[db.Connection]:
         if self._conninfo is None:
             raise KilolockError(
                 "query_door_closed",
@@ -153,19 +190,11 @@ class QueryDoor:
                 " KL_QUERY_URL (or --query-url) set to the database, with the role kl_query or"
                 " another member of kl_analyst only. Without a server, set it for kl",
             )
+        conn = await self._connect(self._conninfo)
         try:
-            async with asyncio.timeout(self.limits.patience):
-                await self._slots.acquire()
-        except TimeoutError as exc:
-            raise KilolockError("query_busy", "too many queries at once; try again") from exc
-        try:
-            conn = await self._connect(self._conninfo)
-            try:
-                yield conn
-            finally:
-                await conn.close()  # without a commit
+            yield conn
         finally:
-            self._slots.release()
+            await conn.close()  # without a commit
 
     async def _connect(self, conninfo: str) -> db.Connection:
         with db.translated():

@@ -80,11 +80,14 @@ async def send_document(
     blocks: AsyncGenerator[bytes, None],
     content_type: str = "application/json",
     headers: Mapping[str, str] | None = None,
+    *,
+    may_stall: bool = True,
 ) -> None:
     """Stream a document, compressed if the client accepts gzip.
 
     An error before the first block becomes an ordinary response. Later, the connection is cut:
-    half a document must not look like a whole one.
+    half a document must not look like a whole one. Without `may_stall`, it is also cut if the
+    client takes no block for a minute.
     """
     first = await anext(blocks)
     compressor = zlib.compressobj(1, wbits=31) if accepts_gzip(request) else None
@@ -93,18 +96,22 @@ async def send_document(
         all_headers |= {"Content-Encoding": "gzip", "Vary": "Accept-Encoding"}
     response = await request.respond(content_type=content_type, headers=all_headers)
     assert response is not None
+
+    async def send(data: bytes, *, is_last: bool = False) -> None:
+        async with asyncio.timeout(None if may_stall else _SILENCE_SECONDS):
+            await response.send(data, end_stream=is_last)
+
     try:
-        await response.send(compressor.compress(first) if compressor else first)
+        await send(compressor.compress(first) if compressor else first)
         async for block in blocks:
-            await response.send(compressor.compress(block) if compressor else block)
-        if compressor:
-            await response.send(compressor.flush())
-        await response.eof()
-    except BaseException:
+            await send(compressor.compress(block) if compressor else block)
+        await send(compressor.flush() if compressor else b"", is_last=True)
+    except BaseException as exc:
         transport: Any = request.transport
         if transport is not None:
             transport.abort()
-        raise
+        if may_stall or not isinstance(exc, TimeoutError):
+            raise
     finally:
         await blocks.aclose()
 

@@ -45,7 +45,7 @@ async def query(request: Request) -> HTTPResponse | None:
         answer = await readers.run(readers.door.ask(given.sql))
         return HTTPResponse(msgspec.json.encode(answer), content_type="application/json")
     with closing(await readers.run(readers.door.export(given.sql))) as result:
-        await send_document(request, _blocks(result.file))
+        await send_document(request, _blocks(result.file), may_stall=False)
     return None
 
 

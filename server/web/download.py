@@ -32,7 +32,11 @@ async def send_download(request: Request, download: Download) -> None:
     }
     with closing(download.result):
         await send_document(
-            request, _blocks(download), "text/csv; charset=utf-8", headers | HEADERS
+            request,
+            _blocks(download),
+            "text/csv; charset=utf-8",
+            headers | HEADERS,
+            may_stall=False,
         )
 
 

@@ -244,6 +244,17 @@ def test_large_answers_are_cut(filled: Database) -> None:
     assert _ask(filled, work, bytes=1 << 20) == [(10_000, True), (10_000, False), (10, True)]
 
 
+def test_a_result_counts_as_a_query_until_it_is_closed(filled):
+    async def work(door):
+        with closing(await door.export("select 1")), pytest.raises(KilolockError, match="too many"):
+            await door.ask("select 1")
+        with pytest.raises(KilolockError, match="division by zero"):
+            await door.export("select 1 / 0")
+        return (await door.ask("select 1")).row_count
+
+    assert _ask(filled, work, sessions=1, patience=1) == 1
+
+
 def test_an_export_is_complete_or_fails(filled: Database) -> None:
     async def work(door: QueryDoor) -> None:
         with closing(await door.export("select generate_series(1, 100)")) as result:
