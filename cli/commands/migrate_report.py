@@ -37,7 +37,7 @@ Backend settings for {name}; for another state, change the name:
     }}
   }}
 
-If the server requires a token, set TF_HTTP_USERNAME=kl and TF_HTTP_PASSWORD to the token.
+If the server requires a token, set TF_HTTP_PASSWORD to it, and TF_HTTP_USERNAME to your own name.
 In a checkout without .terraform and local state files, run `terraform init`.
 `terraform plan` must then show no changes."""
 _SWITCH_HINT: Final = (

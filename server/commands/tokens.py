@@ -54,7 +54,7 @@ def create_token(context: click.Context, /, *, as_json: bool, **arguments: objec
     """Create a token called NAME, and print it.
 
     The token is shown only once. Terraform and kl read it from TF_HTTP_PASSWORD; Terraform also
-    needs a TF_HTTP_USERNAME, with any value.
+    needs a TF_HTTP_USERNAME, which should be the person's own name.
     """
     given = with_grants(arguments)
     (created,) = call_as_administrator(context, "create_token", **given)

@@ -119,7 +119,8 @@ def _check_remote_states(root: CheckedRoot, args: Sequence[str]) -> None:
             f" {listed(sorted(set(unknown)))}; build the address from literals, variables and"
             " local values, or set a password in that config. Write a computed password as"
             " coalesce(VALUE), so that it cannot be empty. If you trust every server that this"
-            " configuration reads, export your token as TF_HTTP_PASSWORD, with TF_HTTP_USERNAME=kl",
+            " configuration reads, export your token as TF_HTTP_PASSWORD, and your own name as"
+            " TF_HTTP_USERNAME",
         )
 
 
