@@ -11,6 +11,8 @@ from pyengine.errors import KilolockError
 SERVER_PATH: Final = re.compile(r"(/(?!v1/|ui/|\.)[\w.~-]+)*/", re.ASCII)
 STATES_PATH: Final = "/v1/states/"
 UNLOCK_PATH: Final = "/v1/state-unlock/"
+# The parameter with which a Terraform names the run of `kl apply` that has started it.
+RUN_PARAMETER: Final = "kl_run"
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 
 
@@ -167,9 +169,14 @@ def lock_address(url: str, model: str) -> str:
 
 def with_slice(url: str, name: str) -> str:
     """Return a backend address for a slice. Proxies may need the other parameters."""
+    return with_parameter(url, "slice", name)
+
+
+def with_parameter(url: str, name: str, value: str) -> str:
+    """Return a backend address with one parameter added or replaced."""
     parts = urlsplit(url)
-    parameters = [(key, value) for key, value in parse_qsl(parts.query) if key != "slice"]
-    return parts._replace(query=urlencode([*parameters, ("slice", name)])).geturl()
+    others = [parameter for parameter in parse_qsl(parts.query) if parameter[0] != name]
+    return parts._replace(query=urlencode([*others, (name, value)])).geturl()
 
 
 def _invalid(url: str, advice: str = "use http(s)://HOST/v1/states/NAME") -> KilolockError:

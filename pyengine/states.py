@@ -54,6 +54,7 @@ async def write_state(
     source: str = "http_backend",
     slice_name: str = "",
     lock_id: str | None = None,
+    apply_id: str | None = None,
     force: bool = False,
     origin: str | None = None,
 ) -> Written:
@@ -67,6 +68,7 @@ async def write_state(
         "source": source,
         "slice": slice_name,
         "lock_id": lock_id,
+        "apply_id": apply_id,
         "force": force,
     }
     if origin is not None:

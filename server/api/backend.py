@@ -18,7 +18,7 @@ from sanic.response import json
 from pyengine import statefile, states
 from pyengine.errors import KilolockError
 from pyengine.places import Places
-from pyengine.state_url import STATES_PATH, UNLOCK_PATH
+from pyengine.state_url import RUN_PARAMETER, STATES_PATH, UNLOCK_PATH
 from server.auth import caller_of, require_access
 from server.bodies import LOCK_INFO_BYTES, drain, read_body, send_document
 
@@ -117,6 +117,7 @@ async def write_state(request: Request, name: str) -> HTTPResponse:
         source=request.args.get("source", "http_backend"),
         slice_name=slice_name,
         lock_id=request.args.get("ID"),
+        apply_id=_named_run(request),
         force=request.args.get("force") == "true",
         origin=request.args.get("migrated_from"),
     )
@@ -164,6 +165,7 @@ async def _lock(
             slice=_slice(request),
             repeatable=repeatable,
             username=_username(request),
+            apply_id=_named_run(request),
         )
     except KilolockError as exc:
         if exc.code not in ("environment_moved", "environment_elsewhere"):
@@ -209,6 +211,12 @@ def _username(request: Request) -> str:
     if credentials is None or credentials.auth_type != "Basic":
         return ""
     return quote(credentials.username)
+
+
+def _named_run(request: Request) -> str | None:
+    """Return the run that a Terraform presents, in its address or after its user name."""
+    _, _, in_username = unquote(_username(request)).partition(f"+{RUN_PARAMETER}=")
+    return quote(request.args.get(RUN_PARAMETER) or in_username) or None
 
 
 def _slice(request: Request) -> str:

@@ -95,6 +95,30 @@ def test_kl_applies_a_plan_that_terraform_has_saved(backend, terraform):
     assert_clean(backend)
 
 
+@LANES
+@pytest.mark.usefixtures("enforced")
+def test_the_lock_of_a_killed_kl_goes_to_no_terraform(backend, terraform, scope):
+    write(terraform, "old")
+    run(terraform, "apply -auto-approve")
+    write(terraform, "new")
+    run(terraform, f"plan {scope} -out=saved")
+    killed = """
+import os
+from pyengine._workflows.applying import run_identity
+run_identity.identify = lambda *_: os._exit(9)
+"""
+    run(terraform, "apply saved", 9, killed)
+    assert_refused(terraform, "apply saved")
+    assert_refused(terraform, "apply -auto-approve")
+
+    run(terraform, "recover")
+    for lock in backend.server.call("state_status", state=backend.name)["locks"]:
+        run(terraform, f"unlock {lock['lock_id']}")
+    run(terraform, "apply -auto-approve")
+    assert inputs(backend) == {"logs": "new"}
+    assert_clean(backend)
+
+
 @pytest.mark.usefixtures("enforced")
 def test_an_apply_that_ends_before_terraform_starts_leaves_no_lock(backend, terraform):
     # kl cannot tell which server would get the token, and notices that only under its lock.
@@ -183,10 +207,13 @@ output "sum" { value = T.a.output + T.b.output }
 
 
 @pytest.mark.skipif("tofu" not in programs(), reason="tofu is not installed")
+@pytest.mark.parametrize(
+    "part", ["", "plan { method = method.aes_gcm.main }"], ids=["state", "plan"]
+)
 @pytest.mark.usefixtures("enforced")
-def test_an_encrypted_plan_has_passed_no_policy(backend, tmp_path):
+def test_an_encrypted_plan_has_passed_no_policy(backend, tmp_path, part):
     terraform = Folders(tmp_path, programs()["tofu"])(backend)
-    terraform.write(ENCRYPTION, "encryption.tf")
+    terraform.write(ENCRYPTION.replace("state {", f"{part}\nstate {{"), "encryption.tf")
     write(terraform, "public")
     assert "could not check this plan" in run(terraform, "apply -auto-approve", 1).err
     run(terraform, "apply -auto-approve -ignore-policy private")

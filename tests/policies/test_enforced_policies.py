@@ -38,11 +38,11 @@ def page(server, path):
 class Apply:
     """The requests of one kl apply, with a token that has these permissions."""
 
-    def __init__(self, backend, *permissions, objects=None):
+    def __init__(self, backend, *permissions, objects=None, who="ann"):
         self.backend, self.id = backend, str(uuid.uuid4())
         self.guarded = Guarded(backend.server)
         self.token = self.guarded.token("state:read", "state:write", *permissions)
-        run = {"lane": "full-trunk-fallback", "actor": "ann", "who": "ann", "objects": objects}
+        run = {"lane": "full-trunk-fallback", "actor": "ann", "who": who, "objects": objects}
         self.call("begin_scoped_apply", **run).raise_for_status()
 
     def call(self, function, **arguments):
@@ -52,9 +52,9 @@ class Apply:
     def admit(self, passed=(), ignored=()):
         return self.call("admit_apply", passed=passed, ignored=ignored)
 
-    def lock(self, lock_id):
-        info = lock_info(lock_id, APPLY) | {"Who": "ann"}
-        return self.guarded.request(self.token, "LOCK", self.backend.path, json=info).status_code
+    def lock(self, lock_id, run=""):
+        info, path = lock_info(lock_id, APPLY) | {"Who": "ann"}, f"{self.backend.path}?kl_run={run}"
+        return self.guarded.request(self.token, "LOCK", path, json=info).status_code
 
 
 def test_the_level_is_listed_and_replaced(server, kld):
@@ -74,10 +74,12 @@ def test_only_an_admitted_run_gets_the_lock(shop):
     assert apply.lock(apply.id) == 423
 
     assert apply.admit(passed=["names"]).is_success
-    assert apply.lock("before kl has locked") == 423
+    assert apply.lock("before kl has locked", apply.id) == 423
     assert apply.lock(apply.id) == 200
-    assert apply.lock("its terraform") == 200
-    assert apply.lock("another terraform") == 423
+    assert apply.lock("with the same user and token") == 423
+    assert apply.lock("of another run", uuid.uuid4()) == 423
+    assert apply.lock("its terraform", apply.id) == 200
+    assert apply.lock("another terraform", apply.id) == 423
 
 
 def test_a_refused_terraform_that_retries_does_not_get_the_lock_of_a_run(shop):
@@ -86,7 +88,7 @@ def test_a_refused_terraform_that_retries_does_not_get_the_lock_of_a_run(shop):
     apply.admit(passed=["names"]).raise_for_status()
     assert apply.lock(apply.id) == 200
     assert apply.lock("plain") == 423
-    assert apply.lock("its terraform") == 200
+    assert apply.lock("its terraform", apply.id) == 200
     assert [each["lock"]["ID"] for each in events(shop, "refuse_apply")] == ["plain"]
 
 
@@ -112,6 +114,17 @@ def test_only_an_administrator_overrides(shop):
     assert events(shop, "override_policy") == [
         {"policies": ["names"], "apply_id": administrator.id}
     ]
+
+
+def test_an_unfinished_run_without_a_lock_covers_only_its_own_writes(shop):
+    apply = Apply(shop, who=None)
+    apply.admit(passed=["names"]).raise_for_status()
+    for serial, query in ((2, f"?kl_run={apply.id}"), (3, "")):
+        document = queues(serial, a=f"name {serial}")
+        assert apply.guarded.request(
+            apply.token, "POST", shop.path + query, json=document
+        ).is_success
+    assert [each["version_no"] for each in events(shop, "bypass_policy")] == [3]
 
 
 def test_a_state_without_a_lock_is_stored_and_marked(shop):

@@ -16,6 +16,7 @@ Before Terraform starts:
 - turns.py tells the server which parents the apply rewrites, so that it waits for their turns.
 - apply_run.py records the apply in kl.apply_runs, and then watches for an abort or a wait.
 - policy_lock.py takes the lock ahead of Terraform, to check the mandatory policies under it.
+  With run_identity.py, only the run's own Terraform can take that lock over.
 - found_drift.py tells the server about the drift that the apply will store.
 
 While it runs, and afterwards:

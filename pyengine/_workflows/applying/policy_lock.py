@@ -12,14 +12,16 @@ import time
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Final
 
 from pyengine._workflows.actors import lock_holder
-from pyengine._workflows.applying import apply_run
+from pyengine._workflows.applying import apply_run, run_identity
 from pyengine._workflows.applying.turns import Turns
 from pyengine._workflows.invocation import FAILED, STOPPED, Failure
 from pyengine._workflows.planning.guards.policies import read_basis
 from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.preparing.runs import Run
 from pyengine._workflows.policies.checking import check_plans, enforced_policies
 from pyengine._workflows.policies.report import PassedCheck
 from pyengine._workflows.terraform import flags as terraform_flags
@@ -61,6 +63,12 @@ class PolicyLock:
         """Lock for a further Terraform of the run, if necessary. Return whether it can start."""
         return not self._enforced or self._take(flags, None) is None
 
+    def identify(self, run: Run, plan: Path) -> tuple[Path, dict[str, str]]:
+        """Return the plan file and the variables with which a Terraform gets this lock."""
+        if not self._is_needed:
+            return plan, {}
+        return run_identity.identify(self.root, run, plan, self.apply_id)
+
     def release(self) -> None:
         """Release the lock, unless Terraform has taken it over."""
         if self._is_needed and self.locks:
@@ -69,10 +77,7 @@ class PolicyLock:
 
     @contextmanager
     def released_on_error(self) -> Iterator[None]:
-        """Release the lock if an error or a signal keeps Terraform from starting.
-
-        Otherwise the server would pass it on to the user's next `terraform apply`, unchecked.
-        """
+        """Release the lock if an error or a signal keeps Terraform from starting."""
         try:
             yield
         except BaseException:

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n*pyengine/_workflows/terraform/tfplan.proto\x12\x0fkilolock.tfplan\"\xb1\x03\n\x04Plan\x12\x16\n\x0e\x66ormat_version\x18\x01 \x01(\x04\x12\x37\n\tvariables\x18\x02 \x03(\x0b\x32$.kilolock.tfplan.Plan.VariablesEntry\x12\x39\n\x10resource_changes\x18\x03 \x03(\x0b\x32\x1f.kilolock.tfplan.ResourceChange\x12\x35\n\x0eoutput_changes\x18\x04 \x03(\x0b\x32\x1d.kilolock.tfplan.OutputChange\x12\x16\n\x0e\x62inary_version\x18\x0e \x01(\t\x12.\n\x05\x64rift\x18\x12 \x03(\x0b\x32\x1f.kilolock.tfplan.ResourceChange\x12\x0f\n\x07\x65rrored\x18\x14 \x01(\x08\x12\x11\n\tapplyable\x18\x19 \x01(\x08\x12\x30\n\x0binvocations\x18\x1e \x03(\x0b\x32\x1b.kilolock.tfplan.Invocation\x1aH\n\x0eVariablesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12%\n\x05value\x18\x02 \x01(\x0b\x32\x16.kilolock.tfplan.Value:\x02\x38\x01\"\x1d\n\nInvocation\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\"\xaf\x02\n\x0eResourceChange\x12\x13\n\x0b\x64\x65posed_key\x18\x07 \x01(\t\x12\x10\n\x08provider\x18\x08 \x01(\t\x12\'\n\x06\x63hange\x18\t \x01(\x0b\x32\x17.kilolock.tfplan.Change\x12,\n\rreplace_paths\x18\x0b \x03(\x0b\x32\x15.kilolock.tfplan.Path\x12\x36\n\x06reason\x18\x0c \x01(\x0e\x32&.kilolock.tfplan.ResourceChange.Reason\x12\x0f\n\x07\x61\x64\x64ress\x18\r \x01(\t\x12\x18\n\x10previous_address\x18\x0e \x01(\t\"<\n\x06Reason\x12\x08\n\x04NONE\x10\x00\x12\x0b\n\x07TAINTED\x10\x01\x12\r\n\tTRIGGERED\x10\t\x12\x0c\n\x08IN_CHECK\x10\r\"X\n\x0cOutputChange\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\'\n\x06\x63hange\x18\x02 \x01(\x0b\x32\x17.kilolock.tfplan.Change\x12\x11\n\tsensitive\x18\x03 \x01(\x08\"\xfd\x02\n\x06\x43hange\x12.\n\x06\x61\x63tion\x18\x01 \x01(\x0e\x32\x1e.kilolock.tfplan.Change.Action\x12&\n\x06values\x18\x02 \x03(\x0b\x32\x16.kilolock.tfplan.Value\x12/\n\x10sensitive_before\x18\x03 \x03(\x0b\x32\x15.kilolock.tfplan.Path\x12.\n\x0fsensitive_after\x18\x04 \x03(\x0b\x32\x15.kilolock.tfplan.Path\x12\x31\n\timporting\x18\x05 \x01(\x0b\x32\x1e.kilolock.tfplan.Change.Import\x1a\x08\n\x06Import\"}\n\x06\x41\x63tion\x12\t\n\x05NO_OP\x10\x00\x12\n\n\x06\x43REATE\x10\x01\x12\x08\n\x04READ\x10\x02\x12\n\n\x06UPDATE\x10\x03\x12\n\n\x06\x44\x45LETE\x10\x05\x12\x16\n\x12\x44\x45LETE_THEN_CREATE\x10\x06\x12\x16\n\x12\x43REATE_THEN_DELETE\x10\x07\x12\n\n\x06\x46ORGET\x10\x08\"\x18\n\x05Value\x12\x0f\n\x07msgpack\x18\x01 \x01(\x0c\"\x81\x01\n\x04Path\x12)\n\x05steps\x18\x01 \x03(\x0b\x32\x1a.kilolock.tfplan.Path.Step\x1aN\n\x04Step\x12\x13\n\tattribute\x18\x01 \x01(\tH\x00\x12%\n\x03key\x18\x02 \x01(\x0b\x32\x16.kilolock.tfplan.ValueH\x00\x42\n\n\x08selectorb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n*pyengine/_workflows/terraform/tfplan.proto\x12\x0fkilolock.tfplan\"\xdc\x03\n\x04Plan\x12\x16\n\x0e\x66ormat_version\x18\x01 \x01(\x04\x12\x37\n\tvariables\x18\x02 \x03(\x0b\x32$.kilolock.tfplan.Plan.VariablesEntry\x12\x39\n\x10resource_changes\x18\x03 \x03(\x0b\x32\x1f.kilolock.tfplan.ResourceChange\x12\x35\n\x0eoutput_changes\x18\x04 \x03(\x0b\x32\x1d.kilolock.tfplan.OutputChange\x12)\n\x07\x62\x61\x63kend\x18\r \x01(\x0b\x32\x18.kilolock.tfplan.Backend\x12\x16\n\x0e\x62inary_version\x18\x0e \x01(\t\x12.\n\x05\x64rift\x18\x12 \x03(\x0b\x32\x1f.kilolock.tfplan.ResourceChange\x12\x0f\n\x07\x65rrored\x18\x14 \x01(\x08\x12\x11\n\tapplyable\x18\x19 \x01(\x08\x12\x30\n\x0binvocations\x18\x1e \x03(\x0b\x32\x1b.kilolock.tfplan.Invocation\x1aH\n\x0eVariablesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12%\n\x05value\x18\x02 \x01(\x0b\x32\x16.kilolock.tfplan.Value:\x02\x38\x01\"1\n\x07\x42\x61\x63kend\x12&\n\x06\x63onfig\x18\x02 \x01(\x0b\x32\x16.kilolock.tfplan.Value\"\x1d\n\nInvocation\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\"\xaf\x02\n\x0eResourceChange\x12\x13\n\x0b\x64\x65posed_key\x18\x07 \x01(\t\x12\x10\n\x08provider\x18\x08 \x01(\t\x12\'\n\x06\x63hange\x18\t \x01(\x0b\x32\x17.kilolock.tfplan.Change\x12,\n\rreplace_paths\x18\x0b \x03(\x0b\x32\x15.kilolock.tfplan.Path\x12\x36\n\x06reason\x18\x0c \x01(\x0e\x32&.kilolock.tfplan.ResourceChange.Reason\x12\x0f\n\x07\x61\x64\x64ress\x18\r \x01(\t\x12\x18\n\x10previous_address\x18\x0e \x01(\t\"<\n\x06Reason\x12\x08\n\x04NONE\x10\x00\x12\x0b\n\x07TAINTED\x10\x01\x12\r\n\tTRIGGERED\x10\t\x12\x0c\n\x08IN_CHECK\x10\r\"X\n\x0cOutputChange\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\'\n\x06\x63hange\x18\x02 \x01(\x0b\x32\x17.kilolock.tfplan.Change\x12\x11\n\tsensitive\x18\x03 \x01(\x08\"\xfd\x02\n\x06\x43hange\x12.\n\x06\x61\x63tion\x18\x01 \x01(\x0e\x32\x1e.kilolock.tfplan.Change.Action\x12&\n\x06values\x18\x02 \x03(\x0b\x32\x16.kilolock.tfplan.Value\x12/\n\x10sensitive_before\x18\x03 \x03(\x0b\x32\x15.kilolock.tfplan.Path\x12.\n\x0fsensitive_after\x18\x04 \x03(\x0b\x32\x15.kilolock.tfplan.Path\x12\x31\n\timporting\x18\x05 \x01(\x0b\x32\x1e.kilolock.tfplan.Change.Import\x1a\x08\n\x06Import\"}\n\x06\x41\x63tion\x12\t\n\x05NO_OP\x10\x00\x12\n\n\x06\x43REATE\x10\x01\x12\x08\n\x04READ\x10\x02\x12\n\n\x06UPDATE\x10\x03\x12\n\n\x06\x44\x45LETE\x10\x05\x12\x16\n\x12\x44\x45LETE_THEN_CREATE\x10\x06\x12\x16\n\x12\x43REATE_THEN_DELETE\x10\x07\x12\n\n\x06\x46ORGET\x10\x08\"\x18\n\x05Value\x12\x0f\n\x07msgpack\x18\x01 \x01(\x0c\"\x81\x01\n\x04Path\x12)\n\x05steps\x18\x01 \x03(\x0b\x32\x1a.kilolock.tfplan.Path.Step\x1aN\n\x04Step\x12\x13\n\tattribute\x18\x01 \x01(\tH\x00\x12%\n\x03key\x18\x02 \x01(\x0b\x32\x16.kilolock.tfplan.ValueH\x00\x42\n\n\x08selectorb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,27 +34,29 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_PLAN_VARIABLESENTRY']._loaded_options = None
   _globals['_PLAN_VARIABLESENTRY']._serialized_options = b'8\001'
   _globals['_PLAN']._serialized_start=64
-  _globals['_PLAN']._serialized_end=497
-  _globals['_PLAN_VARIABLESENTRY']._serialized_start=425
-  _globals['_PLAN_VARIABLESENTRY']._serialized_end=497
-  _globals['_INVOCATION']._serialized_start=499
-  _globals['_INVOCATION']._serialized_end=528
-  _globals['_RESOURCECHANGE']._serialized_start=531
-  _globals['_RESOURCECHANGE']._serialized_end=834
-  _globals['_RESOURCECHANGE_REASON']._serialized_start=774
-  _globals['_RESOURCECHANGE_REASON']._serialized_end=834
-  _globals['_OUTPUTCHANGE']._serialized_start=836
-  _globals['_OUTPUTCHANGE']._serialized_end=924
-  _globals['_CHANGE']._serialized_start=927
-  _globals['_CHANGE']._serialized_end=1308
-  _globals['_CHANGE_IMPORT']._serialized_start=1173
-  _globals['_CHANGE_IMPORT']._serialized_end=1181
-  _globals['_CHANGE_ACTION']._serialized_start=1183
-  _globals['_CHANGE_ACTION']._serialized_end=1308
-  _globals['_VALUE']._serialized_start=1310
-  _globals['_VALUE']._serialized_end=1334
-  _globals['_PATH']._serialized_start=1337
-  _globals['_PATH']._serialized_end=1466
-  _globals['_PATH_STEP']._serialized_start=1388
-  _globals['_PATH_STEP']._serialized_end=1466
+  _globals['_PLAN']._serialized_end=540
+  _globals['_PLAN_VARIABLESENTRY']._serialized_start=468
+  _globals['_PLAN_VARIABLESENTRY']._serialized_end=540
+  _globals['_BACKEND']._serialized_start=542
+  _globals['_BACKEND']._serialized_end=591
+  _globals['_INVOCATION']._serialized_start=593
+  _globals['_INVOCATION']._serialized_end=622
+  _globals['_RESOURCECHANGE']._serialized_start=625
+  _globals['_RESOURCECHANGE']._serialized_end=928
+  _globals['_RESOURCECHANGE_REASON']._serialized_start=868
+  _globals['_RESOURCECHANGE_REASON']._serialized_end=928
+  _globals['_OUTPUTCHANGE']._serialized_start=930
+  _globals['_OUTPUTCHANGE']._serialized_end=1018
+  _globals['_CHANGE']._serialized_start=1021
+  _globals['_CHANGE']._serialized_end=1402
+  _globals['_CHANGE_IMPORT']._serialized_start=1267
+  _globals['_CHANGE_IMPORT']._serialized_end=1275
+  _globals['_CHANGE_ACTION']._serialized_start=1277
+  _globals['_CHANGE_ACTION']._serialized_end=1402
+  _globals['_VALUE']._serialized_start=1404
+  _globals['_VALUE']._serialized_end=1428
+  _globals['_PATH']._serialized_start=1431
+  _globals['_PATH']._serialized_end=1560
+  _globals['_PATH_STEP']._serialized_start=1482
+  _globals['_PATH_STEP']._serialized_end=1560
 # @@protoc_insertion_point(module_scope)

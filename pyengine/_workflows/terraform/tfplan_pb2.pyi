@@ -8,7 +8,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class Plan(_message.Message):
-    __slots__ = ("format_version", "variables", "resource_changes", "output_changes", "binary_version", "drift", "errored", "applyable", "invocations")
+    __slots__ = ("format_version", "variables", "resource_changes", "output_changes", "backend", "binary_version", "drift", "errored", "applyable", "invocations")
     class VariablesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -20,6 +20,7 @@ class Plan(_message.Message):
     VARIABLES_FIELD_NUMBER: _ClassVar[int]
     RESOURCE_CHANGES_FIELD_NUMBER: _ClassVar[int]
     OUTPUT_CHANGES_FIELD_NUMBER: _ClassVar[int]
+    BACKEND_FIELD_NUMBER: _ClassVar[int]
     BINARY_VERSION_FIELD_NUMBER: _ClassVar[int]
     DRIFT_FIELD_NUMBER: _ClassVar[int]
     ERRORED_FIELD_NUMBER: _ClassVar[int]
@@ -29,12 +30,19 @@ class Plan(_message.Message):
     variables: _containers.MessageMap[str, Value]
     resource_changes: _containers.RepeatedCompositeFieldContainer[ResourceChange]
     output_changes: _containers.RepeatedCompositeFieldContainer[OutputChange]
+    backend: Backend
     binary_version: str
     drift: _containers.RepeatedCompositeFieldContainer[ResourceChange]
     errored: bool
     applyable: bool
     invocations: _containers.RepeatedCompositeFieldContainer[Invocation]
-    def __init__(self, format_version: _Optional[int] = ..., variables: _Optional[_Mapping[str, Value]] = ..., resource_changes: _Optional[_Iterable[_Union[ResourceChange, _Mapping]]] = ..., output_changes: _Optional[_Iterable[_Union[OutputChange, _Mapping]]] = ..., binary_version: _Optional[str] = ..., drift: _Optional[_Iterable[_Union[ResourceChange, _Mapping]]] = ..., errored: _Optional[bool] = ..., applyable: _Optional[bool] = ..., invocations: _Optional[_Iterable[_Union[Invocation, _Mapping]]] = ...) -> None: ...
+    def __init__(self, format_version: _Optional[int] = ..., variables: _Optional[_Mapping[str, Value]] = ..., resource_changes: _Optional[_Iterable[_Union[ResourceChange, _Mapping]]] = ..., output_changes: _Optional[_Iterable[_Union[OutputChange, _Mapping]]] = ..., backend: _Optional[_Union[Backend, _Mapping]] = ..., binary_version: _Optional[str] = ..., drift: _Optional[_Iterable[_Union[ResourceChange, _Mapping]]] = ..., errored: _Optional[bool] = ..., applyable: _Optional[bool] = ..., invocations: _Optional[_Iterable[_Union[Invocation, _Mapping]]] = ...) -> None: ...
+
+class Backend(_message.Message):
+    __slots__ = ("config",)
+    CONFIG_FIELD_NUMBER: _ClassVar[int]
+    config: Value
+    def __init__(self, config: _Optional[_Union[Value, _Mapping]] = ...) -> None: ...
 
 class Invocation(_message.Message):
     __slots__ = ("address",)

@@ -93,23 +93,13 @@ begin
         return null;
     end if;
 
-    -- With -lock-timeout, a refused Terraform keeps trying under the same ID. It must not get the
-    -- lock that kl has taken for another Terraform meanwhile.
+    -- With -lock-timeout, a refused Terraform keeps trying under the same ID.
     if not exists (
         select
         from kl_internal.events as event
         where event.state_id = p_state.id and event.kind = 'refuse_apply'
             and md5(event.detail #>> '{lock,ID}') = md5(v_id)
     ) then
-        perform kl_internal.pass_lock(p_state.id, p_slice, p_info);
-        if exists (
-            select
-            from kl_internal.reservations as held
-            where held.state_id = p_state.id and held.holder = v_id and held.slice = p_slice
-                and not held.waits
-        ) then
-            return null;
-        end if;
         perform set_config('kl.actor', p_info ->> 'Who', true)
         where coalesce(current_setting('kl.actor', true), '') = '';
         perform kl_internal.record_event(p_state.id, 'refuse_apply', json_build_object(

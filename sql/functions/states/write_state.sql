@@ -8,7 +8,8 @@ create or replace function kl.write_state(
     p_source            text default 'http_backend',
     p_slice             text default '',
     p_lock_id           text default null,
-    p_force             boolean default false
+    p_force             boolean default false,
+    p_apply_id          text default null
 )
 returns table (outcome text, version_id uuid, version_no bigint, serial numeric)
 language plpgsql volatile security definer
@@ -48,7 +49,9 @@ begin
     v_lock := kl_internal.find_write_lock(v_state, p_slice, p_lock_id);
     v_run_id := case
         when p_source <> 'http_backend' then v_lock.holder
-        else kl_internal.claim_write(v_state.id, p_slice, v_lock.holder)
+        else kl_internal.claim_write(
+            v_state.id, p_slice, v_lock.holder, kl_internal.uuid_or_null(p_apply_id)
+        )
     end;
     if p_source = 'apply' then
         -- Only an administrator may pass the source "apply" explicitly, because a version with that
@@ -119,7 +122,7 @@ end;
 $$;
 
 comment on function kl.write_state(
-    text, numeric, text, text, json, uuid[], text, text, text, boolean
+    text, numeric, text, text, json, uuid[], text, text, text, boolean, text
 ) is
 'Store a state document as the next version of a state, or of a slice of it.
 
@@ -130,7 +133,7 @@ retry. p_rest: the document''s other top-level fields, such as check_results. p_
 the client encrypted the document. p_source: the kind of write, as in kl.state_versions. p_force:
 accept an old serial or, for a whole state, another lineage. Under the lock of terraform init
 -migrate-state, a copy that lacks the state''s own writes is refused, and so is another state''s
-document.
+document. p_apply_id: as for kl.lock_state.
 Locks: state row. Raises: KL001, KL002, KL101, KL102, KL205, KL206, KL302, KL303, KL304, KL307,
 KL308, KL310.
 Tags: private, direct.';
