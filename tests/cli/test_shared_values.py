@@ -386,13 +386,13 @@ def test_edits_of_different_inputs_of_one_loop(compare, for_each):
 
 @pytest.mark.parametrize("for_each", COMBINING)
 def test_two_edits_of_one_input_of_a_loop(compare, for_each):
-    joiner = ("[p, q]", "[p, q, n]")
-    assert not compare(ORG % for_each, LEAVER, '-T.x["r1-q"]', joiner, 'T.x["r1-n"]')
+    joiner = ("[p, q]", "[p, q, m]")
+    assert not compare(ORG % for_each, LEAVER, '-T.x["r1-q"]', joiner, 'T.x["r1-m"]')
 
 
 def test_the_lists_of_different_elements_are_not_combined(compare):
-    joiner = ("[s]", "[s, n]")
-    assert not compare(ORG % COMBINING[2], joiner, 'T.x["r2-n"]', NEW_REPO, 'T.x["r3-q"]')
+    joiner = ("[s]", "[s, m]")
+    assert not compare(ORG % COMBINING[2], joiner, 'T.x["r2-m"]', NEW_REPO, 'T.x["r3-q"]')
 
 
 TEAM_FILES = """
@@ -412,7 +412,7 @@ def test_the_files_of_one_collection_are_one_input(compare):
         'toset(flatten([for t, team in local.teams : [for p in team.members : "${t}-${p}"]]))'
     )
     text = ORG % for_each + "-- teams.tf --" + TEAM_FILES
-    assert not compare(text, LEAVER, '-T.x["red-q"]', ("[t]", "[t, n]"), 'T.x["blue-n"]')
+    assert not compare(text, LEAVER, '-T.x["red-q"]', ("[t]", "[t, m]"), 'T.x["blue-m"]')
 
 
 @pytest.mark.parametrize("team", ["local.teams[t]", 'yamldecode(file("teams/${t}.yml"))'])
@@ -442,7 +442,7 @@ def test_a_new_block_does_not_bring_back_a_removed_key(compare):
     text = ORG % "toset(local.org.people)"
     block = ("-- org", 'R "new" { for_each = toset(local.org.people) }\n-- org')
     assert compare(text, block, 'T.new["q"]', LEAVER, '-T.x["q"]')
-    assert not compare(text, ("[p, q]", "[p, q, n]"), 'T.x["n"]', LEAVER, '-T.x["q"]')
+    assert not compare(text, ("[p, q]", "[p, q, m]"), 'T.x["m"]', LEAVER, '-T.x["q"]')
 
 
 @pytest.mark.parametrize("name", ["basename(path.cwd)", "basename(abspath(path.module))"])
@@ -460,7 +460,7 @@ def test_the_name_of_the_directory_selects_a_value(tmp_path, name):
 def test_an_alias_reads_its_anchor_and_no_other(compare):
     anchors = "one: &one {days: 1}\ntwo: &two {days: 2}\nbuckets:\n  e: *one\n  f: *two"
     text = loop(BUCKETS, "each.value").replace("buckets:", anchors)
-    add = ("#more", "c: {<<: [*one], size: small}")
+    add = ("#more", "c: {<<: *one, on: 1, size: small}")
     assert compare(text, add, 'T.x["c"]', ("days: 1", "days: 3"), 'T.x["e"]') == {"cfg.yml: &one"}
     assert not compare(text, add, 'T.x["c"]', ("days: 2", "days: 3"), 'T.x["f"]')
 

@@ -1,19 +1,34 @@
-"""Compute the value of a term, and the sources of each of its parts."""
+"""Compute the value of a term, and the sources of each of its parts.
+
+Terraform has accepted the configuration, so kl may compute one element and ignore the others. That
+does not hold for the arguments of `try` and `can`, where an error in any part decides the result.
+These are *guarded*: a value is known only if it certainly succeeds, ERROR if it certainly fails,
+and otherwise opaque. References, selections and functions of scalars can be certain.
+"""
 
 from collections import defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final, Protocol
 
 from pyengine._workflows.configuration import terms
-from pyengine._workflows.configuration.conversion import UNKNOWN, convert
+from pyengine._workflows.configuration.conversion import UNKNOWN, Value
 from pyengine._workflows.configuration.expressions import ANY
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.configuration.terms import Term
-from pyengine._workflows.configuration.tracing import functions
+from pyengine._workflows.configuration.tracing import functions, joins
 from pyengine._workflows.configuration.tracing.files import DECODERS, Files, reads_file
-from pyengine._workflows.configuration.tracing.sources import NOTHING, Aspect, Reads, Source
+from pyengine._workflows.configuration.tracing.sources import (
+    NOTHING,
+    Aspect,
+    Bundle,
+    Reads,
+    Source,
+    bundle,
+    digest_of,
+    origin,
+)
 from pyengine._workflows.configuration.tracing.traced import (
     ERROR,
     Collection,
@@ -25,14 +40,18 @@ from pyengine._workflows.configuration.tracing.traced import (
     listed,
     name_first,
     opaque,
+    reads_of,
     select,
+    tuple_of,
     written_list,
     written_map,
 )
 
 # Loops inside loops take quadratic time, and Terraform evaluates them much faster.
 _MAX_ELEMENTS: Final = 500_000
-_JOINS: Final = ("merge", "concat", "setunion", "setsubtract", "setproduct", "zipmap")
+_JOINS: Final = ("merge", "concat", "setunion", "setproduct", "zipmap")
+# These may ignore an error in an operand.
+_LAZY: Final = ("?", "&&", "||")
 
 
 class Budget:
@@ -71,12 +90,14 @@ class Evaluator:
     budget: Budget
     # `each`, `count`, and the variables of the loops around the term.
     bound: Mapping[str, Traced] = field(default_factory=dict)
-    # Computes each constructor that `terms.split_constructors` has taken out of the term.
-    holes: Sequence[Callable[[], Traced]] = ()
+    # Each constructor that `terms.split_constructors` has taken out of the term, with its source.
+    holes: Sequence[tuple[terms.Tuple | terms.Object, Source]] = ()
+    is_guarded: bool = False
 
     def binding(self, names: Mapping[str, Traced]) -> "Evaluator":
         """Return an evaluator that knows further names."""
-        return Evaluator(self.names, self.files, self.budget, {**self.bound, **names}, self.holes)
+        bound = {**self.bound, **names}
+        return Evaluator(self.names, self.files, self.budget, bound, self.holes, self.is_guarded)
 
     def written(self, term: Term, source: Source) -> Traced:
         """Return the value of a term that is written at a source.
@@ -90,7 +111,7 @@ class Evaluator:
         holes = []
         for number, constructor in enumerate(constructors):
             own = source if constructor is term else source.child(("part", number), constructor)
-            holes.append(partial(self._constructor, constructor, own))
+            holes.append((constructor, own))
         value = replace(self, holes=holes).value(form)
         return value.reading(frozenset([source.child(Aspect.FORM, form)]))
 
@@ -104,28 +125,35 @@ class Evaluator:
             case terms.Step(base, key):
                 if address := self._address(term):
                     return self.names.look_up(address)
-                return select(self.value(base), self.value(key))
+                return select(self.value(base), self.value(key), may_fail=self.is_guarded)
+            case terms.Call("try" | "can"):
+                return self._catch(term)
             case terms.Call():
                 return self._call(term)
+            case terms.Unparsed(_, parts):
+                return opaque(*map(self.value, parts))
+        collection = self._construct(term)
+        return opaque(collection) if self.is_guarded else collection
+
+    def _construct(self, term: Term) -> Traced:
+        match term:
             case terms.For():
                 return self._loop(term)
             case terms.Hole(number):
-                return self.holes[number]()
+                return Traced(self._written_collection(*self.holes[number]))
             case terms.Tuple(items):
-                return functions.tuple_of(list(map(self.value, items)))
-            case terms.Object(fields):
-                entries = [Entry(Traced(key), partial(self.value, fields[key])) for key in fields]
-                return Traced(Collection("map", entries))
-        assert isinstance(term, terms.Unparsed)
-        return opaque(*map(self.value, term.parts))
+                return tuple_of(list(map(self.value, items)))
+        assert isinstance(term, terms.Object)
+        entries = [Entry(Traced(key), partial(self.value, own)) for key, own in term.fields.items()]
+        return Traced(Collection("map", entries, is_uniform=False))
 
-    def _constructor(self, term: terms.Tuple | terms.Object, source: Source) -> Traced:
+    def _written_collection(self, term: terms.Tuple | terms.Object, source: Source) -> Collection:
         if isinstance(term, terms.Object):
-            return Traced(written_map(source, term.fields, self.written))
+            return written_map(source, term.fields, self.written)
         collection = written_list(source, term.items, self.written, _name_parts)
         if not all(isinstance(item, terms.Literal | terms.Object) for item in term.items):
             collection.shape_at = None  # the names of its elements are not their values
-        return Traced(collection)
+        return collection
 
     def _address(self, term: Term) -> str | None:
         """Return the address that a term spells, if it is a whole reference without steps."""
@@ -138,51 +166,76 @@ class Evaluator:
                 return f"data.{kind}.{name}"
         return None
 
-    def _call(self, term: terms.Call) -> Traced:
-        function = term.function
-        if function == "?":
-            return self._choose(*term.arguments)
-        arguments = list(map(self.value, term.arguments))
-        if reads_file(function) and arguments:
-            pattern = ANY if term.expands else self._pattern(term.arguments[0])
-            return self.files.call(function, pattern, arguments)
-        if term.expands:
-            if len(arguments) > 1:
-                arguments[-1] = functions.call(
-                    "concat", [functions.tuple_of(arguments[:-1]), arguments[-1]]
-                )
-            return self.budget.spend(functions.call_expanded(function, arguments[-1]))
-        if function in _JOINS:
-            return self.budget.spend(functions.call(function, arguments))
-        return self._apply(function, arguments)
+    def _catch(self, term: terms.Call) -> Traced:
+        """Evaluate `try` or `can`. Earlier errors count, since an edit could end them."""
+        guarded = replace(self, is_guarded=True)
+        if term.expands or not term.arguments:
+            return opaque(*map(guarded.value, term.arguments))
+        if term.function == "can":
+            value = guarded.value(term.arguments[0])
+            return (
+                value
+                if value.content is UNKNOWN
+                else Traced(value.content is not ERROR, value.reads)
+            )
 
-    def _apply(self, function: str, arguments: Sequence[Traced]) -> Traced:
-        """Return the result of a function, which may catch an error or decode a file's text."""
+        tried: list[Traced] = []
+        for number, candidate in enumerate(term.arguments, 1):
+            value = (guarded if number < len(term.arguments) else self).value(candidate)
+            if value.content is not ERROR and value.content is not UNKNOWN:
+                break
+            tried.append(value)
+        if any(each.content is UNKNOWN for each in tried):
+            return opaque(*tried, value)
+        return value.reading(reads_of(tried))
+
+    def _call(self, term: terms.Call) -> Traced:
+        arguments = list(map(self.value, term.arguments))
+        if not self.is_guarded:
+            result = self._apply(term, arguments)
+            return opaque(result) if result.content is ERROR else result
+
+        contents = [argument.content for argument in arguments]
+        if ERROR in contents:
+            return (
+                opaque(*arguments) if term.function in _LAZY else Traced(ERROR, reads_of(arguments))
+            )
+        result = self._apply(term, arguments)
+        if UNKNOWN in contents or not _is_surely_valid(term.function, contents, result.content):
+            return opaque(result, *arguments)
+        return result if term.function in DECODERS else result.reading(reads_of(arguments))
+
+    def _apply(self, term: terms.Call, arguments: list[Traced]) -> Traced:
+        """Return the result of a function, which may read a file or decode its text."""
+        function = term.function
+        if reads_file(function) and arguments:
+            path = as_key(arguments[0]).content
+            if path is UNKNOWN:
+                path = ANY if term.expands else self._pattern(term.arguments[0])
+            return self.files.call(function, path, arguments)
+        if term.expands:
+            *leading, last = arguments
+            given = (
+                Traced(joins.chain(tuple_of([tuple_of(leading), last]).content))
+                if leading
+                else last
+            )
+            given = given.reading(last.reads)
+            return self.budget.spend(functions.call_expanded(function, given, digest_of(term)))
         match function, arguments:
-            case "try", _:
-                return functions.first_valid(arguments)
-            case "can", [value]:
-                if functions.may_hide_error(value):
-                    return opaque(value)
-                return Traced(value.content is not ERROR, value.reads)
             case "abspath", [Traced(str(path)) as given]:
                 return Traced(self.files.absolute(path), given.reads)
-            case "split", [Traced(str(separator)) as first, Traced(str()) as text] if (
-                separator and text.file
+            case "split", [Traced(str(separator)) as first, Traced(str()) as given] if (
+                separator and given.text
             ):
-                return self.files.decode(function, text, separator).reading(first.reads)
-            case _, [Traced(str()) as text] if function in DECODERS and text.file:
-                return self.files.decode(function, text)
-            case "trimspace" | "chomp", [text]:  # its lines still are those of the file
-                return functions.call(function, arguments)._replace(file=text.file)
-        return functions.call(function, arguments)
-
-    def _choose(self, condition: Term, if_true: Term, if_false: Term) -> Traced:
-        decision = self.value(condition)
-        is_true = convert(decision.content, "bool")
-        if isinstance(is_true, bool):
-            return self.value(if_true if is_true else if_false).reading(decision.reads)
-        return functions.either(self.value(if_true), self.value(if_false)).reading(decision.whole())
+                return self.files.decode(function, given, separator).reading(first.reads)
+            case _, [Traced(str()) as given] if function in DECODERS and given.text:
+                return self.files.decode(function, given)
+            case "trimspace" | "chomp", [given] if given.text:  # it still has the file's lines
+                trimmed = given.text._replace(trims=(*given.text.trims, function))
+                return functions.call(function, arguments)._replace(text=trimmed)
+        result = functions.call(function, arguments)
+        return self.budget.spend(result) if function in _JOINS else result
 
     def _pattern(self, term: Term) -> str:
         """Return a path, with ANY for each piece that is unknown."""
@@ -195,32 +248,44 @@ class Evaluator:
         """Evaluate a `for` expression. An element with an unknown condition is uncertain."""
         address = self._address(term.collection)
         over = self.names.look_up_elements(address) if address else self.value(term.collection)
-        if over.content is ERROR:
-            return over
         collection = collection_of(self.budget.spend(over), "list")
-        entries = []
-        # The sources of the condition, for each key of the collection.
+        keeps_keys = _keeps_keys(term, collection) and collection.shape_at is not None
+        place = None if keeps_keys or term.groups else term.key and digest_of(term.key)
+        entries, dropped = [], set[Source]()
+        # The sources of the condition, for each name in the collection.
         conditions: dict[object, Reads] = defaultdict(frozenset)
-        for entry in in_order(collection):
-            inner = self._iteration(term, entry)
+        for entry, inner in self._iterations(term, collection):
             condition = inner.value(term.condition) if term.condition else Traced(content=True)
-            conditions[entry.key.content] |= condition.whole()
+            if term.condition:
+                name = (
+                    as_key(entry.value) if keeps_keys and collection.kind == "list" else entry.key
+                )
+                conditions[name.content if keeps_keys else entry.key.content] |= condition.whole()
             if condition.content is False:
+                dropped |= condition.reads
                 continue
             key = as_key(inner.value(term.key)) if term.key else Traced(UNKNOWN)
             reads = entry.reads | condition.whole() | key.reads
+            if place and key.content is not UNKNOWN:
+                reads |= origin(place, key.content, entry.reads)
             is_certain = entry.is_certain and condition.content is True
+            if term.groups and collection.unnamed:  # the order in each group is unknown
+                is_certain = False
             compute = partial(inner.value, term.value)
             entries.append(Entry(key.reading(reads), compute, reads, is_certain))
 
         shape = collection.shape.union(*conditions.values())
         combinations = (shape,) if term.condition else collection.combinations
+        shape |= bundle(frozenset(dropped), Bundle.DROPPED)
         if term.key is None:
             like = replace(collection, shape=shape, combinations=combinations)
-            return Traced(listed(entries, like, is_ordered=not collection.unnamed), over.reads)
+            result = listed(entries, like, is_ordered=not collection.unnamed)
+            is_splat = isinstance(term.collection, terms.Call) and term.collection.function == "[*]"
+            result.is_uniform = collection.is_uniform if is_splat else False
+            return Traced(result, over.reads)
 
-        result = Collection("map", entries, shape, combinations=combinations)
-        if _keeps_keys(term, collection) and collection.shape_at:
+        result = Collection("map", entries, shape, combinations=combinations, is_uniform=False)
+        if keeps_keys:
             result.shape_at = lambda key: collection.deciding(key) | conditions.get(key, NOTHING)
         else:
             result.shape = shape.union(*(entry.key.reads for entry in entries))
@@ -229,9 +294,29 @@ class Evaluator:
             result.removal = (lambda _: collection.shape) if has_index else collection.absence
         return Traced(functions.grouped(result, as_lists=term.groups), over.reads)
 
-    def _iteration(self, term: terms.For, entry: Entry) -> "Evaluator":
+    def _iterations(
+        self, term: terms.For, collection: Collection
+    ) -> Iterator[tuple[Entry, "Evaluator"]]:
+        """Yield each entry, and an evaluator that knows the names of the loop."""
         *key_name, value_name = term.names
-        return self.binding({value_name: entry.value} | dict.fromkeys(key_name, entry.key))
+        for entry in in_order(collection):
+            names = {value_name: entry.value}
+            if key_name and collection.kind == "set":
+                names[key_name[0]] = opaque(entry.value) if collection.unnamed else entry.key
+            elif key_name and collection.kind == "list":
+                # An element has another position after an edit of any earlier one.
+                names[key_name[0]] = entry.key.reading(collection.bundled_shape)
+            elif key_name:
+                names[key_name[0]] = entry.key
+            yield entry, self.binding(names)
+
+
+def _is_surely_valid(function: str, arguments: Sequence[Value], result: Value) -> bool:
+    """Return whether a known result shows that a call succeeds. Most types are not checked."""
+    if isinstance(result, Collection):
+        return function in (*DECODERS, "fileset")
+    takes_any_type = function in ("length", "==", "!=")
+    return takes_any_type or not any(isinstance(each, Collection) for each in arguments)
 
 
 def _keeps_keys(term: terms.For, collection: Collection) -> bool:

@@ -2,7 +2,9 @@
 
 import os
 import re
+import unicodedata
 from collections.abc import Sequence
+from dataclasses import replace
 from functools import cache, cached_property
 from pathlib import Path
 from typing import Final
@@ -22,7 +24,7 @@ from pyengine._workflows.configuration.named_files import content_digest
 from pyengine._workflows.configuration.tracing.documents import decode, trace_data
 from pyengine._workflows.configuration.tracing.functions import to_set
 from pyengine._workflows.configuration.tracing.sources import ABSENT, Aspect, Reads, Source
-from pyengine._workflows.configuration.tracing.traced import ERROR, Traced, opaque
+from pyengine._workflows.configuration.tracing.traced import ERROR, Text, Traced, opaque
 
 DECODERS: Final = ("yamldecode", "jsondecode", "csvdecode", "split")
 
@@ -63,22 +65,27 @@ class Files:
         if function == "fileexists":
             return Traced(exists, given.reads | {source.presence if exists else source})
         if function == "file":
-            return Traced(self._text(path) if exists else ERROR, given.reads | {source}, source)
+            return Traced(
+                self._text(path) if exists else ERROR, given.reads | {source}, Text(source)
+            )
         return given.reading(frozenset([source]))
 
     def absolute(self, path: str) -> str:
         """Return the result of `abspath`."""
         return os.path.normpath(self._configuration.directory.absolute() / path)
 
-    def decode(self, function: str, text: Traced, separator: str = "") -> Traced:
+    def decode(self, function: str, given: Traced, separator: str = "") -> Traced:
         """Return the parts of a file's text. They do not read the whole file."""
-        assert text.file is not None
-        parts = self._decoded(text.file, text.content, function, separator)
-        return parts.reading(text.reads - {text.file})
+        assert given.text is not None
+        parts = self._decoded(given.text, given.content, function, separator)
+        return parts.reading(given.reads - {given.text.source})
 
-    def _decode(self, file: Source, text: str, function: str, separator: str) -> Traced:
-        data = text.split(separator) if function == "split" else decode(function, text)
-        return trace_data(data, file.child((function, separator), data))
+    def _decode(self, text: Text, content: str, function: str, separator: str) -> Traced:
+        data = content.split(separator) if function == "split" else decode(function, content)
+        parts = trace_data(data, text.source.child((function, separator, *text.trims), data))
+        if function in ("split", "csvdecode") and isinstance(data, list):
+            parts.content.is_uniform = True
+        return parts
 
     def _make_source(self, path: Path) -> Source:
         name = os.path.relpath(path, self._configuration.directory)
@@ -89,7 +96,7 @@ class Files:
 
     def _read_text(self, path: Path) -> object:
         try:
-            return path.read_bytes().decode()
+            return unicodedata.normalize("NFC", path.read_bytes().decode())
         except (OSError, UnicodeDecodeError):
             return UNKNOWN
 
@@ -108,7 +115,10 @@ class Files:
 
         label = os.path.relpath(listing.file_set.absolute_pattern, root)
         source = Source(("files", os.fsencode(label)), listing.names, label)
-        return to_set(trace_data(listing.names, source))
+        found = trace_data(listing.names, source)
+        # A listing may have more files than Terraform finds.
+        entries = [replace(entry, is_certain=False) for entry in found.content.entries]
+        return Traced(to_set(replace(found.content, entries=entries)), found.reads)
 
     def _find_matching(self, pattern: str) -> Reads:
         expression = re.compile(expression_of(self._configuration, "", pattern))

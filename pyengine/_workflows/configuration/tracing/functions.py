@@ -3,102 +3,69 @@
 A missing function makes its result opaque. That can only make more plans stale.
 """
 
+import re
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
-from itertools import product
-from math import prod
 from typing import Final
 
 from pyengine._workflows.configuration.conversion import UNKNOWN, Value
-from pyengine._workflows.configuration.tracing import scalars
-from pyengine._workflows.configuration.tracing.sources import NOTHING, Reads
+from pyengine._workflows.configuration.tracing import joins, scalars
+from pyengine._workflows.configuration.tracing.sources import NOTHING, bundle
 from pyengine._workflows.configuration.tracing.traced import (
     ERROR,
     Collection,
     Entry,
-    Kind,
     Traced,
     as_key,
-    collection_of,
+    constant,
     in_order,
+    is_complete,
     known,
     listed,
     opaque,
+    plain,
+    reads_of,
     select,
+    tuple_of,
 )
+from pyengine._workflows.configuration.tracing.unification import unify, unify_elements
 
-_MAX_PRODUCT: Final = 100_000
+_NUMBER_OR_BOOL: Final = re.compile(r"(?i)[-+]?(?:[.0-9][-+.0-9ep]*|inf)|true|false")
 
 
 def call(function: str, arguments: Sequence[Traced]) -> Traced:
     """Return the result of a function that reads no file."""
-    if any(argument.content is ERROR for argument in arguments):
-        # Some releases do not evaluate the needless operand of these two.
-        return Traced(UNKNOWN if function in ("&&", "||") else ERROR, _reads(arguments))
     match function, arguments:
-        case "sensitive" | "nonsensitive" | "tomap", [value]:
+        case "sensitive" | "nonsensitive", [value]:
             return value
+        case "?", [condition, if_true, if_false]:
+            return _choose(condition, if_true, if_false)
         case "merge" | "concat" | "setunion", _:
             return call_expanded(function, tuple_of(arguments))
-        case "lookup", [table, key, *default] if len(default) < 2:
-            return _lookup(table, key, *default)
         case "coalesce", _:
             return _coalesce(arguments)
         case "setproduct", _:
-            return _product(arguments)
+            return joins.multiply(arguments)
         case "==" | "!=", [left, right] if left.content is None or right.content is None:
             return _compare_with_null(function, left, right)
-        case _, [Traced(Collection() as collection) as first, *rest]:
-            result = _combine(function, collection, *rest) or _reshape(function, collection)
-            if result:
-                return result.reading(first.reads)
-    result = scalars.compute(function, [_plain(argument) for argument in arguments])
-    return constant(result).reading(opaque(*arguments).reads)
+        case _, [Traced(Collection() as collection) as only]:
+            if function not in collection.results:
+                collection.results[function] = _reshape(function, collection)
+            return collection.results[function].reading(only.reads)
+    return _combine(function, arguments)
 
 
-def call_expanded(function: str, arguments: Traced) -> Traced:
-    """Return the result of `function(arguments...)`."""
-    outer = arguments.content
-    if not isinstance(outer, Collection) or function not in ("merge", "concat", "setunion"):
-        return opaque(arguments)
-    if function == "merge":
-        return Traced(_merge(outer), arguments.reads)
-    joined = Traced(_concatenate(outer, is_recursive=False), arguments.reads)
-    return to_set(joined) if function == "setunion" else joined
-
-
-def first_valid(candidates: Sequence[Traced]) -> Traced:
-    """Return the result of `try`. The errors before it count, since an edit could end them."""
-    for number, value in enumerate(candidates):
-        errors, later = candidates[:number], candidates[number + 1 :]
-        if value.content is ERROR:
-            continue
-        if may_hide_error(value):
-            return value.reading(_reads(errors), opaque(*later).reads)
-        return value.reading(_reads(errors))
-    return Traced(ERROR, _reads(candidates))
-
-
-def may_hide_error(value: Traced) -> bool:
-    """Return whether Terraform may fail on a value. kl computes an element only on first use."""
-    if isinstance(value.content, Collection):
-        return not value.content.is_data
-    return value.content is UNKNOWN
-
-
-def either(first: Traced, second: Traced) -> Traced:
-    """Return the result of a conditional whose condition is unknown."""
-    one, other = first.content, second.content
-    if not (isinstance(one, Collection) and isinstance(other, Collection)):
-        return opaque(first, second)
-    entries = [replace(entry, is_certain=False) for entry in (*one.entries, *other.entries)]
-    combinations = one.combinations + other.combinations
-    both = Collection("map", entries, one.shape | other.shape, combinations=combinations)
-    if "map" in (one.kind, other.kind):
-        return Traced(grouped(both, as_lists=False), first.reads | second.reads)
-    result = Traced(listed(entries, both), first.reads | second.reads)
-    return to_set(result) if "set" in (one.kind, other.kind) else result
+def call_expanded(function: str, arguments: Traced, place: object = None) -> Traced:
+    """Return the result of `function(arguments...)`. `place` tells this call from others."""
+    match function, arguments.content:
+        case "merge", Collection() as outer:
+            return Traced(joins.merge(outer, place), arguments.reads)
+        case "concat", Collection() as outer:
+            return Traced(joins.concatenate(outer), arguments.reads)
+        case "setunion", Collection() as outer:
+            return Traced(to_set(unify_elements(joins.chain(outer))), arguments.reads)
+    return opaque(arguments)
 
 
 def grouped(collection: Collection, *, as_lists: bool) -> Collection:
@@ -123,215 +90,154 @@ def grouped(collection: Collection, *, as_lists: bool) -> Collection:
     return replace(collection, entries=entries)
 
 
-def constant(value: Value) -> Traced:
-    """Return a plain value, which has no sources."""
-    if isinstance(value, dict):
-        fields = [Entry(Traced(name), known(constant(inner))) for name, inner in value.items()]
-        return Traced(Collection("map", fields))
-    if isinstance(value, list):
-        return tuple_of(list(map(constant, value)))
-    return Traced(value if value is None or isinstance(value, str | int) else UNKNOWN)
-
-
-def tuple_of(values: Sequence[Traced]) -> Traced:
-    """Return a list whose length does not depend on any source."""
-    entries = [Entry(Traced(position), known(value)) for position, value in enumerate(values)]
-    return Traced(Collection("list", entries))
-
-
-def to_set(value: Traced) -> Traced:
-    """Return a list as a set."""
-    collection = value.content
-    if not isinstance(collection, Collection) or collection.kind == "set":
-        return value
-    entries: list[Entry] = []
-    seen = set()
-    for entry in collection.entries:
-        is_nested = isinstance(entry.value.content, Collection)
-        key = Traced(UNKNOWN, entry.reads) if is_nested else as_key(entry.value)
-        if key.content not in seen:
-            entries.append(replace(entry, key=key, reads=entry.reads | key.reads))
-        if key.content is not UNKNOWN and entry.is_certain:
-            seen.add(key.content)
-    return Traced(replace(collection, kind="set", entries=entries), value.reads)
-
-
-def _reshape(function: str, collection: Collection) -> Traced | None:
-    """Return the result of a function of one collection, if kl knows it."""
-    if function not in collection.results:
-        collection.results[function] = _compute_reshaped(function, collection)
-    return collection.results[function]
-
-
-def _compute_reshaped(function: str, collection: Collection) -> Traced | None:
-    match function:
-        case "toset":
-            return to_set(Traced(collection))
-        case "tolist" | "[*]" if collection.kind == "list":
-            return Traced(collection)
-        case "values" | "tolist" | "[*]" if function == "values" or collection.kind == "set":
-            return Traced(listed(in_order(collection), collection))
-        case "flatten":
-            return Traced(_concatenate(collection, is_recursive=True))
-        case "keys":
-            keys = (entry.with_value(known(entry.key)) for entry in in_order(collection))
-            return Traced(replace(listed(keys, collection), shape_at=collection.shape_at))
-        case "sort" | "distinct" | "compact" | "reverse":
-            kept = (replace(entry, is_certain=False) for entry in collection.entries)
-            return Traced(replace(listed(kept, collection), shape_at=collection.shape_at))
-        case "length" if collection.kind != "set" and not collection.unnamed:
-            is_certain = all(entry.is_certain for entry in collection.entries)
-            return Traced(len(collection.entries) if is_certain else UNKNOWN, collection.shape)
-        case "length":
-            keys_of = (entry.reads for entry in collection.entries)
-            return Traced(UNKNOWN, collection.shape.union(*keys_of))
-    return None
-
-
-def _combine(function: str, collection: Collection, *others: Traced) -> Traced | None:
-    """Return the result of a function of a collection and another argument, if kl knows it."""
-    match function, others:
-        case "setsubtract", [other]:
-            return to_set(_subtract(collection, other))
-        case "element", [Traced(int(index)) as given] if index in collection.by_key:
-            return select(Traced(collection), given)
-        case "contains", [wanted]:
-            return _contains(call("toset", [Traced(collection)]), wanted)
-        case "zipmap", [Traced(Collection() as values) as second]:
-            return _zip(collection, values).reading(second.reads)
-    return None
-
-
-def _merge(outer: Collection) -> Collection:
-    parts = list(_parts(outer, "map"))
-    entries: dict[object, Entry] = {}
-    for entry in (entry for _, own in parts for entry in own):
-        key = entry.key.content
-        if key is UNKNOWN:
-            entries[object()] = entry
-        elif key in entries and not entry.is_certain:
-            entries[key] = entry.with_value(known(opaque(entries[key].value, entry.value)))
-        else:
-            entries[key] = entry
-
-    merged = _joined("map", list(entries.values()), outer, [part for part, _ in parts])
-    given = _reads([entry.value for entry in outer.entries])
-
-    def shape_at(key: str) -> Reads:
-        """Any argument after the one that has a key could override its element."""
-        reads = given
-        for part, _ in reversed(parts):
-            reads |= part.deciding(key)
-            if key in part.by_key:
-                break
-        return reads
-
-    return merged if outer.shape else replace(merged, shape_at=shape_at)
-
-
-def _concatenate(outer: Collection, *, is_recursive: bool) -> Collection:
-    """Return the result of `concat`, or with `is_recursive` of `flatten`."""
-    if is_recursive:
-        outer = replace(outer, entries=list(map(_as_flat_list, in_order(outer))))
-    parts = list(_parts(outer, "list"))
-    entries = [entry for _, own in parts for entry in own]
-    joined = _joined("list", entries, outer, [part for part, _ in parts])
-    return listed(entries, joined, is_ordered=not any(part.unnamed for part, _ in parts))
-
-
-def _as_flat_list(entry: Entry) -> Entry:
-    value = entry.value
-    if isinstance(value.content, Collection) and value.content.kind != "map":
-        flat = Traced(_concatenate(value.content, is_recursive=True), value.reads)
-    else:
-        flat = value if value.content is UNKNOWN else tuple_of([value])
-    return entry.with_value(known(flat))
-
-
-def _parts(outer: Collection, kind: Kind) -> Iterator[tuple[Collection, list[Entry]]]:
-    """Yield each collection in a list, and its entries with the sources of that collection."""
-    for holder in outer.entries:
-        value = holder.value
-        if value.content is None:
-            continue
-        part = collection_of(value, kind)
-        entries = [
-            replace(
-                entry,
-                reads=entry.reads | value.reads,
-                is_certain=entry.is_certain and holder.is_certain,
-            )
-            for entry in in_order(part)
-        ]
-        yield part, entries
-
-
-def _joined(
-    kind: Kind, entries: list[Entry], outer: Collection, parts: Sequence[Collection]
-) -> Collection:
-    """Return the union of the collections in a list. If a loop has made that list, they nest."""
-    given = _reads([entry.value for entry in outer.entries])
-    shape = outer.shape.union(given, *(part.shape for part in parts))
-    if outer.shape and outer.source is None:
-        combinations: tuple[Reads, ...] = (shape,)
-    else:
-        combinations = tuple(each for part in parts for each in part.combinations)
-    return Collection(kind, entries, shape, combinations=combinations)
-
-
-def _product(factors: Sequence[Traced]) -> Traced:
-    collections = [collection_of(factor, "list") for factor in factors]
-    if prod(len(collection.entries) for collection in collections) > _MAX_PRODUCT:
-        return opaque(*factors)
+def to_set(collection: Collection) -> Collection:
+    """Return a list as a set. Only a string is its own key, and only strings have an order."""
     entries = []
-    for chosen in product(*map(in_order, collections)):
-        values = tuple_of([entry.value for entry in chosen])
-        reads = NOTHING.union(*(entry.reads for entry in chosen))
-        is_certain = all(entry.is_certain for entry in chosen)
-        entries.append(Entry(Traced(UNKNOWN), known(values), reads, is_certain))
-    shape = NOTHING.union(*(collection.shape for collection in collections))
-    like = Collection("list", [], shape, combinations=(shape,))
-    # With a set among the factors, the result is a set, whose order kl does not know.
-    is_ordered = all(collection.kind == "list" for collection in collections)
-    return Traced(listed(entries, like, is_ordered=is_ordered), _reads(factors))
+    for entry in _without_duplicates(collection.entries):
+        if isinstance(entry.value.content, str):
+            entries.append(replace(entry, key=entry.value, reads=entry.value.reads))
+        else:
+            reads = entry.value.reads
+            entries.append(Entry(Traced(UNKNOWN, reads), entry.compute, reads, is_certain=False))
+    return replace(_decided_by_values(collection), kind="set", entries=entries, is_uniform=True)
 
 
-def _subtract(collection: Collection, other: Traced) -> Traced:
-    others = to_set(other)
-    entries, shape = [], set(collection.shape)
-    for entry in collection.entries:
-        is_removed = _contains(others, entry.value)
-        shape |= is_removed.reads
-        if is_removed.content is not True:
-            is_certain = entry.is_certain and is_removed.content is False
-            reads = entry.reads | is_removed.reads
-            entries.append(replace(entry, reads=reads, is_certain=is_certain))
-    return Traced(Collection("list", entries, frozenset(shape), combinations=(frozenset(shape),)))
+def _combine(function: str, arguments: Sequence[Traced]) -> Traced:
+    """Return the result of a function of a collection and further arguments, or of scalars."""
+    match function, arguments:
+        case "lookup", [Traced(Collection("map")) as table, key, default]:
+            return _lookup(table, key, default)
+        case "element", [Traced(Collection("list") as items) as table, Traced(int(index)) as key]:
+            return select(table, key) if index in items.by_key else opaque(table, key)
+        case "zipmap", [Traced(Collection("list") as keys), Traced(Collection("list") as items)]:
+            return _zip(keys, items).reading(reads_of(arguments))
+    # No other function knows a result for a collection, so none needs its elements.
+    needs_elements = function in ("join", "contains")
+    values = [plain(each) if needs_elements else each.content for each in arguments]
+    return constant(scalars.compute(function, values)).reading(opaque(*arguments).reads)
 
 
-def _contains(members: Traced, wanted: Traced) -> Traced:
-    if not isinstance(wanted.content, str):
-        return opaque(members, wanted)
-    found = select(members, wanted)
-    if found.content is ERROR:
-        return Traced(False, found.reads)
-    return Traced(True if found.content == wanted.content else UNKNOWN, found.whole())
+def _reshape(function: str, collection: Collection) -> Traced:
+    """Return the result of a function of one collection."""
+    match function, collection.kind:
+        case "length", _ if collection.is_exact:
+            return Traced(len(collection.entries), collection.shape)
+        case "length", _:
+            return Traced(UNKNOWN, collection.shape.union(*(e.reads for e in collection.entries)))
+        case ("toset", "set") | ("[*]", "list"):
+            result = collection
+        case "toset", "list":
+            result = to_set(unify_elements(collection))
+        case ("tolist", "list") | ("tomap", "map"):
+            result = unify_elements(collection)
+        case ("tolist" | "[*]", "set") | ("values", "map"):
+            result = listed(in_order(collection), collection)
+            result.is_uniform = collection.is_uniform
+        case "keys", "map":
+            keys = (entry.with_value(known(entry.key)) for entry in in_order(collection))
+            result = _list_of(keys, collection)
+        case "flatten", "list" | "set":
+            result = joins.flatten(collection)
+        case "distinct" | "compact" | "sort", "list" | "set":
+            result = _rearrange(function, _decided_by_values(collection))
+        case _:
+            return opaque(Traced(collection))
+    return Traced(result)
+
+
+def _rearrange(function: str, collection: Collection) -> Collection:
+    """Return the result of `distinct`, `compact` or `sort`."""
+    if function == "distinct":
+        entries = _without_duplicates(in_order(unify_elements(collection)))
+    else:
+        entries = [
+            entry.with_value(known(as_key(entry.value)))
+            for entry in in_order(collection)
+            if function == "sort" or entry.value.content not in (None, "")
+        ]
+    if not all(is_complete(plain(entry.value)) for entry in entries):
+        entries = [replace(entry, is_certain=False) for entry in entries]
+    elif function == "sort":
+        entries.sort(key=lambda entry: entry.value.content)
+    return _list_of(entries, collection)
+
+
+def _list_of(entries: Iterable[Entry], like: Collection) -> Collection:
+    """Return a list of the names in another collection."""
+    return replace(listed(entries, like), shape_at=like.shape_at, is_uniform=True)
+
+
+def _decided_by_values(collection: Collection) -> Collection:
+    """Return a collection whose shape has the values of its members, as written names do."""
+    is_written_out = collection.shape_at and all(
+        isinstance(entry.value.content, str) for entry in collection.entries
+    )
+    if is_written_out:
+        return collection
+    return replace(collection, shape=collection.shape | bundle(collection.whole))
+
+
+def _without_duplicates(entries: Iterable[Entry]) -> list[Entry]:
+    """Return the first entry of each known value, and all others."""
+    groups: dict[object, list[Entry]] = defaultdict(list)
+    for entry in entries:
+        value = plain(entry.value)
+        groups[_hashable(value) if is_complete(value) else object()].append(entry)
+    kept = []
+    for first, *others in groups.values():
+        if first.is_certain or not others:
+            kept.append(first)
+        else:  # any of them may be the one
+            reads = NOTHING.union(*(entry.value.whole() for entry in others))
+            kept.append(replace(first, reads=first.reads | bundle(reads)))
+    return kept
+
+
+def _hashable(value: Value) -> object:
+    if isinstance(value, dict):
+        return dict, frozenset((key, _hashable(inner)) for key, inner in value.items())
+    return type(value), tuple(map(_hashable, value)) if isinstance(value, list) else value
+
+
+def _choose(condition: Traced, if_true: Traced, if_false: Traced) -> Traced:
+    if isinstance(condition.content, bool):
+        chosen, other = (if_true, if_false) if condition.content else (if_false, if_true)
+        return unify(chosen, [other]).reading(condition.reads)
+
+    first, second = unify(if_true, [if_false]), unify(if_false, [if_true])
+    one, other = first.content, second.content
+    if not (isinstance(one, Collection) and isinstance(other, Collection)):
+        return opaque(condition, if_true, if_false)
+    entries = [replace(entry, is_certain=False) for entry in (*one.entries, *other.entries)]
+    combinations = one.combinations + other.combinations
+    both = Collection(one.kind, entries, one.shape | other.shape, combinations=combinations)
+    both = listed(entries, both) if one.kind == "list" else grouped(both, as_lists=False)
+    return Traced(both, first.reads | second.reads | condition.whole())
 
 
 def _zip(keys: Collection, values: Collection) -> Traced:
-    if keys.unnamed or values.unnamed or len(keys.entries) != len(values.entries):
+    names = [as_key(entry.value) for entry in keys.entries]
+    is_exact = keys.is_exact and values.is_exact and len(names) == len(values.entries)
+    if not is_exact or any(name.content is UNKNOWN for name in names):
         return opaque(Traced(keys), Traced(values))
-    entries = []
-    for name, entry in zip(keys.entries, values.entries, strict=True):
-        key = as_key(name.value)
-        entries.append(Entry(key, entry.compute, entry.reads | key.reads))
-    return Traced(Collection("map", entries, keys.whole))
+    entries = {
+        name.content: replace(entry, key=name, reads=entry.reads | entry.key.reads, source=None)
+        for name, entry in zip(names, values.entries, strict=True)
+    }
+    # A later key replaces an equal one, so each element depends on all keys.
+    return Traced(Collection("map", list(entries.values()), keys.whole), keys.whole)
 
 
-def _lookup(table: Traced, key: Traced, *default: Traced) -> Traced:
-    found = select(table, key)
-    is_certain = found.content is not ERROR and found.content is not UNKNOWN
-    return found if is_certain else first_valid([found, *default])
+def _lookup(table: Traced, key: Traced, default: Traced) -> Traced:
+    found = select(table, key, may_fail=True)
+    entry = table.content.by_key.get(as_key(key).content)
+    if entry and entry.is_certain:
+        return found
+    # A map converts the default to the type of its elements. An object does not.
+    is_text = isinstance(default.content, str) and not _NUMBER_OR_BOOL.fullmatch(default.content)
+    if not (table.content.is_uniform is False or is_text or default.content is None):
+        default = opaque(table, default)
+    return default.reading(found.reads) if found.content is ERROR else opaque(found, default)
 
 
 def _coalesce(values: Sequence[Traced]) -> Traced:
@@ -339,7 +245,8 @@ def _coalesce(values: Sequence[Traced]) -> Traced:
         if value.content is UNKNOWN:
             break
         if value.content not in (None, ""):
-            return value.reading(_reads(values[:number]))
+            skipped = values[:number]
+            return unify(value, [*skipped, *values[number + 1 :]]).reading(reads_of(skipped))
     return opaque(*values)
 
 
@@ -349,17 +256,3 @@ def _compare_with_null(function: str, left: Traced, right: Traced) -> Traced:
         return opaque(left, right)
     is_equal = left.content is right.content
     return Traced(is_equal == (function == "=="), left.reads | right.reads)
-
-
-def _plain(value: Traced) -> Value:
-    """Return a scalar or a list of scalars without its sources."""
-    collection = value.content
-    if not isinstance(collection, Collection):
-        return collection
-    if collection.kind != "list" or collection.unnamed:
-        return UNKNOWN
-    return [_plain(entry.value) for entry in collection.entries]
-
-
-def _reads(values: Sequence[Traced]) -> Reads:
-    return NOTHING.union(*(value.reads for value in values))

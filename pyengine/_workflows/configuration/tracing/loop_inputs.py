@@ -12,7 +12,7 @@ with each other, but not with those of another team.
 from collections import defaultdict
 from itertools import pairwise
 
-from pyengine._workflows.configuration.tracing.sources import Aspect, Reads, Source
+from pyengine._workflows.configuration.tracing.sources import Aspect, Reads, Source, unbundle
 
 # The inputs that are combined, each with the files of its elements.
 Group = dict[Source, set[Source]]
@@ -23,7 +23,7 @@ def group_inputs(shape: Reads) -> dict[Source | None, Group]:
 
     `shape` is one of `Collection.combinations`.
     """
-    paths = [_path(source) for source in shape if source.step not in (Aspect.PRESENCE, Aspect.FORM)]
+    paths = [_path(source) for source in unbundle(shape) if _is_input(source)]
     # The collections from which the loop takes elements by computed keys.
     tables = {
         holder for path in paths for holder, element in pairwise(path) if not element.is_spelled
@@ -43,6 +43,11 @@ def group_inputs(shape: Reads) -> dict[Source | None, Group]:
             element = below[0] if below else None
     outermost = {element: _outermost(group) for element, group in groups.items()}
     return {element: group for element, group in outermost.items() if len(group) > 1}
+
+
+def _is_input(source: Source) -> bool:
+    is_origin = source.parent is not None and source.parent.step is Aspect.ORIGINS
+    return not is_origin and source.step not in (Aspect.PRESENCE, Aspect.FORM)
 
 
 def _path(source: Source) -> list[Source]:

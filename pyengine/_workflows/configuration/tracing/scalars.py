@@ -13,10 +13,12 @@ from typing import Final
 from pyengine._workflows.configuration import conversion
 from pyengine._workflows.configuration.conversion import UNKNOWN, Value, concatenate, convert
 
+# Terraform rounds the sum of larger numbers, by the precision that their origin has.
+_MAX_OPERAND: Final = 2**53
+_CONVERSIONS: Final = {"tostring": "string", "tonumber": "number", "tobool": "bool"}
 _ON_NUMBERS: Final[dict[str, Callable[[int, int], Value]]] = {
     "+": operator.add,
     "-": operator.sub,
-    "*": operator.mul,
     "<": operator.lt,
     "<=": operator.le,
     ">": operator.gt,
@@ -26,7 +28,6 @@ _ON_ONE_STRING: Final[dict[str, Callable[[str], Value]]] = {
     "lower": str.lower,
     "upper": str.upper,
     "trimspace": lambda text: text.strip(string.whitespace),
-    "pathexpand": posixpath.expanduser,
     "chomp": lambda text: text.rstrip("\r\n"),
 }
 _ON_TWO_STRINGS: Final[dict[str, Callable[[str, str], Value]]] = {
@@ -42,28 +43,27 @@ def compute(function: str, values: Sequence[Value]) -> Value:
     match function, values:
         case "template", _:
             return concatenate(values)
-        case "tostring", [value]:
-            return convert(value, "string")
+        case _, [value] if function in _CONVERSIONS:
+            return convert(value, _CONVERSIONS[function])
         case "format" | "join", _:
             return conversion.call(function, values)
+        case "contains", [list() | frozenset() as members, str(wanted)]:
+            return wanted in members or (UNKNOWN if UNKNOWN in members else False)
         case "!", [bool(value)]:
             return not value
-        case "&&" | "||", _:
-            return _logical(values, decisive=function == "||")
-        # A conversion that kl has not followed could make values of different types equal.
-        case "==" | "!=", [str() | int() as left, right] if type(left) is type(right):
-            return (left == right) == (function == "==")
-        case _, [int(left), int(right)] if function in _ON_NUMBERS:
+        case "&&" | "||", [bool(left), bool(right)]:
+            return left and right if function == "&&" else left or right
+        case "==" | "!=", [str() | int() as left, str() | int() as right]:
+            return (type(left) is type(right) and left == right) == (function == "==")
+        case _, [left, right] if function in _ON_NUMBERS and all(map(_is_small_number, values)):
             return _ON_NUMBERS[function](left, right)
     if all(isinstance(value, str) and value.isascii() for value in values):
         return _on_strings(function, values)
     return UNKNOWN
 
 
-def _logical(values: Sequence[Value], *, decisive: bool) -> Value:
-    if any(value is decisive for value in values):
-        return decisive
-    return not decisive if all(isinstance(value, bool) for value in values) else UNKNOWN
+def _is_small_number(value: Value) -> bool:
+    return type(value) is int and abs(value) < _MAX_OPERAND
 
 
 def _on_strings(function: str, texts: Sequence[str]) -> Value:
@@ -79,8 +79,12 @@ def _on_strings(function: str, texts: Sequence[str]) -> Value:
             return text.split(separator)
         case "basename", [path] if path and not path.endswith("/"):
             return posixpath.basename(path)
-        case "dirname", [path]:
+        case "dirname", [path] if not path.startswith("//"):
             return posixpath.normpath(posixpath.dirname(path))
+        case "pathexpand", [path] if path.startswith("~/"):
+            return posixpath.normpath(posixpath.expanduser(path))
+        case "pathexpand", [path] if not path.startswith("~"):
+            return path
         case "md5" | "sha1" | "sha256", [text]:
             return hashlib.new(function, text.encode(), usedforsecurity=False).hexdigest()
     return UNKNOWN

@@ -11,15 +11,14 @@ from functools import cache, partial
 from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node, parent
-from pyengine._workflows.configuration.conversion import UNKNOWN
+from pyengine._workflows.configuration.conversion import UNKNOWN, convert
 from pyengine._workflows.configuration.evaluation import parse_type
 from pyengine._workflows.configuration.graph import Configuration
-from pyengine._workflows.configuration.terms import Literal
 from pyengine._workflows.configuration.tracing.definitions import Definition, Definitions
 from pyengine._workflows.configuration.tracing.evaluator import Budget, Evaluator
 from pyengine._workflows.configuration.tracing.files import Files
-from pyengine._workflows.configuration.tracing.functions import to_set
-from pyengine._workflows.configuration.tracing.sources import NOTHING, Aspect, Reads
+from pyengine._workflows.configuration.tracing.functions import call as call_function
+from pyengine._workflows.configuration.tracing.sources import NOTHING, Bundle, Reads, without_keys
 from pyengine._workflows.configuration.tracing.traced import (
     Collection,
     Entry,
@@ -49,7 +48,7 @@ class Scope:
         """`caller` evaluates the arguments of the module's call. The root module has none."""
         self._configuration, self._definitions, self._files = configuration, definitions, files
         self._module, self._caller = module, caller
-        self._evaluator = Evaluator(self, files, caller.budget if caller else Budget())
+        self.evaluator = Evaluator(self, files, caller.budget if caller else Budget())
         self._values: dict[str, Traced] = {}
         self.loop = cache(self._evaluate_loop)
         self.called = cache(self._enter)
@@ -69,25 +68,31 @@ class Scope:
             return NOTHING
         if self._configuration.repetition(block) == "count":
             # A shorter list moves the position of an element that another branch has appended.
-            return loop.reads if is_removed else _without_keys(loop.reads)
+            return loop.reads if is_removed else without_keys(loop.reads)
         collection = loop.content
         if not isinstance(key, str) or not isinstance(collection, Collection):
             return loop.whole()
 
         # A condition such as `length(var.names) > 0` may read the loop's own keys.
-        reads = _without_keys(loop.reads) | (loop.reads - collection.shape)
-        if entry := collection.by_key.get(key):
+        reads = without_keys(loop.reads) | (loop.reads - collection.shape)
+        entry = collection.by_key.get(key)
+        if collection.unnamed and not (entry and entry.is_certain):
+            reads |= collection.unnamed.reads
+        if entry:
             return reads | entry.reads
         if not is_removed:
-            return reads | (collection.unnamed.reads if collection.unnamed else collection.whole)
+            return reads if collection.unnamed else loop.whole()
         if collection.removal:
             reads |= collection.removal(key)
         # No source stands for the absence of a combined key. loop_inputs.py covers those.
-        return reads | _without_keys(collection.shape_at(key) if collection.shape_at else NOTHING)
+        if collection.shape_at:
+            return reads | without_keys(collection.shape_at(key))
+        return reads | {source for source in collection.shape if source.step is Bundle.DROPPED}
 
     def look_up(self, address: str) -> Traced:
         """Return the value for an address such as "local.tags"."""
         if address not in self._values:
+            self._values[address] = Traced(UNKNOWN)  # ends the recursion in a cycle
             self._values[address] = self._resolve(address)
         return self._values[address]
 
@@ -102,16 +107,16 @@ class Scope:
         """Return the sources of the default tags for the types with a prefix, such as "aws"."""
         keys = self._configuration.module(self._module).keys("provider")
         blocks = (Node(self._module, key) for key in keys if key.startswith(f"provider.{prefix}"))
-        return NOTHING.union(*(self._body(block, self._evaluator).reads for block in blocks))
+        return NOTHING.union(*(self._body(block, self.evaluator).reads for block in blocks))
 
     def _evaluate_loop(self, block: Node) -> Traced | None:
         """Return the value of a block's `for_each` or `count`."""
         repetition = self._configuration.repetition(block)
         if not repetition:
             return None
-        loop = _evaluate(self._evaluator, self._definitions.argument(block, repetition))
+        loop = _evaluate(self.evaluator, self._definitions.argument(block, repetition))
         is_list = isinstance(loop.content, Collection) and loop.content.kind == "list"
-        return to_set(loop) if is_list else loop
+        return call_function("toset", [loop]) if is_list else loop
 
     def _entry(self, block: Node, key: Key) -> Entry | None:
         """Return the element of a block's loop that has made an instance."""
@@ -121,16 +126,17 @@ class Scope:
         collection = collection_of(loop, "map")
         if not isinstance(key, str):
             return Entry(Traced(key), known(opaque(loop)))
-        if entry := collection.by_key.get(key):
-            return entry
         if collection.kind == "set":
-            return Entry(Traced(key), known(Traced(key)))
-        candidates = collection.unnamed or Traced(UNKNOWN, collection.whole)
-        return Entry(Traced(key), known(candidates))
+            return collection.by_key.get(key) or Entry(Traced(key), known(Traced(key)))
+        entry = collection.by_key.get(key)
+        if entry and not collection.unnamed:
+            return entry
+        candidates = list(filter(None, (collection.unnamed, entry.value if entry else None)))
+        return Entry(Traced(key), known(opaque(*candidates or [loop])))
 
     def _instance(self, block: Node, entry: Entry | None) -> Evaluator:
         if entry is None:
-            return self._evaluator
+            return self.evaluator
         if self._configuration.repetition(block) == "count":
             name, fields = "count", [Entry(Traced("index"), known(entry.key))]
         else:
@@ -139,7 +145,7 @@ class Scope:
                 Entry(Traced("key"), known(entry.key)),
                 Entry(Traced("value"), lambda: entry.value),
             ]
-        return self._evaluator.binding({name: Traced(Collection("map", fields))})
+        return self.evaluator.binding({name: Traced(Collection("map", fields))})
 
     def _enter(self, call: Node, key: Key) -> "Scope":
         """Return an instance of a module that this one calls."""
@@ -152,23 +158,24 @@ class Scope:
 
     def _resolve(self, address: str) -> Traced:
         node = Node(self._module, address)
-        match address:
-            case "path.module":
-                return Traced(self._configuration.module_path(self._module))
-            case "path.root":
-                return Traced(".")
-            case "path.cwd":
-                return Traced(str(self._files.started_in))
-            case "terraform.workspace":  # the http backend has no other
-                return Traced("default")
+        if address == "path.module":
+            return Traced(self._configuration.module_path(self._module))
+        constants = {
+            "path.root": ".",
+            "path.cwd": str(self._files.started_in),
+            "terraform.workspace": "default",  # the http backend has no other
+        }
         if node not in self._configuration:
-            return Traced(UNKNOWN)
+            return Traced(constants.get(address, UNKNOWN))
         match node.kind:
-            case "local" | "output":
-                return _evaluate(self._evaluator, self._definitions.argument(node, "value"))
+            case "local":
+                return _evaluate(self.evaluator, self._definitions.argument(node, "value"))
+            case "output":
+                value = _evaluate(self.evaluator, self._definitions.argument(node, "value"))
+                return self._typed(node, value) if self._has(node, "type") else value
             case "var":
                 return self._variable(node)
-            case "module":
+            case "module" if self._configuration.module(node.called_module).files:
                 return self._instances(node, partial(self._outputs, node))
             case "data":
                 return self._instances(node, partial(self._body, node))
@@ -179,29 +186,41 @@ class Scope:
         if self._configuration.fact(node, "ephemeral") == "true":
             return Traced(UNKNOWN)
         if self._caller is None:
-            given, evaluator = definitions.root_variable(node), self._evaluator
+            given, evaluator = definitions.root_variable(node), self.evaluator
         else:
             given, evaluator = definitions.argument(parent(self._module), node.name), self._caller
         value = _evaluate(evaluator, given)
 
-        is_nullable = definitions.argument(node, "nullable").term in (None, Literal(value=True))
-        default = definitions.argument(node, "default")
-        if given.term is None or (value.content is None and not is_nullable):
-            value = _evaluate(self._evaluator, default).reading(value.reads)
-        elif value.content is UNKNOWN and not is_nullable:
-            value = opaque(value, _evaluate(self._evaluator, default))
+        nullable = definitions.argument(node, "nullable")
+        if given.term is None or (value.content in (None, UNKNOWN) and nullable.term):
+            setting = _evaluate(self.evaluator, nullable)
+            default = _evaluate(self.evaluator, definitions.argument(node, "default"))
+            if not self._has(node, "default"):
+                default = opaque(default)
+            if given.term is None:
+                value = default.reading(value.reads)
+            elif value.content is None and convert(setting.content, "bool") is False:
+                value = default.reading(value.reads, setting.reads)
+            elif setting.content is not True:
+                value = opaque(value, default, setting)
+        return self._typed(node, value)
 
-        # A type can have defaults, too.
-        kind = parse_type(definitions.argument(node, "type").term)
-        return with_type(value, kind).reading(
-            frozenset([definitions.argument(node, "type").source])
-        )
+    def _typed(self, node: Node, value: Traced) -> Traced:
+        """Convert the value of a variable or an output. A type can have defaults, too."""
+        term, source = self._definitions.argument(node, "type")
+        # Terraform converts the default of a variable once more for each override of its type.
+        is_exact = term is None or len(self._configuration.items(node)) == 1
+        converted = with_type(value, parse_type(term)) if is_exact else opaque(value)
+        return converted.reading(frozenset([source]))
+
+    def _has(self, node: Node, argument: str) -> bool:
+        return self._definitions.argument(node, argument).term is not None
 
     def _instances(self, block: Node, compute: Callable[[Evaluator], Traced]) -> Traced:
         """Return the value of a module call or a data source, given that of one instance."""
         loop = self.loop(block)
         if loop is None:
-            return compute(self._evaluator)
+            return compute(self.evaluator)
 
         def value_of(entry: Entry) -> Traced:
             return compute(self._instance(block, entry))
@@ -216,7 +235,7 @@ class Scope:
         for index in range(loop.content) if is_listed else [UNKNOWN]:
             entry = Entry(Traced(index), known(Traced(index)), is_certain=is_listed)
             entries.append(entry.with_value(partial(value_of, entry)))
-        return Traced(Collection("list", entries, loop.reads), _without_keys(loop.reads))
+        return Traced(Collection("list", entries, loop.reads), without_keys(loop.reads))
 
     def _outputs(self, call: Node, caller: Evaluator) -> Traced:
         inner = self._inside(call, caller)
@@ -235,7 +254,3 @@ class Scope:
 def _evaluate(evaluator: Evaluator, definition: Definition) -> Traced:
     term, source = definition
     return Traced(None, frozenset([source])) if term is None else evaluator.written(term, source)
-
-
-def _without_keys(reads: Reads) -> Reads:
-    return frozenset(source for source in reads if source.step is not Aspect.KEYS)

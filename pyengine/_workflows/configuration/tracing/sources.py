@@ -4,10 +4,10 @@ Sources form trees. A root is a definition, such as a local value, or a file. It
 elements that are written in it. A source has the same path in every checkout.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from enum import Enum
 from hashlib import blake2b
-from typing import Final, Self
+from typing import Final, Self, cast
 
 import msgspec
 
@@ -25,6 +25,16 @@ class Aspect(Enum):
     KEYS = 2
     # The text of an expression, without the tuples and objects in it.
     FORM = 3
+    # The elements of a collection from which loops have made keys (`origin`).
+    ORIGINS = 4
+
+
+class Bundle(Enum):
+    """The step of a source that only stands for those in its content. It is never hashed."""
+
+    ANY = 1
+    # The sources of the conditions that have dropped elements from a collection.
+    DROPPED = 2
 
 
 class Source:
@@ -72,6 +82,49 @@ class Source:
 
 Reads = frozenset[Source]
 NOTHING: Final[Reads] = frozenset()
+
+
+def bundle(reads: Reads, step: Bundle = Bundle.ANY) -> Reads:
+    """Return one source for many. A copy of them in each element would take quadratic time."""
+    return frozenset([Source(step, reads, "")]) if reads else NOTHING
+
+
+def unbundle(reads: Iterable[Source]) -> set[Source]:
+    """Return some sources, with the content of each bundle in its place."""
+    seen = set(reads)
+    todo = [source for source in seen if isinstance(source.step, Bundle)]
+    while todo:
+        new = cast("Reads", todo.pop().content) - seen
+        seen |= new
+        todo += (source for source in new if isinstance(source.step, Bundle))
+    return {source for source in seen if not isinstance(source.step, Bundle)}
+
+
+def without_keys(reads: Reads) -> Reads:
+    """Return some sources, except those that change with any new element of a collection."""
+    return frozenset(source for source in reads if source.step is not Aspect.KEYS)
+
+
+def origin(place: object, key: object, winner: Reads, *losers: Reads) -> Reads:
+    """Return the sources that say which written elements have given a map one of its keys.
+
+    In `{ for user in users : user.id => user }`, an edit can give an ID to another element. The
+    two checkouts then read different elements, and only this source has one name in both.
+    """
+    own = _elements_in(winner)
+    content = sorted(digest_of(element.step) for element in own)
+    holders = {element.parent for element in own.union(*map(_elements_in, losers))}
+    return frozenset(
+        holder.child(Aspect.ORIGINS, None).child((place, key), content)
+        for holder in holders
+        if holder
+    )
+
+
+def _elements_in(reads: Reads) -> set[Source]:
+    """Return the elements that a loop has visited."""
+    present = (source.parent for source in reads if source.step is Aspect.PRESENCE)
+    return {element for element in present if element and not element.is_spelled}
 
 
 def digest_of(content: object) -> bytes:

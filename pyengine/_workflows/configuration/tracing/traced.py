@@ -1,8 +1,29 @@
 """Values that remember their sources, and the rules by which a use of a value reads them.
 
 - An element that is selected, or that a loop visits, reads nothing of the other elements.
-- A key that is not found reads its own absence.
+- A key that is not found reads its own absence if the keys are written out, and otherwise
+  everything that decides about the keys.
 - Any other use of a collection reads all of it.
+
+For example, cfg.yml has `buckets: { a: { size: 1, on: true }, b: { size: 2, on: false } }`, and
+
+    active = { for name, bucket in local.cfg.buckets : name => bucket if bucket.on }
+
+| Expression                  | Reads                                   | From                   |
+|-----------------------------|-----------------------------------------|------------------------|
+| `local.active.a.size`       | the presence of a, a.on and a.size      | `Entry.reads`, `value` |
+| `try(local.active.b, null)` | b.on                                    | `deciding`, `shape_at` |
+| `try(local.active.c, null)` | the absence of c                        | `deciding`, `shape_at` |
+| `length(local.active)`      | the keys of buckets, a.on and b.on      | `shape`                |
+| `jsonencode(local.active)`  | the shape, and all of a                 | `whole`                |
+
+With `upper(name)` as the key, any element could become "C". The map then has no `shape_at`, and a
+missing key reads its `shape`. A plan that removes an instance reads less than that, so that it can
+apply beside a new key: the `removal` of its key, which is the `absence` of an element of that name.
+Because of its filter, the shape of `active` is also one of its `combinations`.
+
+`select` marks "buckets" as spelled, since the configuration names it by a constant. That lets a
+message show it, and tells loop_inputs.py, after the evaluation, that it is no element of a table.
 """
 
 from collections import Counter
@@ -18,13 +39,24 @@ from pyengine._workflows.configuration.tracing.sources import (
     Aspect,
     Reads,
     Source,
+    bundle,
     digest_of,
 )
 
 T = TypeVar("T")
 Kind = Literal["map", "list", "set"]
-# The content of an expression that fails, as inside `try`.
+# The content of an expression that certainly fails. It exists only inside `try` and `can`.
 ERROR: Final = object()
+# More sources of one collection are passed on as a bundle.
+_MAX_UNBUNDLED: Final = 100
+
+
+class Text(NamedTuple):
+    """Where a string is stored that may be decoded."""
+
+    source: Source
+    # The functions that have removed white space from its ends.
+    trims: tuple[str, ...] = ()
 
 
 class Traced(NamedTuple):
@@ -35,11 +67,11 @@ class Traced(NamedTuple):
     # The sources that every use of the value, or of a part of it, reads.
     reads: Reads = NOTHING
     # For the result of `file`, that file.
-    file: Source | None = None
+    text: Text | None = None
 
     def reading(self, *more: Reads) -> "Traced":
         """Return the same value with further sources."""
-        return Traced(self.content, self.reads.union(*more), self.file)
+        return Traced(self.content, self.reads.union(*more), self.text)
 
     def whole(self) -> Reads:
         """Return the sources of the value with all its parts."""
@@ -52,7 +84,7 @@ class Traced(NamedTuple):
 class Entry:
     """An element of a collection. Its value is computed on first use."""
 
-    # The key in a map, the value in a set, or the position in a list. It may be UNKNOWN.
+    # The key in a map, the string in a set, or the position in a list. It may be UNKNOWN.
     key: Traced
     compute: Callable[[], Traced]
     # The sources that have put it into the collection.
@@ -86,12 +118,14 @@ class Collection:
     source: Source | None = None
     # It is a part of a data file without anchors, so its elements refer to nothing else.
     is_data: bool = False
+    # True if its elements have one type, False for a tuple or an object, None if kl cannot tell.
+    is_uniform: bool | None = None
     # The shape of each nested loop or filter that has made its elements (loop_inputs.py).
     combinations: tuple[Reads, ...] = ()
     # Returns the further sources that a plan reads if it removes the instance of a key.
     removal: Callable[[str], Reads] | None = None
     # The results of functions such as `keys`, which the body of a loop may call for each element.
-    results: dict[str, Traced | None] = field(default_factory=dict, init=False)
+    results: dict[str, Traced] = field(default_factory=dict, init=False)
 
     @cached_property
     def by_key(self) -> dict[object, Entry]:
@@ -103,7 +137,23 @@ class Collection:
     def unnamed(self) -> Traced | None:
         """Return one opaque value for all entries whose key is unknown, if there are any."""
         values = [entry.value for entry in self.entries if entry.key.content is UNKNOWN]
-        return opaque(*values) if values else None
+        return Traced(UNKNOWN, _bundled(opaque(*values).reads)) if values else None
+
+    @cached_property
+    def is_exact(self) -> bool:
+        """Return whether Terraform's collection has exactly these keys."""
+        entries = self.entries
+        return len(self.by_key) == len(entries) and all(entry.is_certain for entry in entries)
+
+    @cached_property
+    def plain(self) -> Value:
+        """Return the elements without their sources, or UNKNOWN if the keys are not exact."""
+        if not self.is_exact:
+            return UNKNOWN
+        if self.kind == "set":
+            return frozenset(self.by_key)
+        values = {key: plain(entry.value) for key, entry in self.by_key.items()}
+        return values if self.kind == "map" else list(values.values())
 
     @cached_property
     def whole(self) -> Reads:
@@ -111,18 +161,57 @@ class Collection:
         own = frozenset([self.source]) if self.source else self.shape
         if self.is_data:
             return own
-        return own.union(*(entry.value.whole() for entry in self.entries))
+        return _bundled(own.union(*(entry.value.whole() for entry in self.entries)))
+
+    @cached_property
+    def bundled_shape(self) -> Reads:
+        """Return `shape` in the form that each element can read."""
+        return _bundled(self.shape)
 
     def deciding(self, key: str) -> Reads:
         """Return the sources whose edit could add an element with a key, or replace it."""
+        if self.unnamed:
+            return self.bundled_shape
         if self.shape_at:
             return self.shape_at(key)
-        return NOTHING if key in self.by_key else self.shape
+        return NOTHING if key in self.by_key else self.bundled_shape
 
     def absence(self, name: str) -> Reads:
         """Return the sources that say that no element with a name is written."""
         reads = self.shape_at(name) if self.shape_at else NOTHING
         return frozenset(source for source in reads if source.content == ABSENT)
+
+
+def plain(value: Traced) -> Value:
+    """Return exactly Terraform's value, in which any part may be UNKNOWN (conversion.py)."""
+    return value.content.plain if isinstance(value.content, Collection) else value.content
+
+
+def is_complete(value: Value) -> bool:
+    """Return whether a plain value has no UNKNOWN part."""
+    if isinstance(value, dict | list):
+        return all(map(is_complete, value.values() if isinstance(value, dict) else value))
+    return value is not UNKNOWN
+
+
+def constant(value: Value) -> Traced:
+    """Return a plain value, which has no sources."""
+    if not isinstance(value, dict | list):
+        return Traced(value if value is None or isinstance(value, str | int) else UNKNOWN)
+    pairs = value.items() if isinstance(value, dict) else enumerate(value)
+    entries = [Entry(Traced(key), known(constant(inner))) for key, inner in pairs]
+    return Traced(Collection("map" if isinstance(value, dict) else "list", entries))
+
+
+def tuple_of(values: Sequence[Traced]) -> Traced:
+    """Return a tuple whose length does not depend on any source."""
+    entries = [Entry(Traced(position), known(value)) for position, value in enumerate(values)]
+    return Traced(Collection("list", entries, is_uniform=False))
+
+
+def reads_of(values: Sequence[Traced]) -> Reads:
+    """Return the sources of some values, without those of their elements."""
+    return NOTHING.union(*(value.reads for value in values))
 
 
 def opaque(*inputs: Traced) -> Traced:
@@ -144,17 +233,21 @@ def collection_of(value: Traced, kind: Kind) -> Collection:
 
 
 def as_key(value: Traced) -> Traced:
-    """Return a value as the key of a map or the element of a set, which is a string."""
-    text = UNKNOWN if value.content is ERROR else convert(value.content, "string")
+    """Return a value as the key of a map, which is a string."""
+    text = convert(value.content, "string")
     return Traced(text if isinstance(text, str) else UNKNOWN, value.whole())
 
 
-def select(value: Traced, key: Traced) -> Traced:
-    """Return `value[key]`."""
+def select(value: Traced, key: Traced, *, may_fail: bool = False) -> Traced:
+    """Return `value[key]`.
+
+    Without `may_fail`, Terraform has found the element, or nothing uses the result. If kl finds
+    none, it may therefore be mistaken, and reads the inputs whole.
+    """
     collection = value.content
-    if collection is None or collection is ERROR or key.content in (None, ERROR):
+    if may_fail and (collection is None or ERROR in (collection, key.content)):
         return Traced(ERROR, value.reads | key.reads)
-    if not isinstance(collection, Collection):
+    if not isinstance(collection, Collection) or collection.kind == "set":
         return opaque(value, key)
     name = convert(key.content, "number" if collection.kind == "list" else "string")
     if not isinstance(name, str | int):
@@ -165,11 +258,11 @@ def select(value: Traced, key: Traced) -> Traced:
         reads = value.reads | key.reads | collection.deciding(name)
     else:
         reads = value.reads | key.reads | (entry.key.reads if entry else collection.shape)
-    if collection.unnamed or (entry and not entry.is_certain):
+    if collection.unnamed or (may_fail and entry and not entry.is_certain):
         candidates = (collection.unnamed, entry.value if entry else None)
         return opaque(*filter(None, candidates)).reading(reads)
     if entry is None:
-        return Traced(ERROR, reads)
+        return Traced(ERROR, reads) if may_fail else opaque(value, key).reading(reads)
     if entry.source and not key.reads:
         entry.source.is_spelled = True
     return entry.value.reading(reads)
@@ -181,8 +274,14 @@ def listed(entries: Iterable[Entry], like: Collection, *, is_ordered: bool = Tru
     has_positions = is_ordered and all(entry.is_certain for entry in entries)
     if like.kind != "list" and any(entry.key.content is UNKNOWN for entry in like.entries):
         has_positions = False  # such a collection is sorted by its keys
+    shape = _bundled(like.shape)
     numbered = [
-        replace(entry, key=Traced(position if has_positions else UNKNOWN, like.shape), source=None)
+        Entry(
+            Traced(position if has_positions else UNKNOWN, shape),
+            entry.compute,
+            entry.reads,
+            has_positions,
+        )
         for position, entry in enumerate(entries)
     ]
     return Collection("list", numbered, like.shape, combinations=like.combinations)
@@ -266,4 +365,8 @@ def _written(
         return NOTHING if key in present else frozenset([source.child(key, ABSENT, "[*]")])
 
     keys = source.child(Aspect.KEYS, names if kind == "list" else present)
-    return Collection(kind, entries, frozenset([keys]), shape_at, source)
+    return Collection(kind, entries, frozenset([keys]), shape_at, source, is_uniform=False)
+
+
+def _bundled(reads: Reads) -> Reads:
+    return bundle(reads) if len(reads) > _MAX_UNBUNDLED else reads

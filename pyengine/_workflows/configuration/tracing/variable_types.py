@@ -1,43 +1,46 @@
-"""Convert the value of a variable to its type, and keep the sources of each part."""
+"""Convert the value of a variable or an output to its type, and keep the sources of each part."""
 
 from dataclasses import replace
 from functools import partial
 
 from pyengine._workflows.configuration.conversion import UNKNOWN, Type, convert
-from pyengine._workflows.configuration.tracing.functions import call, constant, to_set
+from pyengine._workflows.configuration.tracing.functions import call, to_set
 from pyengine._workflows.configuration.tracing.traced import (
     ERROR,
     Collection,
     Entry,
     Traced,
+    constant,
     opaque,
     select,
 )
+from pyengine._workflows.configuration.tracing.unification import unify_elements
 
 
 def with_type(value: Traced, kind: Type) -> Traced:
-    """Return a value with the sets and the optional attributes of a type."""
+    """Return a value as a variable of a type has it."""
     collection = value.content
-    if kind == "any" or collection is ERROR:
+    if kind == "any":
         return value
     if not isinstance(collection, Collection):
         scalar = convert(collection, kind)
         return value if scalar is collection else Traced(scalar, value.reads)
-    match kind:
-        case "object", dict(attributes):
+    match kind, collection.kind:
+        case ("object", dict(attributes)), "map":
             entries = [
                 Entry(Traced(name), partial(_attribute, Traced(collection), name, inner))
                 for name, inner in attributes.items()
             ]
-            return Traced(Collection("map", entries), value.reads)
-        case "map" | "list" | "set" as name, inner:
+            return Traced(Collection("map", entries, is_uniform=False), value.reads)
+        case ("list" | "set", _), "set":
+            return with_type(call("tolist", [value]), kind)
+        case (("map", inner), "map") | (("list" | "set", inner), "list"):
             entries = [
                 entry.with_value(partial(_element, entry, inner)) for entry in collection.entries
             ]
-            converted = Traced(replace(collection, entries=entries), value.reads)
-            if name == "list":
-                return call("tolist", [converted])
-            return to_set(converted) if name == "set" else converted
+            converted = replace(collection, entries=entries, is_uniform=not _is_open(inner) or None)
+            converted = unify_elements(converted)
+            return Traced(to_set(converted) if kind[0] == "set" else converted, value.reads)
     return opaque(value)
 
 
@@ -46,10 +49,18 @@ def _element(entry: Entry, kind: Type) -> Traced:
 
 
 def _attribute(holder: Traced, name: str, kind: Type) -> Traced:
-    value = select(holder, Traced(name))
     match kind:
         case "optional", inner, *default:
+            value = select(holder, Traced(name), may_fail=True)
             if value.content is None or value.content is ERROR:
-                value = constant(default[0] if default else None).reading(value.reads)
+                given = default[0] if default else None
+                # In a map, a default without a type would take that of the other elements.
+                is_exact = given is None or not _is_open(inner)
+                value = constant(given if is_exact else UNKNOWN).reading(value.reads)
             return with_type(value, inner)
-    return opaque(value) if kind is UNKNOWN else with_type(value, kind)
+    return with_type(select(holder, Traced(name)), kind)
+
+
+def _is_open(kind: Type) -> bool:
+    """Return whether a type constraint may contain `any`."""
+    return "'any'" in repr(kind)
