@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 from msgspec import Raw
 
-from pyengine.refresh.reading import CurrentObject, StoredObject
+from pyengine.refresh.reading import CurrentObject, StoredObject, keep_own_tags
 from pyengine.refresh.result import PlannedRead
 
 _INSTANCE: Final = msgspec.json.Decoder(dict[str, Raw])
@@ -23,6 +23,9 @@ def current_from_plan(stored: StoredObject, read: PlannedRead) -> CurrentObject:
     [instance] = msgspec.json.decode(stored.resource["instances"], type=list[dict[str, Raw]])
     before, after = _INSTANCE.decode(read.before), _INSTANCE.decode(read.after)
     is_upgraded = "attributes_flat" in instance or _version(instance) != _version(after)
+    if "attributes" in before and "attributes" in after:
+        kept = keep_own_tags(bytes(before["attributes"]), bytes(after["attributes"]))
+        after["attributes"] = Raw(kept)
     has_changed = before.get("attributes") != after.get("attributes")
 
     taken = ["private"]

@@ -20,6 +20,8 @@ _EMPTY: Final = (b"null", b'""', b"[]")
 # An attribute such as "filename" or "output_path", whose value has no root, drive or scheme.
 _PATH_NAME: Final = re.compile(r"(?:^|_)(?:filename|file|path|dir|directory)$")
 _RELATIVE: Final = re.compile(rb'"(?!["/\\~]|\w+:)')
+# The attributes that a provider derives from the one with all of an object's tags in the cloud.
+_DERIVED_TAGS: Final = {"tags_all": ("tags",), "effective_labels": ("labels", "terraform_labels")}
 _encode: Final = msgspec.json.Encoder().encode
 
 
@@ -106,7 +108,7 @@ async def read_object(
         return CurrentObject(warnings, is_gone=True)
 
     is_same = response.new_state.msgpack == wire
-    after = before if is_same else type_.state.decode(response.new_state)
+    after = before if is_same else keep_own_tags(before, type_.state.decode(response.new_state))
     if type_.has_own_arn:
         require_same_account(before, after)
     if keep_identity:
@@ -135,6 +137,22 @@ async def read_object(
         resource=Raw(_encode(resource)),
         is_unsteady=not await _is_steady(provider, type_, name, current, before, after),
     )
+
+
+def keep_own_tags(before: bytes, after: bytes) -> bytes:
+    """Return the attributes `after`, with the earlier `tags` if the cloud's tags have not changed.
+
+    A provider takes a tag for the object's own if its default tags have another value. So a refresh
+    with another deployer's name would otherwise make the next plan update every object.
+    """
+    was, now = (msgspec.json.decode(text, type=dict[str, Raw]) for text in (before, after))
+    kept = dict(now)
+    for source, names in _DERIVED_TAGS.items():
+        if bytes(was.get(source, b"null")) != b"null" and was[source] == now.get(source):
+            kept |= {name: was[name] for name in names if name in was and name in now}
+    if kept == was:
+        return before
+    return after if kept == now else _encode(kept)
 
 
 async def _is_steady(

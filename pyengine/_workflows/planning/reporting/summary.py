@@ -4,12 +4,15 @@ A summary has, in this order: the title, the totals, the callouts, the table of 
 notices, and the changes of each root module. Names and messages come from users, so each passes
 through `code` or `_prose`, and can neither format the comment nor mention anyone.
 
+A default tag such as the deployer's name changes every object. Such updates come last, and share a
+row and a diff, so that they do not bury the real changes.
+
 A comment has a size limit. Each part therefore gets a budget in bytes, and ends with "and N more"
 if its lines exceed that budget.
 """
 
 import re
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
@@ -20,6 +23,7 @@ from msgspec.structs import replace
 from pyengine._workflows.configuration.addresses import node_of
 from pyengine._workflows.configuration.graph import ALL
 from pyengine._workflows.notices import FREE_INPUTS, REVERTS_DRIFT, WARNING, Callout, is_warning
+from pyengine._workflows.planning.values.default_tags import find_retagged_keys
 from pyengine._workflows.planning.values.diff import ChangeValues, diff_lines
 from pyengine._workflows.planning.values.fold import ObjectDiff, fold_all
 from pyengine._workflows.terraform.plan import Plan, PlannedChange, name_action
@@ -63,6 +67,8 @@ class ChangeRecord(Struct, frozen=True, omit_defaults=True):
     moved_from: str | None = None
     is_import: bool = False
     is_tainted: bool = False
+    # The keys of the provider's default tags that an update changes, if it changes nothing else.
+    default_tags: tuple[str, ...] = ()
 
     @property
     def kind(self) -> str:
@@ -114,6 +120,7 @@ def records_of(plan: Plan) -> list[ChangeRecord]:
             change.moved_from,
             change.is_import,
             change.is_tainted,
+            tuple(sorted(find_retagged_keys(change))),
         )
         for change in plan.changes
         if _is_shown(change)
@@ -186,13 +193,16 @@ def diffs_of(
     values: Iterable[ChangeValues],
     masked_addresses: Mapping[str, str],
 ) -> list[ObjectDiff]:
-    """Return the diff of each change that has values to show."""
+    """Return the diff of each change that has values to show, and one for equal default tags."""
     by_object = {(entry.address, entry.deposed): entry for entry in values}
+    groups: defaultdict[object, list[ChangeRecord]] = defaultdict(list)
+    for change in sorted(changes, key=lambda change: bool(change.default_tags)):
+        if entry := by_object.get((change.address, change.deposed)):
+            groups[_new_default_tags(change, entry) or change].append(change)
+
     diffs = []
-    for change in changes:
-        entry = by_object.get((change.address, change.deposed))
-        if entry is None:
-            continue
+    for change, *others in groups.values():
+        entry = by_object[change.address, change.deposed]
         lines = diff_lines(entry, change.forced_by)
         if not lines and change.actions == ("update",):
             lines = [
@@ -201,8 +211,21 @@ def diffs_of(
         if lines:
             address = escaped(masked_addresses.get(change.address, change.address))
             heading = f"# {change.action} {address}" + (" (deposed)" if change.deposed else "")
-            diffs.append(ObjectDiff([heading, *lines], is_removal=entry.after is None))
+            if others:
+                heading += f", and the same default tags of {count(len(others), 'other object')}"
+            is_minor = entry.after is None or bool(change.default_tags)
+            diffs.append(ObjectDiff([heading, *lines], is_minor))
     return diffs
+
+
+def _new_default_tags(change: ChangeRecord, values: ChangeValues) -> tuple[tuple[str, str], ...]:
+    """Return the changed keys with their masked values, so that no shared diff hides a value."""
+    after = values.after or {}
+    tags = after.get("tags_all", after.get("terraform_labels"))
+    return tuple(
+        (key, repr(tags.get(key) if isinstance(tags, dict) else tags))
+        for key in change.default_tags
+    )
 
 
 def section_of(
@@ -326,10 +349,16 @@ def _sections(sections: Sequence[Section], budget: int) -> list[str]:
 def _section(section: Section, budget: int) -> list[str]:
     lines = ["", f"#### {code(section.name)}"] if section.name else []
     lines += _bullets(section.notices, budget // 2)
-    rows = [
-        _row(change.action, code(change.address), change.details(code))
-        for change in section.changes
-    ]
+    rows = []
+    retagged = defaultdict(list)
+    for change in section.changes:
+        if change.default_tags:
+            retagged[change.default_tags].append(code(change.address))
+        else:
+            rows.append(_row(change.action, code(change.address), change.details(code)))
+    for keys, objects in retagged.items():
+        tags = listed(list(map(code, keys)))
+        rows.append(_row("update", listed(objects, 3), f"only default tags: {tags}"))
     return lines + _table(("Action", "Address", "Details"), rows, budget - _size(lines))
 
 

@@ -18,8 +18,8 @@ class ObjectDiff(NamedTuple):
     """The heading and the changed lines of one object."""
 
     lines: list[str]
-    # The values of an object that only goes away are the first to be omitted.
-    is_removal: bool
+    # The values of an object that only goes away, or of default tags, are the first to be omitted.
+    is_minor: bool
 
     @property
     def size(self) -> int:
@@ -35,9 +35,9 @@ def fold_all(roots: Sequence[Sequence[ObjectDiff]], budget: int) -> tuple[list[l
     """
     turns = []
     for root, diffs in enumerate(roots):
-        ranked = sorted((diff.is_removal, diff.size, index) for index, diff in enumerate(diffs))
-        for turn, (is_removal, size, index) in enumerate(ranked):
-            turns.append((is_removal, turn, size, root, index))
+        ranked = sorted((diff.is_minor, diff.size, index) for index, diff in enumerate(diffs))
+        for turn, (is_minor, size, index) in enumerate(ranked):
+            turns.append((is_minor, turn, size, root, index))
 
     chosen: list[list[int]] = [[] for _ in roots]
     for _, _, size, root, index in sorted(turns):
