@@ -9,6 +9,7 @@ from collections import defaultdict
 from collections.abc import Collection, Generator, Iterable
 from contextlib import closing
 from datetime import datetime
+from pathlib import Path
 from typing import Final, NamedTuple
 
 from pyengine._workflows.git.command import fields, output, words
@@ -78,6 +79,12 @@ def find_unmerged(tree: WorkTree, branches: Collection[Branch]) -> dict[Branch, 
                 for edit in branch.edits:
                     waiting[edit].append(branch)
     return unseen
+
+
+def has_had_line(directory: Path, pattern: str, files: Iterable[str]) -> bool:
+    """Return whether a line has ever matched a POSIX pattern, in some files of one directory."""
+    search = ("log", "--full-history", "--max-count=1", "--format=%H", f"-G{pattern}", "HEAD", "--")
+    return bool(words(directory, *search, *(f":(glob){name}" for name in files)))
 
 
 def merged_commits(tree: WorkTree, limit: int) -> list[str]:

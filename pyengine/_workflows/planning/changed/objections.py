@@ -2,12 +2,14 @@
 
 from collections.abc import Sequence
 
-from pyengine._workflows.configuration.addresses import Node, addresses
+from pyengine._workflows.configuration.addresses import addresses
+from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.changed.overtaken import name_overtaken
 from pyengine._workflows.planning.changed.report import ChangedResult, name_left_out
 from pyengine._workflows.planning.guards.accounts import find_wrong_account
 from pyengine._workflows.planning.guards.verdict import Guard, Objection
 from pyengine._workflows.planning.request import Request
+from pyengine._workflows.planning.reverts.deletions import find_own_deletions
 from pyengine._workflows.planning.reverts.messages import advise_against
 from pyengine._workflows.planning.reverts.search import (
     Revert,
@@ -37,13 +39,18 @@ def find_objection(
 
 
 def _name_removed(changed: ChangedResult, last: Round, reverts: Sequence[Revert]) -> str | None:
-    """Object if a plan destroys resources that have neither a `resource` nor a `removed` block."""
+    """Object if a plan destroys resources without a block, unless they were deleted here."""
     configuration = changed.root.configuration
-    removed: set[Node] = set()
+    orphans = []
     for change in last.plan.managed:
         destroys_orphan = change.destroys and change.node not in configuration
         if destroys_orphan and not changed.scope.orphans.is_announced(change.node):
-            removed.add(change.node)
+            orphans.append(change)
+    if not orphans:
+        return None
+    variables = Variables(changed.root.directory, changed.flags)
+    own = find_own_deletions(changed.root, variables, orphans)
+    removed = {change.node for change in orphans if change.address not in own}
     if not removed:
         return None
     objects = {change.address for change in last.plan.managed if change.node in removed}

@@ -12,6 +12,7 @@ lacks. SQL finds that run, and git looks for its edits. If git does not find the
   where git has none, as for a branch that was amended before its merge.
 - The package `base` plans the base.
 - `values` decides which reverts -skip-reverts may leave out.
+- `deletions` finds the destroyed objects whose block this checkout has deleted.
 - `state_moves` finds the plans that would undo a `state mv`, which needs no git.
 - `messages` has the warnings and the objection, and `ways_out` the commands that end a stop.
 """

@@ -105,6 +105,17 @@ def find_missing_runs(
     return stale + only_for(objects_of(reverts) - outdated, reverts)
 
 
+def find_contained_objects(
+    root: RootModule, variables: Variables, changes: Sequence[PlannedChange]
+) -> set[str]:
+    """Return the objects that have a last run, and all of whose edits this checkout surely has."""
+    if root.work_tree is None or not changes:
+        return set()
+    runs = _without_unrelated(root.work_tree, read_last_runs(root, changes))
+    missing = find_missing_runs(root, variables, changes, with_doubts=True, trusts_own_files=False)
+    return {each for run in runs if run.is_certain for each in run.addresses} - objects_of(missing)
+
+
 def of_other_branches(root: RootModule, reverts: Iterable[Revert]) -> list[Revert]:
     """Leave out the runs that have applied an earlier version of this branch."""
     return [
