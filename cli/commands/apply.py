@@ -38,6 +38,7 @@ from cli.commands.terraform_options import (
     TerraformCommand,
     find_root_module,
     flags_of,
+    initialize,
     refuse_other_state,
     refuse_unknown_flags,
     root_module_of,
@@ -50,6 +51,7 @@ from pyengine._workflows.applying.from_file import apply_file
 from pyengine._workflows.applying.from_request import plan_and_apply
 from pyengine._workflows.configuration.expressions import CONFIGURATION
 from pyengine._workflows.conflicts.links import OVERRIDE
+from pyengine._workflows.planning.preparing.missing_init import install_missing
 from pyengine._workflows.planning.request import ALLOW_REVERTS, Request
 from pyengine._workflows.terraform import flags
 from pyengine.errors import KilolockError
@@ -165,6 +167,7 @@ def _apply_unsaved(ctx: click.Context, request: Request, *, auto_approve: bool) 
         if request.is_plain:  # Terraform exits with status 1
             raise KilolockError("invalid_request", problem)
         raise click.UsageError(problem, ctx)
+    install_missing(root, request)
     return plan_and_apply(root, replace(request, is_approved=auto_approve))
 
 
@@ -182,6 +185,7 @@ def _given_overrides(ctx: click.Context) -> list[str]:
 
 def _apply_saved(ctx: click.Context, name: str, ignored_policies: tuple[str, ...]) -> int:
     """Apply the plan in the file `name`."""
+    initialize(ctx)
     refuse_other_state(ctx)
     if name.endswith(CONFIGURATION):
         raise click.UsageError(f"to apply a file, add -f: {kl_command('apply', '-f', name)}", ctx)

@@ -31,6 +31,7 @@ from cli.commands.terraform_options import (
     find_root_module,
     flags_of,
     has_kilolock_backend,
+    initialize,
     refuse_other_state,
     refuse_unknown_flags,
     root_module_of,
@@ -40,6 +41,7 @@ from cli.options import F
 from cli.output import print_notice
 from pyengine._workflows.applying.plan_and_save import plan_and_save
 from pyengine._workflows.configuration.addresses import parse_target
+from pyengine._workflows.planning.preparing.missing_init import install_missing
 from pyengine._workflows.planning.preparing.terragrunt import require_unit_arguments
 from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.rounds.foreground import run_command
@@ -61,7 +63,7 @@ _SWITCHES: Final = {
         "With -changed or -f: leave out the changes that would only undo an apply whose edits this"
         " checkout lacks."
     ),
-    "-allow-removed": "With -changed: allow destroying resources whose block was deleted.",
+    "-allow-removed": "With -changed: destroy resources without a block, whoever added them.",
     "-accept-deletions": (
         "With -changed or -recursive: continue although a refresh finds no object of a provider."
     ),
@@ -92,9 +94,10 @@ def scope_options(function: F) -> F:
 
 def request_of(ctx: click.Context, more_files: Sequence[str], scope: dict[str, Any]) -> Request:
     """Build a request from the values of `scope_options`."""
+    _check_scope_options(ctx, scope)
+    initialize(ctx)
     refuse_other_state(ctx)
     require_unit_arguments(Path.cwd(), str(ctx.command.name), flags_of(ctx))
-    _check_scope_options(ctx, scope)
 
     ignored = ctx.params["ignore_policy"]
     has_scope = scope["files"] or scope["targets"] or scope["changed"]
@@ -252,6 +255,7 @@ def plan(
         request = replace(request, with_values=values)
 
     detailed_exitcode = detailed_exitcode or flags.is_on(request.flags, "-detailed-exitcode")
+    install_missing(root, request)
     status = plan_and_save(root, request, out, summary, verify=verify)
     return 0 if status == CHANGES and not detailed_exitcode else status
 

@@ -222,6 +222,14 @@ def binary_of(ctx: click.Context) -> TerraformBinary:
     return find_binary(Path.cwd(), started_in(ctx), _backend_settings(ctx))
 
 
+def initialize(ctx: click.Context) -> None:
+    """Run the first `init` of the current directory, if its backend block is for Kilolock."""
+    from pyengine._workflows.planning.preparing.missing_init import initialize_checkout
+
+    reporter = invocation_of(ctx).reporter
+    initialize_checkout(reporter, Path.cwd(), started_in(ctx), backend_options(ctx), flags_of(ctx))
+
+
 def root_module_of(ctx: click.Context) -> "RootModule":
     """Return the root module in the current directory. Its runs end with the command."""
     from pyengine._workflows.planning.preparing.root_module import RootModule

@@ -5,6 +5,7 @@ get the arguments of its blocks (one_root.py). Anywhere else, they get their sto
 """
 
 import os
+import shutil
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -13,11 +14,14 @@ from msgspec.structs import replace
 
 from pyengine._workflows.invocation import Invocation
 from pyengine._workflows.migration.source_check import check_source
+from pyengine._workflows.planning.preparing.missing_init import initialize_checkout
 from pyengine._workflows.refreshing.job import Job
 from pyengine._workflows.refreshing.mirrored import find_old_backend, find_own_state
 from pyengine._workflows.refreshing.one_root import refresh_mirrored_module, refresh_root_module
 from pyengine._workflows.refreshing.summary import RefreshTarget, Use
 from pyengine._workflows.roots.root import DiscoveredRoot
+from pyengine.backend_block import written_backend
+from pyengine.module_directory import binary_name
 from pyengine.provider.discovery import SearchPath
 from pyengine.refresh.providers import Session
 from pyengine.refresh.result import Options, Progress, Result
@@ -87,6 +91,9 @@ def refresh_one_state(
             search_path=request.search_path,
             progress=progress,
         )
+    written = written_backend(Path.cwd()) if _may_initialize(request) else None
+    if written and _is_root_module_of(job.settings(), state, slice_name, written):
+        initialize_checkout(job.reporter, Path.cwd(), request.started_in, request.given, flags)
     if _is_root_module_of(job.settings(), state, slice_name):
         return refresh_root_module(
             invocation,
@@ -121,9 +128,20 @@ def refresh_one_state(
     return result
 
 
-def _is_root_module_of(settings: Settings, state: str, slice_name: str) -> bool:
-    """Return whether `terraform init` recorded this state and server in this directory."""
-    backend_url = load(backend_only=True).state_url
+def _may_initialize(request: StateRequest) -> bool:
+    """Return whether Terraform is there, and the user has named no other place for providers."""
+    has_providers = request.search_path or os.environ.get("KL_PROVIDER_PATH")
+    return not has_providers and shutil.which(binary_name(Path.cwd())) is not None
+
+
+def _is_root_module_of(
+    settings: Settings,
+    state: str,
+    slice_name: str,
+    backend_block: Mapping[str, object] | None = None,
+) -> bool:
+    """Return whether the last `init` of this directory, or a block, names this state and server."""
+    backend_url = load(backend_only=True, recorded=backend_block).state_url
     if backend_url is None:
         return False
     backend = StateUrl.read(backend_url)

@@ -3,7 +3,7 @@
 from typing import Final
 
 INSTEAD: Final = {
-    "init": "run terraform init or tofu init, which kl then uses",
+    "init": "kl plan and kl apply run a missing init; otherwise run terraform init or tofu init",
     "validate": "run terraform validate or tofu validate",
     "destroy": "run kl apply -destroy",
     "workspace": (

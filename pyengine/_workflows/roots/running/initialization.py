@@ -11,7 +11,6 @@ on the server. Otherwise the plan would create every object again.
 import fcntl
 import hashlib
 import os
-import subprocess
 import tempfile
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -29,6 +28,7 @@ from pyengine._workflows.configuration.installed import (
 from pyengine._workflows.configuration.shadow import ShadowTree
 from pyengine._workflows.configuration.unknown_files import find_unknown_files
 from pyengine._workflows.configuration.variables import Variables
+from pyengine._workflows.planning.preparing.missing_init import run_init
 from pyengine._workflows.reporter import Reporter
 from pyengine._workflows.roots.root import DiscoveredRoot
 from pyengine._workflows.roots.running.environment import invalidate_shells
@@ -117,7 +117,7 @@ def _init_among_links(reporter: Reporter, binary: TerraformBinary, flags: Sequen
         among_links = replace(binary, directory=links)
 
         def init(variables: Mapping[str, str]) -> None:
-            code, output = _run_init(
+            code, output = run_init(
                 among_links, ["-backend=false", *flags], {**variables, **no_user_flags}
             )
             if code:  # standard output may be JSON
@@ -201,9 +201,9 @@ def _initialize(
     def init(variables: Mapping[str, str]) -> None:
         # Without -reconfigure, credentials from an earlier -backend-config stay.
         first_flags = flags if has_own_backend else [*flags, *reconfigure]
-        code, output = _run_init(binary, first_flags, variables)
+        code, output = run_init(binary, first_flags, variables)
         if code and has_own_backend and b"Backend configuration changed" in output:
-            code, output = _run_init(binary, [*flags, *reconfigure], variables)
+            code, output = run_init(binary, [*flags, *reconfigure], variables)
         if code:
             reporter.output(output)
             raise KilolockError("terraform_failed", f"{binary.name} init failed")
@@ -254,24 +254,6 @@ def _stamp_file(root: DiscoveredRoot) -> Path:
     """Return the file that describes the root's last `init`."""
     suffix = f"-{root.table_name}" if root.sharing else ""
     return root.directory / root.data / "kl" / f"initialized{suffix}"
-
-
-def _run_init(
-    binary: TerraformBinary, flags: Sequence[str], variables: Mapping[str, str]
-) -> tuple[int, bytes]:
-    """Return the exit status and the output of `init`, with these environment variables added."""
-    log = binary.data / "kl" / f"init-{os.getpid()}.log"
-    log.parent.mkdir(parents=True, exist_ok=True)
-    with log.open("w+b") as file:
-        log.unlink()
-        args = ["init", "-input=false", *flags]
-        code = binary.run(
-            args, None, {"TF_CLI_ARGS": None, **variables}, stdout=file, stderr=subprocess.STDOUT
-        )
-        if binary.interrupts:  # init handles signals only while it downloads
-            raise KeyboardInterrupt
-        file.seek(0)
-        return code, file.read()
 
 
 def _init_digest(root: DiscoveredRoot, binary: TerraformBinary, flags: Sequence[str]) -> bytes:

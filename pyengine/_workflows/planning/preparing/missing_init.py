@@ -1,0 +1,99 @@
+"""Run the `init` that one root module lacks, with the token that plain Terraform would not have.
+
+Unlike -recursive (roots/running/initialization.py), this trusts the user's own `init`, and acts
+only if something is evidently missing. It never replaces a recorded backend, and without input,
+Terraform migrates no local state.
+"""
+
+import os
+import subprocess
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from pyengine._workflows.configuration.items import FallbackError
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.request import Request
+from pyengine._workflows.reporter import Reporter
+from pyengine._workflows.terraform.backend import RECORD
+from pyengine._workflows.terraform.binary import TerraformBinary, find_binary
+from pyengine.backend_block import written_backend
+from pyengine.errors import KilolockError
+from pyengine.module_directory import data_directory
+from pyengine.provider.lockfile import read_lock_file
+from pyengine.settings import load
+
+
+def initialize_checkout(
+    reporter: Reporter,
+    directory: Path,
+    started_in: Path,
+    options: Mapping[str, object],
+    flags: Sequence[str],
+) -> None:
+    """Run the first `init` of a directory whose backend block is for Kilolock."""
+    if (data_directory(directory) / RECORD).exists() or (directory / "terragrunt.hcl").exists():
+        return
+    written = written_backend(directory)
+    if written is None:
+        return
+    # An empty block leaves its address to TF_HTTP_ADDRESS.
+    settings = load(options, cwd=directory, backend_only=True, recorded={"address": None} | written)
+    if settings.state_url:
+        _initialize(reporter, find_binary(directory, started_in, settings), flags)
+
+
+def install_missing(root: RootModule, request: Request) -> None:
+    """Run `init` if a module call or a provider is new, as after a pull."""
+    # A named scope does not need the providers of other blocks.
+    needs_all_providers = request.is_plain or request.changed
+    if _lacks_module(root) or (needs_all_providers and _lacks_provider(root)):
+        _initialize(root.reporter, root.binary, request.flags)
+        vars(root).pop("configuration", None)  # it has the earlier list of modules
+
+
+def run_init(
+    binary: TerraformBinary, flags: Sequence[str], variables: Mapping[str, str]
+) -> tuple[int, bytes]:
+    """Return the exit status and the output of `init`, with these environment variables added."""
+    log = binary.data / "kl" / f"init-{os.getpid()}.log"
+    log.parent.mkdir(parents=True, exist_ok=True)
+    with log.open("w+b") as file:
+        log.unlink()
+        args = ["init", "-input=false", *flags]
+        code = binary.run(
+            args, None, {"TF_CLI_ARGS": None, **variables}, stdout=file, stderr=subprocess.STDOUT
+        )
+        if binary.interrupts:  # init handles signals only while it downloads
+            raise KeyboardInterrupt
+        file.seek(0)
+        return code, file.read()
+
+
+def _initialize(reporter: Reporter, binary: TerraformBinary, flags: Sequence[str]) -> None:
+    reporter.notice(f"running {binary.name} init")
+    # A module's source can use variables.
+    for_init = [flag for flag in flags if flag.startswith(("-var", "-no-color"))]
+    code, output = run_init(binary, for_init, {})
+    if code:
+        reporter.error_output(output)  # standard output may be JSON
+        raise KilolockError("terraform_failed", f"{binary.name} init failed")
+
+
+def _lacks_module(root: RootModule) -> bool:
+    try:
+        return not root.configuration.modules
+    except (KilolockError, OSError):
+        return True
+
+
+def _lacks_provider(root: RootModule) -> bool:
+    try:
+        locked = read_lock_file(root.directory) or {}
+        required = root.configuration.providers.installable
+    except (KilolockError, FallbackError):  # Terraform reports it
+        return False
+    # The lock file also names the default registry.
+    sources = {*locked, *(source.partition("/")[2] for source in locked)}
+    packages = [root.binary.data / "providers" / each / locked[each].version for each in locked]
+    is_complete = required <= sources and all(map(Path.exists, packages))
+    return not (is_complete or root.binary.has_development_providers)
