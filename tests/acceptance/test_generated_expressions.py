@@ -66,7 +66,7 @@ def is_noticed(before, after, address):
         for checkout in (before, after)
     )
     found = differences(*hashes)
-    assert "source code that kl cannot trace" not in found, address
+    assert "cannot trace" not in str(found), address
     return bool(found)
 
 

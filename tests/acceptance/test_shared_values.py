@@ -98,6 +98,37 @@ def test_a_later_apply_of_the_whole_state_counts(team, is_plain):
     assert cause in alice.kl("apply plan.log", 1)
 
 
+FUNCTIONS = """
+data "terraform_remote_state" "images" {
+  backend = "local"
+  config  = { path = "images.json" }
+}
+R "function" {
+  for_each = toset(["a", /**/])
+  input    = data.terraform_remote_state.images.outputs.base.image
+}
+-- images.json --
+{"version": 4, "serial": 1, "lineage": "x", "outputs": {
+  "base": {"value": {"image": "vulnerable"}, "type": ["map", "string"]},
+  "unread": {"value": "first", "type": "string"}
+}}
+"""
+
+
+@pytest.mark.parametrize("is_read", [True, pytest.param(False, marks=pytest.mark.costly)])
+@pytest.mark.opentofu
+def test_a_new_key_does_not_miss_the_new_value_of_a_data_source(folder, backend, is_read):
+    team = Team(folder, backend, FUNCTIONS)
+    alice = saved(team, ("main.tf", "/**/", '"alices"'))
+    team.main.edit("main.tf", "/**/", '"others"')
+    team.main.commit("images.json", "vulnerable" if is_read else "first", "patched")
+    team.main.kl(APPLY)
+    printed = alice.kl("apply plan.log", int(is_read))
+    name = "data.terraform_remote_state.images.outputs.base.image"
+    assert (f"has applied another value of {name}\n" in printed) == is_read
+    assert team.has("alices") != is_read
+
+
 ENCRYPTION = """
 key_provider "pbkdf2" "k" {
   passphrase = "sixteen characters or more"

@@ -9,7 +9,9 @@ import msgspec
 import pytest
 
 from pyengine._workflows.applying.shared_values import Hasher, hash_values
+from pyengine._workflows.configuration.addresses import node_of
 from pyengine._workflows.configuration.checkout import Checkout
+from pyengine._workflows.configuration.tracing.data_sources import DataSources
 from tests.support.scoped_plans import files_of
 from tests.support.shared_values import differences
 
@@ -33,13 +35,13 @@ PRIVATE = ("public", "private")
 def hashes(tmp_path_factory):
     """Return the hashes for some instances after some edits. A leading "-" marks a removal."""
 
-    def compute(text, edits, addresses, flags=(), key=b"key"):
+    def compute(text, edits, addresses, flags=(), key=b"key", data=None):
         for old, new in zip(edits[::2], edits[1::2], strict=True):
             assert old in text
             text = text.replace(old, new)
         directory = tmp_path_factory.mktemp("root")
         for name, content in files_of(text, 1).items():
-            (directory / name).parent.mkdir(exist_ok=True)
+            (directory / name).parent.mkdir(parents=True, exist_ok=True)
             (directory / name).write_text(content)
         checkout = Checkout(directory, flags)
         names = addresses.replace("T.", "terraform_data.").split()
@@ -49,6 +51,9 @@ def hashes(tmp_path_factory):
             Hasher(key),
             written=[name for name in names if name[0] != "-"],
             removed=[name[1:] for name in names if name[0] == "-"],
+            data=DataSources(
+                lambda block: [each for each in (data or {}).items() if node_of(each[0]) == block]
+            ),
         )
 
     return compute
@@ -240,7 +245,7 @@ def test_loops_that_would_take_too_long_are_not_traced(compare):
     numbers = json.dumps(list(map(str, range(1000))))
     text = loop(BUCKETS, "[for a in local.n : concat(local.n, [a])]", f"locals {{ n = {numbers} }}")
     found = compare(text, ADD_C, 'T.x["c"]', (), "T.gone")
-    assert found == {"source code that kl cannot trace"}
+    assert found == {"source code that kl cannot trace (terraform_data.x)"}
 
 
 SITE = f"""
@@ -500,10 +505,13 @@ def test_only_the_default_tags_of_a_provider_count(compare):
     assert not compare(text, (), "p_x.x", ("mine", "yours"), "p_x.y")
 
 
-def test_an_error_of_the_tracer_differs_from_every_run(compare):
+def test_an_error_of_the_tracer_is_logged_and_differs_from_every_run(hashes, caplog):
     text = loop(BUCKETS, "local.cfg.acl")
-    endless = ("acl: public", "acl: &loop [*loop]")
-    assert compare(text, endless, 'T.x["a"]', (), "T.gone") == {"source code that kl cannot trace"}
+    own = hashes(text, ("acl: public", "acl: &treetop [*treetop]"), 'T.x["a"]')
+    found = differences(own, hashes(text, (), "T.gone"))
+    assert found == {"source code that kl cannot trace (terraform_data.x)"}
+    assert "cannot trace terraform_data.x: KeyError at documents.py" in caplog.text
+    assert "treetop" not in caplog.text
 
 
 def test_a_large_collection_is_recorded_whole(hashes):
@@ -512,3 +520,176 @@ def test_a_large_collection_is_recorded_whole(hashes):
     found = hashes(loop(BUCKETS, "each.value.size"), ("#more", rows), addresses)
     assert len(found.values) < 20
     assert "cfg.yml: buckets" in {value.label for value in found.values.values() if value.is_read}
+
+
+IMAGE = {"id": "old", "etag": "1", "zones": ["a"], "text": "acl: public\nsize: 1\n"}
+READ_IMAGE = 'data "t" "d" {}'
+IMAGE_IN_MODULE = """module "m" {
+  source   = "./m"
+  for_each = %s
+}
+-- m/main.tf --
+data "t" "d" { count = 1 }
+output "image" { value = data.t.d[0] }
+"""
+
+
+@pytest.mark.parametrize(
+    ("value", "more", "address", "edit", "is_precise"),
+    [
+        ("data.t.d.id", READ_IMAGE, "data.t.d", {"id": "new"}, True),
+        ("data.t.d.zones[0]", READ_IMAGE, "data.t.d", {"zones": ["b"]}, True),
+        ('try(data.t.d.kind, "x")', READ_IMAGE, "data.t.d", {"kind": "y"}, True),
+        ("yamldecode(data.t.d.text).acl", READ_IMAGE, "data.t.d", {"text": "acl: own"}, True),
+        (
+            'data.t.d["k"].id',
+            'data "t" "d" { for_each = { k = 1 } }',
+            'data.t.d["k"]',
+            {"id": "new"},
+            True,
+        ),
+        (
+            'module.m["k"].image.id',
+            IMAGE_IN_MODULE % "{ k = 1 }",
+            'module.m["k"].data.t.d[0]',
+            {"id": "new"},
+            True,
+        ),
+        (
+            'module.m["k"].image.id',
+            IMAGE_IN_MODULE % "transpose({})",
+            'module.m["k"].data.t.d[0]',
+            {"id": "new"},
+            False,
+        ),
+    ],
+)
+def test_the_read_attributes_of_a_data_source_count(hashes, value, more, address, edit, is_precise):
+    text = loop(BUCKETS, value, more)
+    own = hashes(text, ADD_C, 'T.x["c"]', data={address: IMAGE})
+
+    def after(changes):
+        return differences(own, hashes(text, (), 'T.x["a"]', data={address: IMAGE | changes}))
+
+    assert after(edit)
+    assert not after({})
+    assert bool(after({"etag": "2", "text": "acl: public\nsize: 2\n"})) != is_precise
+
+
+def test_a_data_source_of_a_provider_does_not_count(hashes):
+    provider = (
+        'provider "p" {\n token = data.t.d.id\n default_tags { tags = { by = data.t.d.id } }\n}'
+    )
+    text = f'{READ_IMAGE}\n{provider}\nresource "p_x" "x" {{}}'
+    own, later = (hashes(text, (), "p_x.x", data={"data.t.d": {"id": name}}) for name in "ab")
+    assert not differences(own, later)
+
+
+@pytest.mark.parametrize(
+    "chart",
+    ['"${path.module}/charts/app"', '"app"\n repository = "./charts"', '"charts/${strrev("ppa")}"'],
+)
+@pytest.mark.parametrize("edit", [("public", "private"), ("-- notes", "-- charts/app/new")])
+def test_the_files_of_a_local_chart_count(compare, chart, edit):
+    text = f"""resource "helm_release" "x" {{\n for_each = toset(["a", "b"])\n chart = {chart}\n}}
+-- charts/app/Chart.yaml --\nname: app\n-- charts/app/values.yaml --\nacl: public
+-- notes.txt --\nother"""
+    ann, bob = 'helm_release.x["a"]', 'helm_release.x["b"]'
+    assert compare(text, (), ann, edit, bob)
+    assert not compare(text, (), ann, ("other", "more"), bob)
+
+
+SWITCH = 'lifecycle { enabled = startswith(local.cfg.acl, "pub") }'
+CALL = 'module "%s" {\n source = "./m"\n %s\n}\n'
+MODULE = '-- m/main.tf --\nR "x" {}\noutput "name" { value = "m" }'
+PROVIDER = "p.by[local.cfg.acl]"
+PROVIDERS = """provider "terraform" {
+  alias    = "by"
+  for_each = { a = local.cfg.acl }
+  default_tags { tags = { acl = each.value } }
+}
+"""
+
+
+@pytest.mark.parametrize(
+    ("text", "anns", "bobs"),
+    [
+        (f'R "a" {{\n{SWITCH}\n}}\nR "b" {{\n{SWITCH}\n}}', "T.a", "-T.b"),
+        (CALL % ("a", SWITCH) + CALL % ("b", SWITCH), "module.a.T.x", "-module.b.T.x"),
+        (CALL % ("b", SWITCH) + 'R "a" { input = try(module.b.name, "") }', "T.a", "-module.b.T.x"),
+        (f'R "a" {{ provider = {PROVIDER} }}\nR "b" {{ provider = {PROVIDER} }}', "T.a", "T.b"),
+        (
+            CALL % ("a", f"providers = {{ p = {PROVIDER} }}") + 'R "b" { input = local.cfg.acl }',
+            "module.a.T.x",
+            "T.b",
+        ),
+        (
+            PROVIDERS + 'R "a" {}\nR "b" {}',
+            "T.a",
+            "T.b",
+        ),
+    ],
+)
+def test_the_switch_and_the_provider_key_of_opentofu_count(compare, text, anns, bobs):
+    text = f"{text}\n{MODULE}\n{DATA}"
+    assert compare(text, (), anns, PRIVATE, bobs) == {"cfg.yml: acl"}
+    assert not compare(text, (), anns, ADD_D, bobs)
+
+
+USERS = """
+R "x" {
+  for_each = %s
+  input    = each.value
+}
+locals {
+  users = [{ name = "p", id = "1", on = true }, { name = "q", id = "2", on = true }]
+  base  = { 1 = "old" }
+  extra = { /**/ }
+}
+"""
+
+
+@pytest.mark.parametrize(
+    ("for_each", "edit", "bobs"),
+    [
+        ("{ for u in local.users : u.id => u.name }", ('"p"', '"r"'), 'T.x["1"]'),
+        (
+            "{ for i, u in local.users : u.id => i }",
+            ("[{", '[{ name = "o", id = "0" }, {'),
+            'T.x["1"]',
+        ),
+        ("merge([for u in local.users : { (u.id) = u.name }]...)", ('"2"', '"1"'), 'T.x["1"]'),
+        ("merge(local.base, local.extra)", ("/**/", '"1" = "new"'), 'T.x["1"]'),
+        ("toset([for u in local.users : u.id if u.on])", ("true }, ", "false }, "), '-T.x["1"]'),
+    ],
+)
+def test_a_key_that_comes_from_another_element_counts(compare, for_each, edit, bobs):
+    assert compare(USERS % for_each, (), 'T.x["1"]', edit, bobs)
+    assert not compare(USERS % for_each, (), 'T.x["1"]', (), 'T.x["1"]')
+
+
+@pytest.mark.parametrize(
+    ("teams", "name"),
+    [
+        ("distinct(flatten(local.people[*].teams))", "team"),
+        ("toset(compact(flatten(local.people[*].teams)))", "team"),
+        ("sort(distinct(concat(local.people[*].teams...)))", "team"),
+        ("distinct([for person in local.people : { name = person.teams[0] }])", "team.name"),
+        ("toset([for person in local.people : { name = person.teams[0] }])", "team.name"),
+        ('distinct([for p in local.people : p.teams[0] if strrev(p.name) != ""])', "team"),
+    ],
+)
+def test_duplicates_do_not_multiply_a_loop(hashes, monkeypatch, teams, name):
+    monkeypatch.setattr("pyengine._workflows.configuration.tracing.evaluator._MAX_ELEMENTS", 1000)
+    members = f"[for person in local.people : person.name if contains(person.teams, {name})]"
+    people = "".join(f"- {{name: u{number}, teams: [t{number % 3}]}}\n" for number in range(100))
+    more = f'locals {{ people = yamldecode(file("people.yml")) }}\n-- people.yml --\n{people}'
+    text = loop(f"{{ for team in {teams} : {name} => {members} }}", "each.value", more)
+    found = hashes(text, (), 'T.x["t0"] T.x["t1"]')
+    assert not differences(found, hashes(text, (), "T.gone"))
+
+
+def test_a_conversion_lets_two_new_keys_apply(compare):
+    rules = f"{{ for k, v in {BUCKETS} : k => {{ port = 80, tier = v.size }} }}"
+    text = loop(f"true ? {rules} : {{}}", "each.value")
+    assert not compare(text, ADD_C, 'T.x["c"]', ADD_D, 'T.x["d"]')

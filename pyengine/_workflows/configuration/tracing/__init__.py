@@ -15,6 +15,7 @@ tests/acceptance/test_generated_expressions.py checks two promises against Terra
 - `sources` names the parts, and `traced` has the values that remember them.
 - `evaluator` computes a term, with `functions` and `joins` for collections, `scalars` for strings
   and operators, `unification` for implicit conversions, and `files` and `documents` for data files.
-- `scopes` resolves references in an instance of a module or a block, with `variable_types`.
+- `scopes` resolves references in an instance of a module or a block, with `variable_types` and
+  `data_sources`.
 - `loop_inputs` finds the inputs that a `for_each` combines.
 """

@@ -1,6 +1,7 @@
 """The functions that read files. A path that kl cannot compute reads each file that it may mean."""
 
 import os
+import posixpath
 import re
 import unicodedata
 from collections.abc import Sequence
@@ -10,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from pyengine._workflows import git
-from pyengine._workflows.configuration.conversion import UNKNOWN
+from pyengine._workflows.configuration.conversion import UNKNOWN, Value
 from pyengine._workflows.configuration.data_files import (
     expression_of,
     literal_path,
@@ -23,10 +24,18 @@ from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.named_files import content_digest
 from pyengine._workflows.configuration.tracing.documents import decode, trace_data
 from pyengine._workflows.configuration.tracing.functions import to_set
-from pyengine._workflows.configuration.tracing.sources import ABSENT, Aspect, Reads, Source
+from pyengine._workflows.configuration.tracing.sources import (
+    ABSENT,
+    NOTHING,
+    Aspect,
+    Reads,
+    Source,
+    bundle,
+)
 from pyengine._workflows.configuration.tracing.traced import ERROR, Text, Traced, opaque
 
 DECODERS: Final = ("yamldecode", "jsondecode", "csvdecode", "split")
+_CHART_FILE: Final = "Chart.yaml"
 
 
 def reads_file(function: str) -> bool:
@@ -44,6 +53,7 @@ class Files:
         self._source = cache(self._make_source)
         self._matching = cache(self._find_matching)
         self._list = cache(self._search)
+        self._chart = cache(self._find_chart)
         self._text = cache(self._read_text)
         self._decoded = cache(self._decode)
         self._reads_further = cache(lambda path: reads_further_files(configuration, "", path))
@@ -69,6 +79,17 @@ class Files:
                 self._text(path) if exists else ERROR, given.reads | {source}, Text(source)
             )
         return given.reading(frozenset([source]))
+
+    def of_chart(self, chart: Value, repository: Value) -> Reads:
+        """Return the files of the local chart that the arguments of a Helm release may name."""
+        if isinstance(repository, str) and "://" in repository:
+            names = [chart] if isinstance(chart, str) else []
+        elif isinstance(chart, str) and isinstance(repository, str | None):
+            names = [chart, posixpath.join(repository or "", chart)]
+        else:
+            names = [str(path.parent) for path in self._candidates if path.name == _CHART_FILE]
+        paths = {literal_path(self._configuration, "", name) for name in names}
+        return NOTHING.union(*map(self._chart, paths))
 
     def absolute(self, path: str) -> str:
         """Return the result of `abspath`."""
@@ -119,6 +140,16 @@ class Files:
         # A listing may have more files than Terraform finds.
         entries = [replace(entry, is_certain=False) for entry in found.content.entries]
         return Traced(to_set(replace(found.content, entries=entries)), found.reads)
+
+    def _find_chart(self, path: Path) -> Reads:
+        if os.path.isfile(path):  # noqa: PTH113 - never raises
+            return frozenset([self._source(path)])
+        if not os.path.isfile(path / _CHART_FILE):  # noqa: PTH113
+            return NOTHING
+        files = frozenset(map(self._source, walk(path, follow_links=True)))
+        label = os.path.relpath(path, self._configuration.directory)
+        names = Source(("chart", os.fsencode(label)), {file.step for file in files}, label)
+        return bundle(files | {names})
 
     def _find_matching(self, pattern: str) -> Reads:
         expression = re.compile(expression_of(self._configuration, "", pattern))

@@ -1,24 +1,31 @@
 """Resolve the references in one instance of a module, and find what its instances read.
 
 The search follows local values, variables, the arguments and outputs of modules, and the arguments
-of data sources. It stops at resources, because an apply locks those that it reads. Of a provider
-block it reads only the default tags, so an engineer's own token is no source, and neither is an
-ephemeral variable.
+and attributes of data sources. It stops at resources, because an apply locks those that it reads.
+Of a provider block it reads only the default tags, and no data source's attribute. So an engineer's
+own token or identity is no source, and neither is an ephemeral variable.
 """
 
 from collections.abc import Callable
 from functools import cache, partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from pyengine._workflows.configuration.addresses import Node, parent
-from pyengine._workflows.configuration.conversion import UNKNOWN, convert
+from pyengine._workflows.configuration.conversion import UNKNOWN, Value, convert
 from pyengine._workflows.configuration.evaluation import parse_type
 from pyengine._workflows.configuration.graph import Configuration
+from pyengine._workflows.configuration.tracing.data_sources import DataSources, is_from_data_source
 from pyengine._workflows.configuration.tracing.definitions import Definition, Definitions
 from pyengine._workflows.configuration.tracing.evaluator import Budget, Evaluator
 from pyengine._workflows.configuration.tracing.files import Files
 from pyengine._workflows.configuration.tracing.functions import call as call_function
-from pyengine._workflows.configuration.tracing.sources import NOTHING, Bundle, Reads, without_keys
+from pyengine._workflows.configuration.tracing.sources import (
+    NOTHING,
+    Bundle,
+    Reads,
+    unbundle,
+    without_keys,
+)
 from pyengine._workflows.configuration.tracing.traced import (
     Collection,
     Entry,
@@ -34,6 +41,16 @@ Key = int | str | None
 _MAX_COUNT: Final = 100_000
 
 
+class _Call(NamedTuple):
+    """An instance of a module call."""
+
+    module: str = ""
+    # The keys of the calls around it, and then its own. Each may be UNKNOWN.
+    keys: tuple[Value, ...] = ()
+    # Evaluates its arguments. The root module has none.
+    evaluator: Evaluator | None = None
+
+
 class Scope:
     """One instance of a module."""
 
@@ -42,31 +59,43 @@ class Scope:
         configuration: Configuration,
         definitions: Definitions,
         files: Files,
-        module: str = "",
-        caller: Evaluator | None = None,
+        data: DataSources | None = None,
+        call: _Call | None = None,
     ) -> None:
-        """`caller` evaluates the arguments of the module's call. The root module has none."""
+        """Without `data`, the attributes of data sources are opaque, and have no sources."""
         self._configuration, self._definitions, self._files = configuration, definitions, files
-        self._module, self._caller = module, caller
-        self.evaluator = Evaluator(self, files, caller.budget if caller else Budget())
+        self._data = data or DataSources()
+        self._module, self._keys, self._caller = _Call() if call is None else call
+        self.evaluator = Evaluator(self, files, self._caller.budget if self._caller else Budget())
         self._values: dict[str, Traced] = {}
         self.loop = cache(self._evaluate_loop)
         self.called = cache(self._enter)
         self.reads_of_provider = cache(self._trace_provider)
 
     def reads_of_body(self, block: Node, key: Key) -> Reads:
-        """Return the sources of the arguments of a resource's instance."""
-        return self._body(block, self._instance(block, self._entry(block, key))).reads
+        """Return the sources of a resource's instance, or of the providers that a call passes."""
+        instance = self._instance(block, self._entry(block, key))
+
+        def argument(name: str) -> Traced:
+            term = self._definitions.argument(block, name).term
+            return Traced(None) if term is None else instance.value(term)
+
+        if block.kind == "module":
+            return argument("providers").whole()
+        reads = self._body(block, instance).reads
+        if block.type == "helm_release":
+            reads |= self._files.of_chart(argument("chart").content, argument("repository").content)
+        return reads
 
     def reads_of_key(self, block: Node, key: Key, *, is_removed: bool) -> Reads:
         """Return the sources that make an instance of a resource or a call exist, or not exist.
 
         The other keys of its loop do not count, so that two branches can add a key each.
         """
-        loop = self.loop(block)
+        loop = self.loop(block) or self._enabled(block)
         if loop is None:
             return NOTHING
-        if self._configuration.repetition(block) == "count":
+        if self._configuration.repetition(block) != "for_each":
             # A shorter list moves the position of an element that another branch has appended.
             return loop.reads if is_removed else without_keys(loop.reads)
         collection = loop.content
@@ -106,8 +135,20 @@ class Scope:
     def _trace_provider(self, prefix: str) -> Reads:
         """Return the sources of the default tags for the types with a prefix, such as "aws"."""
         keys = self._configuration.module(self._module).keys("provider")
-        blocks = (Node(self._module, key) for key in keys if key.startswith(f"provider.{prefix}"))
-        return NOTHING.union(*(self._body(block, self.evaluator).reads for block in blocks))
+        reads = NOTHING
+        for block in (
+            Node(self._module, key) for key in keys if key.startswith(f"provider.{prefix}")
+        ):
+            loop = self._definitions.argument(block, "for_each")
+            each = Traced(UNKNOWN) if loop.term is None else opaque(_evaluate(self.evaluator, loop))
+            reads |= self._body(block, self.evaluator.binding({"each": each})).reads
+        return frozenset(source for source in unbundle(reads) if not is_from_data_source(source))
+
+    def _enabled(self, block: Node) -> Traced | None:
+        """Return the value of OpenTofu's `enabled`, if a block has it."""
+        if self._configuration.fact(block, "enabled") is None:
+            return None
+        return _evaluate(self.evaluator, self._definitions.enabled(block))
 
     def _evaluate_loop(self, block: Node) -> Traced | None:
         """Return the value of a block's `for_each` or `count`."""
@@ -149,12 +190,14 @@ class Scope:
 
     def _enter(self, call: Node, key: Key) -> "Scope":
         """Return an instance of a module that this one calls."""
-        return self._inside(call, self._instance(call, self._entry(call, key)))
+        return self._inside(call, self._entry(call, key))
 
-    def _inside(self, call: Node, caller: Evaluator) -> "Scope":
-        return Scope(
-            self._configuration, self._definitions, self._files, call.called_module, caller
-        )
+    def _inside(self, call: Node, entry: Entry | None) -> "Scope":
+        inner = _Call(call.called_module, self._keys_of(entry), self._instance(call, entry))
+        return Scope(self._configuration, self._definitions, self._files, self._data, inner)
+
+    def _keys_of(self, entry: Entry | None) -> tuple[Value, ...]:
+        return (*self._keys, entry.key.content if entry else None)
 
     def _resolve(self, address: str) -> Traced:
         node = Node(self._module, address)
@@ -178,7 +221,7 @@ class Scope:
             case "module" if self._configuration.module(node.called_module).files:
                 return self._instances(node, partial(self._outputs, node))
             case "data":
-                return self._instances(node, partial(self._body, node))
+                return self._instances(node, partial(self._data_source, node))
         return Traced(UNKNOWN)
 
     def _variable(self, node: Node) -> Traced:
@@ -216,34 +259,39 @@ class Scope:
     def _has(self, node: Node, argument: str) -> bool:
         return self._definitions.argument(node, argument).term is not None
 
-    def _instances(self, block: Node, compute: Callable[[Evaluator], Traced]) -> Traced:
+    def _instances(self, block: Node, compute: Callable[[Entry | None], Traced]) -> Traced:
         """Return the value of a module call or a data source, given that of one instance."""
         loop = self.loop(block)
         if loop is None:
-            return compute(self.evaluator)
-
-        def value_of(entry: Entry) -> Traced:
-            return compute(self._instance(block, entry))
+            enabled = self._enabled(block) or Traced(content=True)
+            if not isinstance(enabled.content, bool):
+                return opaque(compute(None), enabled)
+            value = compute(None) if enabled.content else Traced(None)
+            return value.reading(without_keys(enabled.reads) if enabled.content else enabled.reads)
 
         if self._configuration.repetition(block) == "for_each":
             keys = collection_of(loop, "map")
-            entries = [entry.with_value(partial(value_of, entry)) for entry in keys.entries]
+            entries = [entry.with_value(partial(compute, entry)) for entry in keys.entries]
             return Traced(Collection("map", entries, keys.shape, keys.shape_at), loop.reads)
 
         is_listed = type(loop.content) is int and loop.content <= _MAX_COUNT
         entries = []
         for index in range(loop.content) if is_listed else [UNKNOWN]:
             entry = Entry(Traced(index), known(Traced(index)), is_certain=is_listed)
-            entries.append(entry.with_value(partial(value_of, entry)))
+            entries.append(entry.with_value(partial(compute, entry)))
         return Traced(Collection("list", entries, loop.reads), without_keys(loop.reads))
 
-    def _outputs(self, call: Node, caller: Evaluator) -> Traced:
-        inner = self._inside(call, caller)
+    def _outputs(self, call: Node, entry: Entry | None) -> Traced:
+        inner = self._inside(call, entry)
         entries = [
             Entry(Traced(key.removeprefix("output.")), partial(inner.look_up, key))
             for key in self._configuration.module(call.called_module).keys("output")
         ]
         return Traced(Collection("map", entries))
+
+    def _data_source(self, block: Node, entry: Entry | None) -> Traced:
+        arguments = self._body(block, self._instance(block, entry))
+        return self._data.value(block, self._keys_of(entry)).reading(arguments.reads)
 
     def _body(self, block: Node, instance: Evaluator) -> Traced:
         term, source = self._definitions.body(block)
