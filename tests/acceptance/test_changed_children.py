@@ -5,6 +5,7 @@ The providers and services are real, and the services are the oracle.
 
 import json
 import shlex
+import sys
 
 import pytest
 
@@ -16,6 +17,11 @@ pytestmark = pytest.mark.slow
 
 SAVE = "plan -changed -out=plan.log"
 GRANT = "shop-pg_write_all_data"
+REVOKE = (
+    "import sys, psycopg;"
+    ' psycopg.connect(sys.argv[1], autocommit=True).execute("revoke pg_read_all_data from shop")'
+)
+CAN_READ = "select pg_has_role('shop', 'pg_read_all_data', 'member')"
 
 
 @pytest.fixture
@@ -33,6 +39,37 @@ def test_a_saved_plan_does_not_restore_revoked_access(roles):
     assert not roles.live()["grants"][GRANT]
     assert f'has changed postgresql_grant_role.all["{GRANT}"]' in printed
     assert 'the planned update of postgresql_role.all["shop"] could undo that' in printed
+
+
+@pytest.mark.parametrize(
+    "line", [APPLY, pytest.param("apply -auto-approve", marks=pytest.mark.costly)]
+)
+def test_a_saved_plan_does_not_undo_a_script_that_repeats_a_name(roles, postgresql, line):
+    postgresql.api.execute("grant pg_read_all_data to shop")
+    ann, bob = roles.engineer("ann", "roles", "shop", 20), roles.team.clone("bob")
+    ann.kl(SAVE)
+    script = f"{sys.executable} -c '{REVOKE}' '{postgresql.api.info.dsn}'"
+    provisioner = f'provisioner "local-exec" {{ command = {json.dumps(script)} }}'
+    bob.commit("script.tf", "", f'R "revoke" {{\n{provisioner}\n}}')
+    bob.terraform.variables["PGPASSWORD"] = postgresql.api.info.password
+    bob.kl(line)
+
+    printed = ann.kl("apply plan.log", 1)
+    assert "has run a provisioner or an action of terraform_data" in printed
+    ann.kl(SKIP)
+    assert not postgresql.api.execute(CAN_READ).fetchone()[0]
+    roles.team.assert_applied(ann, bob)
+
+
+@pytest.mark.costly
+def test_the_script_of_an_independent_type_leaves_a_saved_plan_valid(roles):
+    ann, bob = roles.engineer("ann", "roles", "shop", 20), roles.team.clone("bob")
+    ann.kl(SAVE)
+    bob.edit(".kl.toml", "", 'independent_types = ["terraform_data"]')
+    bob.commit("script.tf", "", 'R "notify" {\n provisioner "local-exec" { command = "true" }\n}')
+    bob.kl(APPLY)
+    ann.kl("apply plan.log")
+    roles.team.assert_applied(ann, bob)
 
 
 @pytest.mark.opentofu

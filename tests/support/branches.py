@@ -137,6 +137,12 @@ class Team:
         engineer.commit(name, "", "# reviewed")
         self.merge(engineer, squash=True)
 
+    def assert_applied(self, *engineers):
+        """Merge some branches, and assert that Terraform's plan of the merged code is empty."""
+        for engineer in engineers:
+            self.merge(engineer)
+        assert "No changes" in self.main.terraform("plan")
+
     def has(self, text):
         """Return whether the state contains a text."""
         return text in self.backend.get().text
