@@ -151,3 +151,60 @@ PendingOutputs.read = read
     bob.kl("recover")
     bob.commit("main.tf", "old-port", "new-port")
     assert f"{NOT_WRITTEN} output.endpoint" in run(bob.terraform, APPLY, 1, outage).err
+
+
+USERS = """
+locals { users = toset(yamldecode(file("users.yml"))) }
+R "user" { for_each = local.users }
+output "seats" { value = length(T.user) }
+-- users.yml --
+- a
+- b
+"""
+LISTED = 'output "listed" { value = length(local.users) }'
+
+
+def with_third_users(folder, backend, text):
+    team = Team(folder, backend, text)
+    ann, bob = ann_and_bob(team)
+    ann.commit("users.yml", "- a", "- ann\n- a")
+    bob.commit("users.yml", "", "- bob")
+    return team, ann, bob
+
+
+@pytest.mark.opentofu
+def test_a_count_of_objects_has_the_keys_of_both_branches(folder, backend):
+    team, ann, bob = with_third_users(folder, backend, USERS)
+    ann.kl(SKIP)
+    bob.kl(SKIP)
+    assert outputs(backend) == {"seats": 4}
+    team.assert_applied(ann, bob)
+
+
+@pytest.mark.parametrize("is_saved", [False, True])
+def test_a_count_that_two_branches_raise_alike_fails_the_apply(folder, backend, is_saved):
+    text = USERS.replace('output "seats" { value = length(T.user) }', LISTED)
+    team, ann, bob = with_third_users(folder, backend, text)
+    if is_saved:
+        bob.kl("plan -changed -skip-reverts -out=plan.log")
+    ann.kl(SKIP)
+    printed = bob.kl("apply plan.log" if is_saved else SKIP, 1)
+    assert f"{NOT_WRITTEN} output.listed" in printed
+    follow_advice(team, printed, ann, bob)
+    assert outputs(backend) == {"listed": 4}
+    team.assert_applied()
+
+
+def test_the_printed_setting_lets_an_output_lag_until_the_merge(folder, backend):
+    team, ann, bob = with_third_users(folder, backend, LISTED + USERS)
+    ann.kl(SKIP)
+    (line,) = re.findall(r"set in .kl.toml: (.*)", bob.kl(SKIP, 1))
+    assert line == 'lagging_outputs = ["listed"]'
+
+    bob.edit(".kl.toml", "", line)
+    bob.commit("users.yml", "", "- carol")
+    printed = bob.kl(SKIP)
+    assert "possibly not up to date: output.listed" in printed
+    assert outputs(backend) == {"listed": 3, "seats": 5}
+    follow_advice(team, printed, ann, bob)
+    team.assert_applied()

@@ -94,6 +94,8 @@ class Planned:
     source: Source | None
     # With -skip-reverts: the IDs of the runs whose changes it has left alone.
     skipped_runs: list[str] | None
+    # With -skip-reverts: the outputs to which this checkout gives the value that such a run wrote.
+    equal_outputs: list[str]
     # With -skip-reverts: the apply changes an output that Terraform's plan does not show.
     has_pending_outputs: bool
 
@@ -159,6 +161,7 @@ def plan_request(planner: Planner, request: Request) -> Planned:
         reverted_moves,
         source=describe_source(root, variables, last, coverage) if request.will_apply else None,
         skipped_runs=sorted(skipped.run_ids) if skipped else None,
+        equal_outputs=sorted(node.name for node in skipped.equal_outputs) if skipped else [],
         has_pending_outputs=bool(skipped and skipped.has_pending_outputs),
     )
     record_clean_plan(root, variables, last, coverage, seen_no, skipped.changing if skipped else ())

@@ -84,6 +84,20 @@ begin
             select substr(w.address, 8)
             from unnest(p_slice.writes) as w (address)
             where p_stale and starts_with(w.address, 'output.')
+            union
+            -- If two applies each raise a count from 2 to 3, the second upload does not change it.
+            -- So list each output that the plan changes, and that another client has written since.
+            select substr(output.address, 8)
+            from kl_internal.run_of(p_slice.state_id, kl_internal.uuid_or_null(p_run_id)) as run
+            cross join unnest(run.blocks) as block (address)
+            cross join lateral kl_internal.open_object(
+                p_slice.state_id, kl_internal.address_path(block.address)
+            ) as output
+            join kl_internal.state_versions as version
+                on version.state_id = p_slice.state_id and version.version_no = output.opened_no
+            where starts_with(block.address, 'output.') and block.address = any (p_slice.writes)
+                and output.opened_no > v_base_no and version.run_id is distinct from p_run_id
+                and block.address not in (select c.address from changed as c)
         ),
         array(select substr(w.address, 8) from withheld as w where w.is_superseded)
     into p_changes.closed, p_changes.skipped, p_changes.superseded;
