@@ -1019,6 +1019,9 @@ create table kl_internal.run_objects (
     is_created   boolean not null default false,
     -- The digest of the path from which the plan moves an object to this one.
     moved_from   uuid,
+    -- If the plan changes nothing of the object but the values of some default tags, those tags,
+    -- such as {tags.deployed_by}. See functions/plans/last_changes.sql.
+    retagged     text[],
     constraint run_objects_pkey primary key (state_id, path_digest, run_id),
     constraint run_objects_state_id_fkey foreign key (state_id) references kl_internal.states(id)
         on delete cascade

@@ -8,7 +8,7 @@ import pytest
 
 from pyengine._workflows.configuration.addresses import node_of
 from pyengine._workflows.configuration.graph import Configuration
-from pyengine._workflows.planning.reverts.values import find_unknown_arguments
+from pyengine._workflows.planning.concurrency.unknown_arguments import find_unknown_arguments
 
 UNKNOWN = msgpack.ExtType(0, b"\0")
 ONLY_UID = {"name": "known", "uid": UNKNOWN}

@@ -30,6 +30,18 @@ def test_refreshes_and_bookkeeping_do_not_hide_a_run(shop):
     assert shop.actors() == {A: "ann"}
 
 
+@pytest.mark.parametrize("status", ["committed", "failed"])
+def test_an_update_of_only_unbound_tags_does_not_hide_a_run(shop, status):
+    ann = shop.apply("ann", A, a=2)
+    shop.apply("bob", A, retagged=["tags.by", "tags.commit"], status=status, a=3)
+    unbound = ["tags.by", "tags.commit", "labels.by"]
+    assert shop.actors(unbound_tags=unbound) == {A: "ann"}
+    assert shop.actors(unbound_tags=["tags.by"]) == {A: "bob"}
+    assert shop.actors() == {A: "bob"}
+    changes = [{"address": A, "planned": {"size": 1}}]
+    assert shop.call("mere_reverts", changes=changes, runs=[ann], unbound_tags=unbound) == [A]
+
+
 def test_a_later_change_without_a_commit_protects_nothing(shop):
     shop.apply("ann", A, a=2)
     shop.write(a=3)

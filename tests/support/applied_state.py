@@ -38,12 +38,13 @@ class State:
         is_recorded=True,
         job=False,
         source=None,
+        retagged=None,
         **sizes,
     ):
         """Write as a run of kl apply whose plan changes the address `planned`."""
         run = {"apply_id": str(uuid.uuid4())}
         recorded = {
-            "objects": [{"address": planned}],
+            "objects": [{"address": planned, "retagged": retagged}],
             "source": source or {},
             "is_unnamed_job": job,
         }

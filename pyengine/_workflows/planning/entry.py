@@ -7,6 +7,7 @@
 """
 
 import re
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from pyengine._workflows.configuration.variables import Variables
@@ -14,6 +15,7 @@ from pyengine._workflows.conflicts.links import Link, warnings
 from pyengine._workflows.planning.changed.seen_drift import require_refresh_of_drift
 from pyengine._workflows.planning.changed.strategy import ChangedScope
 from pyengine._workflows.planning.concurrency.changes import loses_sensitive
+from pyengine._workflows.planning.concurrency.retags import advise_unbinding, find_changed_tags
 from pyengine._workflows.planning.destroyed import record_destroyed
 from pyengine._workflows.planning.guards import policies
 from pyengine._workflows.planning.guards.judging import Case
@@ -43,6 +45,7 @@ from pyengine._workflows.planning.reverts.messages import (
 from pyengine._workflows.planning.reverts.search import (
     Revert,
     find_reverts,
+    objects_of,
     with_superseded,
 )
 from pyengine._workflows.planning.reverts.source import (
@@ -144,6 +147,9 @@ def plan_request(planner: Planner, request: Request) -> Planned:
     else:
         reverts, notices = _judge_reverts(root, variables, request, origins, last)
         objection = None
+    notices += _name_default_tags(
+        root, last, [each for each in reverts if each.stops_apply or objection]
+    )
     left_out = last.options.hidden if last.options.skips_reverts else ()
     reverted_moves = find_reverted_moves(root, last.plan, request.flags, left_out)
     notices += warn_of_reverted_moves(reverted_moves)
@@ -233,6 +239,13 @@ def _conclude_skipping(
     causes = stop.causes if stop else skip_report.find_unconfirmed(skipped)
     notices += skip_report.ways_out(root, request, skipped, causes, last.plan.changes)
     return reverts, stop.objection if stop else None, notices
+
+
+def _name_default_tags(root: RootModule, last: Round, stopping: Sequence[Revert]) -> list[str]:
+    """Name the default tags that make changes look like reverts, as a deployer's name does."""
+    objects = objects_of(stopping)
+    changes = [change for change in last.plan.managed if change.address in objects]
+    return advise_unbinding(root, (tag for change in changes for tag in find_changed_tags(change)))
 
 
 def _report_plan(root: RootModule, request: Request, planned: Planned) -> None:

@@ -17,6 +17,7 @@ from msgspec import Raw
 
 from pyengine._workflows.configuration.addresses import Node, node_of
 from pyengine._workflows.configuration.graph import ALL
+from pyengine._workflows.configuration.provider_graph import ProviderAddress
 from pyengine._workflows.terraform.refresh_results import (
     RAW_ATTRIBUTES,
     VALUES,
@@ -193,6 +194,11 @@ class PriorState:
         """Return the provider addresses of a block's objects. `show -json` has none."""
         instances = self._fresh.get(node, {})
         return {instance.provider for instance in instances.values()} - {""}
+
+    def stored_providers(self, node: Node) -> set[ProviderAddress]:
+        """Return the providers that the state has for a block, as far as they are known."""
+        spelled = {instance.provider for instance in self._stored.get(node, {}).values()}
+        return set(filter(None, map(ProviderAddress.parse, spelled)))
 
     def refreshed(self, node: Node) -> set[str]:
         """Return the attributes of a block that differ from the stored ones, or ALL."""

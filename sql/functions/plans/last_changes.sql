@@ -1,17 +1,21 @@
 -- Find the write that last changed an object, for kl.last_runs. changes_since_review.sql defines
 -- when a version has changed an object. A path is an address in sortable form
 -- (core/address_path.sql).
+--
+-- A run's update of an object is nobody's work if it has changed only the values of default tags
+-- that the caller lists in p_unbound_tags, such as a deployer's name. The search passes over it.
 
 -- Return the last change of each object in p_objects or p_blocks (both as for kl.last_runs),
 -- skipping the runs p_ignored. paths: the object's path and, if it moves, its old path. run_id:
 -- null if no kl run made the change. is_certain: false if an encrypted or pruned version may hide a
 -- later change.
 create or replace function kl_internal.last_object_changes(
-    p_state_id uuid,
-    p_slice    text,
-    p_objects  json,
-    p_blocks   text[],
-    p_ignored  uuid[]
+    p_state_id     uuid,
+    p_slice        text,
+    p_objects      json,
+    p_blocks       text[],
+    p_ignored      uuid[],
+    p_unbound_tags text[] default '{}'
 )
 returns table (address text, paths text[], version_no bigint, run_id uuid, is_certain boolean)
 language plpgsql stable
@@ -58,7 +62,7 @@ begin
         )
     ) as named
     cross join lateral kl_internal.last_change(
-        p_state_id, named.paths, named.blocks, p_ignored
+        p_state_id, named.paths, named.blocks, p_ignored, p_unbound_tags
     ) as change;
 end;
 $$;
@@ -91,10 +95,11 @@ $$;
 -- need to be compared. But the server may have withheld a planned output, so that needs a write.
 -- Any other write counts as a change only if the stored versions of the object differ.
 create or replace function kl_internal.last_change(
-    p_state_id uuid,
-    p_paths    text[],
-    p_blocks   text[],
-    p_ignored  uuid[]
+    p_state_id     uuid,
+    p_paths        text[],
+    p_blocks       text[],
+    p_ignored      uuid[],
+    p_unbound_tags text[] default '{}'
 )
 returns table (version_no bigint, run_id uuid)
 language plpgsql stable rows 1
@@ -109,6 +114,7 @@ declare
             on planned.state_id = p_state_id
             and planned.path_digest = kl_internal.text_digest(spelled.path)
         where planned.run_id <> all (p_ignored)
+            and (planned.retagged <@ p_unbound_tags) is not true
     );
     v_is_output  constant boolean := kl_internal.paths_below('{output}') @> p_paths[1];
     v_write      record;

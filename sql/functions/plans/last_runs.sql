@@ -15,7 +15,8 @@ create or replace function kl.last_runs(
     p_clean_commits  text[] default '{}',
     p_ignored_runs   uuid[] default '{}',
     p_slice          text default '',
-    p_work           json default null
+    p_work           json default null,
+    p_unbound_tags   text[] default '{}'
 )
 returns table (
     run_id      uuid,
@@ -53,7 +54,7 @@ begin
     with changes as (
         select change.*
         from kl_internal.last_object_changes(
-            v_state_id, p_slice, p_objects, p_blocks, p_ignored_runs
+            v_state_id, p_slice, p_objects, p_blocks, p_ignored_runs, p_unbound_tags
         ) as change
         where not v_is_encrypted
         union all
@@ -107,7 +108,9 @@ begin
 end;
 $$;
 
-comment on function kl.last_runs(text, json, text, boolean, text[], text[], uuid[], text, json) is
+comment on function kl.last_runs(
+    text, json, text, boolean, text[], text[], uuid[], text, json, text[]
+) is
 'Find the runs of kl apply that last changed some objects, each with its commit and those objects.
 
 Creating, moving and destroying an object count as changes. Refreshes, bookkeeping (such as updated
@@ -118,6 +121,7 @@ only for p_blocks.
 p_clean_commits: leave out an object if a plan of one of these commits has found it unchanged since
 its last change (kl.record_clean_plans).
 p_ignored_runs: skip these runs, and find the changes before them.
+p_unbound_tags: also skip an update of only these default tags, such as "tags.deployed_by".
 p_work: the caller''s {"pull_request": {"number", "url"}, "job"}, as in the field "work" of source.
 is_own: the run is the caller''s own work. If the run and the caller both have a pull request, it
 must be the same one. If either has none, they must have the same actor, but a pull request never

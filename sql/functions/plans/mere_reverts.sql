@@ -6,10 +6,11 @@
 -- If his plan also adds a tag, both have edited the object, and his change cannot be left out.
 
 create or replace function kl.mere_reverts(
-    p_state   text,
-    p_changes json,
-    p_runs    uuid[],
-    p_slice   text default ''
+    p_state        text,
+    p_changes      json,
+    p_runs         uuid[],
+    p_slice        text default '',
+    p_unbound_tags text[] default '{}'
 )
 returns text[]
 language plpgsql stable security definer
@@ -25,8 +26,9 @@ begin
         select change.address
         from json_to_recordset(p_changes) as change (address text, planned jsonb)
         cross join lateral kl_internal.address_path(change.address) as object (path)
-        cross join lateral kl_internal.version_before_runs(v_state_id, change.address, p_runs)
-            as base (version_no)
+        cross join lateral kl_internal.version_before_runs(
+            v_state_id, change.address, p_runs, p_unbound_tags
+        ) as base (version_no)
         cross join lateral kl_internal.body_at(v_state_id, base.version_no, object.path) as earlier
         where v_visible @> object.path and case
             when change.planned is null then earlier.body is null
@@ -43,7 +45,7 @@ begin
 end;
 $$;
 
-comment on function kl.mere_reverts(text, json, uuid[], text) is
+comment on function kl.mere_reverts(text, json, uuid[], text, text[]) is
 'Find the planned changes that would only restore the values that their objects had before the given
 runs.
 
@@ -51,7 +53,7 @@ p_changes: [{"address", "planned"}]. planned has the attributes that the change 
 it destroys the object. The placeholder {"(unknown)": true} matches any stored value, so use it only
 for values that the provider computes. p_runs: the runs whose edits the checkout lacks. Returns
 addresses, and no values. It omits an object that p_slice cannot see, that was tainted before those
-runs, or whose earlier version is pruned or encrypted.
+runs, or whose earlier version is pruned or encrypted. p_unbound_tags: as for kl.last_runs.
 Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.
 Tags: private.';
 
@@ -110,9 +112,10 @@ Tags: private.';
 -- object's last change by another writer count. For example, if p_runs changed it in v3, v7 and v8,
 -- and another run did in v5, the result is 6.
 create or replace function kl_internal.version_before_runs(
-    p_state_id uuid,
-    p_address  text,
-    p_runs     uuid[]
+    p_state_id     uuid,
+    p_address      text,
+    p_runs         uuid[],
+    p_unbound_tags text[]
 )
 returns bigint
 language sql stable
@@ -127,7 +130,7 @@ as $$
         select coalesce(max(change.version_no), 0) as version_no
         from object
         cross join lateral kl_internal.last_change(
-            p_state_id, array[object.path], array[object.block], p_runs
+            p_state_id, array[object.path], array[object.block], p_runs, p_unbound_tags
         ) as change
     )
     select min(version.version_no) - 1

@@ -1,7 +1,7 @@
 """Keep the plans and applies of several users from undoing one another.
 
 `locking` decides what an apply locks. `key_reads`, `module_reads` and `removed_reads` narrow its
-read locks to single instances.
+read locks to single instances. `retags` finds the updates of default tags that are nobody's work.
 
 Ten mechanisms ask whether another run has changed something. A result in capitals is a guard
 (guards/verdict.py).

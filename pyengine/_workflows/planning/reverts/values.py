@@ -3,20 +3,18 @@
 The rules are in sql/functions/plans/mere_reverts.sql. The server returns only addresses.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import Final
 
-from pyengine._workflows.configuration import terms
 from pyengine._workflows.configuration.addresses import Node, node_of
-from pyengine._workflows.configuration.bodies import (
-    has_only_blocks,
-    is_dynamic,
-    nested_blocks,
-    read_body,
-)
 from pyengine._workflows.configuration.variables import Variables
+from pyengine._workflows.planning.concurrency.retags import (
+    list_unbound_tags,
+    without_unbound_values,
+)
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.reverts.search import (
+    Revert,
     find_missing_runs,
     objects_of,
     only_for,
@@ -24,9 +22,7 @@ from pyengine._workflows.planning.reverts.search import (
 from pyengine._workflows.terraform.plan import Json, PlannedChange
 from pyengine._workflows.terraform.state_changes import (
     as_plain_json,
-    has_unknown,
     planned_values,
-    without_type,
 )
 from pyengine._workflows.text import encode_json
 
@@ -42,13 +38,14 @@ def find_mere_reverts(
     changes: Sequence[PlannedChange],
     run_ids: Collection[str],
     inherited: Collection[str],
-) -> tuple[list[PlannedChange], set[str]]:
+) -> tuple[list[PlannedChange], list[Revert]]:
     """Return the changes that only undo missing runs, of which `run_ids` has the last ones.
 
-    Also return the IDs of all those runs. An earlier run may only seem to be missing, so a change
-    that the base plans, too (`inherited`), need not undo them all.
+    Also return the earlier ones. Such a run may only seem to be missing, so a change that the base
+    plans, too (`inherited`), need not undo them all.
     """
     missing, restored = set(run_ids), set[str]()
+    all_earlier: list[Revert] = []
     for _ in range(_MOST_RUNS):
         rest = [change for change in changes if change.address not in restored]
         earlier = find_missing_runs(
@@ -61,17 +58,20 @@ def find_mere_reverts(
         if not earlier:
             break
         missing.update(revert.run.run_id for revert in earlier)
-    return [change for change in changes if change.address in restored], missing
+        all_earlier += earlier
+    return [change for change in changes if change.address in restored], all_earlier
 
 
 def _find_restored(
     root: RootModule, changes: Sequence[PlannedChange], run_ids: set[str]
 ) -> set[str]:
     """Return the objects that would again be as they were before some runs."""
+    changes = [without_unbound_values(root, change) for change in changes]
     restored = root.state.call(
         "mere_reverts",
         changes=[{"address": each.address, "planned": _set_values(each)} for each in changes],
         runs=sorted(run_ids),
+        unbound_tags=list_unbound_tags(root),
         slice=root.state.slice_name,
     )
     return set(restored)
@@ -104,48 +104,6 @@ def _mask_kept_parts(planned: Json, present: Json) -> Json:
         else:
             masked[key] = _mask_kept_parts(planned[key], present[key])
     return masked
-
-
-def find_unknown_arguments(root: RootModule, change: PlannedChange) -> dict[str, bool]:
-    """Return the arguments that set an unknown value, each with whether only references do so."""
-    if change.node not in root.configuration or change.actions == ("delete",):
-        return {}
-    planned = planned_values(change)
-    found = {}
-    for name, member in read_body(root.configuration, change.node).items():
-        if unknown := list(_find_unknown(member, planned.get(name))):
-            found[name] = all(unknown)
-    return found
-
-
-def _find_unknown(member: terms.Term, planned: Json) -> Iterator[bool]:
-    """Yield for each unknown value that a member sets whether that is a mere reference.
-
-    The provider computes the other parts, such as `uid` in a Kubernetes `metadata` block. So those
-    can be unknown, and still hide no edit.
-    """
-    planned = without_type(planned)
-    if not has_unknown(planned) or member == terms.Literal(None):
-        return
-    if not (has_only_blocks(member) and isinstance(planned, list | dict)):
-        yield _only_refers(member)
-    elif isinstance(planned, list):
-        for element in planned:
-            yield from _find_unknown(member, element)
-    else:
-        for block in nested_blocks(member):
-            for name, inner in block.fields.items():
-                for is_reference in _find_unknown(inner, planned.get(name)):
-                    yield is_reference and not is_dynamic(member)
-
-
-def _only_refers(term: terms.Term) -> bool:
-    """Return whether a term has no function, operator, template or dynamic block."""
-    for part in terms.walk(term):
-        is_call = isinstance(part, terms.Call) and part.function != "[*]"
-        if is_call or isinstance(part, terms.Unparsed):
-            return False
-    return True
 
 
 def find_losing_outputs(

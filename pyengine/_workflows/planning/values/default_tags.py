@@ -9,10 +9,18 @@ _OWN_TAGS: Final = {"tags_all": "tags", "terraform_labels": "labels"}
 _ATTRIBUTES: Final = frozenset({*_OWN_TAGS, *_OWN_TAGS.values(), "effective_labels"})
 
 
-def find_retagged_keys(change: PlannedChange) -> set[str]:
-    """Return the keys of the default tags that an update changes, if it changes nothing else."""
+def find_retagged_keys(change: PlannedChange, *, allows_unknown: bool = False) -> set[str]:
+    """Return the keys of the default tags that an update changes, if it changes nothing else.
+
+    With `allows_unknown`, it may also leave other attributes unknown.
+    """
     is_update = change.is_managed and change.action == "update"
-    if not is_update or change.unknown_paths or not change.updated <= _ATTRIBUTES:
+    ignored = change.unknown_attributes - _ATTRIBUTES if allows_unknown else set()
+    if (
+        not is_update
+        or change.unknown_attributes - ignored
+        or change.updated - ignored - _ATTRIBUTES
+    ):
         return set()
     for merged, own in _OWN_TAGS.items():
         if merged in change.updated:

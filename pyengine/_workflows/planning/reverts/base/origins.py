@@ -21,6 +21,8 @@ from pyengine._workflows.configuration.block_arguments import configured_argumen
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.git import history
 from pyengine._workflows.git.work_tree import WorkTree
+from pyengine._workflows.planning.concurrency.retags import is_unbound_retag, without_unbound_values
+from pyengine._workflows.planning.concurrency.unknown_arguments import find_unknown_arguments
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.reverts.base import choice
 from pyengine._workflows.planning.reverts.base.comparison import (
@@ -33,7 +35,6 @@ from pyengine._workflows.planning.reverts.base.plan import BaseBlock, plan_base
 from pyengine._workflows.planning.reverts.last_runs import LastRun
 from pyengine._workflows.planning.reverts.search import Revert, objects_of, only_for
 from pyengine._workflows.planning.reverts.source import hash_name
-from pyengine._workflows.planning.reverts.values import find_unknown_arguments
 from pyengine._workflows.terraform.plan import PlannedChange
 
 
@@ -175,7 +176,7 @@ class Origins:
             blocks |= plan_base(root, self._variables, self._flags, base, affected)
         for change in changes:
             block = blocks.get(node_of(change.stored_address))
-            judgement = _compare(change, block) if block else Judgement(Origin.INHERITED)
+            judgement = _compare(root, change, block) if block else Judgement(Origin.INHERITED)
             self._judgements[change.address] = judgement
 
 
@@ -190,7 +191,7 @@ def _may_roll_back(tree: WorkTree, run: LastRun, start: str) -> bool:
     )
 
 
-def _compare(own: PlannedChange, block: BaseBlock) -> Judgement:
+def _compare(root: RootModule, own: PlannedChange, block: BaseBlock) -> Judgement:
     if block.obstacle:
         origin = Origin.MIXED if block.is_deleted else Origin.UNKNOWN
         return Judgement(origin, block.obstacle, is_edited=block.is_edited)
@@ -199,9 +200,10 @@ def _compare(own: PlannedChange, block: BaseBlock) -> Judgement:
     is_stored = not (own.actions == ("create",) or own.is_import)
     if block.is_absent and is_stored:
         base = replace(own, actions=("delete",))
-    if base is None:
+    if base is None or is_unbound_retag(root, base):
         return Judgement(Origin.OWN)
     if COPY_PREFIX in repr(base.after):
         return Judgement(Origin.UNKNOWN, "its values contain the path of the checkout")
-    origin = Origin.INHERITED if is_same_change(own, base) else Origin.MIXED
+    is_same = is_same_change(without_unbound_values(root, own), base)
+    origin = Origin.INHERITED if is_same else Origin.MIXED
     return Judgement(origin, base_change=base, is_edited=block.is_edited)
