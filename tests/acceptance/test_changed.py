@@ -78,7 +78,7 @@ R "a" {
   }
 }
 R "b" { input = [T.network.id, var.b] }
-R "always" { input = fileset(lower("."), "*.nothing") }
+R "always" { input = fileset(title("."), "*.nothing") }
 variable "a" { default = 1 }
 variable "b" { default = 1 }
 """

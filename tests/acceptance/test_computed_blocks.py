@@ -10,11 +10,12 @@ from tests.support.scoped_plans import is_native
 pytestmark = pytest.mark.slow
 
 # A topic is the content of the file that it names, if there is one.
+# kl does not compute `trim`, so it cannot tell the path.
 COMPUTED = REPOS.replace(
     'jsondecode(file("repos.json"))',
     """{
       for key, topic in jsondecode(file("repos.json")) :
-      key => try(file("topics/${key}-${topic}"), topic)
+      key => try(file("topics/${key}-${trim(topic, " ")}"), topic)
     }""",
 )
 
@@ -65,8 +66,8 @@ def test_only_opentofu_plans_everything_for_templatestring(estate):
 
 @pytest.mark.costly
 def test_a_computed_path_in_the_providers_settings_reads_all_keys(estate):
-    address = """provider "restapi" { uri = file("${jsondecode(file("name.json"))}.txt") }"""
-    files = f'-- name.json --\n"uri"\n-- uri.txt --\n{estate.cloud.url}'
+    address = """provider "restapi" { uri = file("${trim(file("name"), "\\n")}.txt") }"""
+    files = f"-- name --\nuri\n-- uri.txt --\n{estate.cloud.url}"
     estate.create(f"{REPOS}-- provider_override.tf --\n{address}\n{files}")
     estate.terraform.write(f"{estate.cloud.url}/other", "uri.txt")
     estate.cloud.objects |= {f"/other/repos/{key}": {"id": key, "topic": "other"} for key in KEYS}

@@ -131,7 +131,7 @@ def test_a_reader_with_its_own_password_gets_no_token(root, other):
 
 def test_a_password_that_may_be_empty_stops_the_plan(root, other):
     url, received = other
-    root.write(reader(f'{{ address = "{url}", password = trimspace(" ") }}'))
+    root.write(reader(f'{{ address = "{url}", password = trim(" ", " ") }}'))
     done = root.attempt("plan")
     assert UNSURE in " ".join(done.err.split())
     assert (done.exit_code, received) == (1, [])
@@ -141,8 +141,8 @@ def test_a_password_that_may_be_empty_stops_the_plan(root, other):
 @pytest.mark.parametrize(("text", "expected"), [("b", {"Basic a2w6Yg=="}), (" ", set())])  # kl:b
 def test_a_computed_password_counts_in_coalesce(root, other, text, expected):
     url, received = other
-    password = f'coalesce(trimspace("{text}"))'
-    root.write(reader(f'{{ address = trimspace("{url}"), password = {password} }}'))
+    password = f'coalesce(trim("{text}", " "))'
+    root.write(reader(f'{{ address = trim("{url}", " "), password = {password} }}'))
     assert "your token" not in root.attempt("plan").err
     assert set(received) == expected
 
@@ -160,9 +160,9 @@ def test_a_saved_plan_has_its_password(root, other):
 @pytest.mark.parametrize(
     "address",
     [
-        'yamldecode(file("teams.yml")).dns',
-        pytest.param('"OWN${trimspace("")}/v1/states/dns"', marks=pytest.mark.slow),
-        pytest.param('1 == 2 ? "OWN/v1/states/dns" : "OTHER"', marks=pytest.mark.slow),
+        'trim(yamldecode(file("teams.yml")).dns, " ")',
+        pytest.param('"OWN${title("")}/v1/states/dns"', marks=pytest.mark.slow),
+        pytest.param('title("a") == "" ? "OWN/v1/states/dns" : "OTHER"', marks=pytest.mark.slow),
     ],
 )
 def test_an_unknown_server_stops_the_plan(guarded, root, other, address):
@@ -177,7 +177,7 @@ def test_an_unknown_server_stops_the_plan(guarded, root, other, address):
 
 @pytest.mark.slow
 def test_an_exported_password_ends_the_stop(guarded, root):
-    root.write(reader(f'{{ address = trimspace("{guarded.server.backend("dns").address}") }}'))
+    root.write(reader(f'{{ address = trim("{guarded.server.backend("dns").address}", " ") }}'))
     assert root.attempt("plan").exit_code == 1
     root.variables.update(TF_HTTP_USERNAME="kl", TF_HTTP_PASSWORD=root.variables["KL_TOKEN"])
     root("plan")
@@ -227,16 +227,19 @@ def test_a_server_that_the_user_trusts_gets_the_token(root, other):
     "address",
     [
         '"${local.states}/dns"',
-        '"${local.states}/${lower("DNS")}"',
+        '"${local.states}/${strrev("snd")}"',
         "local.computed",
-        '1 == 1 ? "${local.states}/dns" : "${local.states}/other"',
+        '"${local.computed}${title("")}"',
+        'yamldecode(file("teams.yml")).dns',
+        'title("") == "" ? "${local.states}/dns" : "${local.states}/other"',
     ],
 )
 def test_a_reader_of_the_same_server_works(guarded, root, address):
     values = f"""locals {{
       states   = "{guarded.server.url}/v1/states"
-      computed = "${{local.states}}/${{lower("D")}}n${{lower("S")}}"
+      computed = "${{local.states}}/${{strrev("d")}}n${{strrev("s")}}"
     }}\n"""
+    root.write(f"dns: {guarded.server.url}/v1/states/dns", "teams.yml")
     root.write(values + reader(f"{{ address = {address} }}"))
     done = root.attempt("plan")
     assert done.exit_code == 0, done.err

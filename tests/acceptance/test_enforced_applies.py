@@ -125,7 +125,7 @@ def test_an_apply_that_ends_before_terraform_starts_leaves_no_lock(backend, terr
     reader = """
 data "terraform_remote_state" "other" {
   backend = "http"
-  config  = { address = file("address") }
+  config  = { address = trim(file("address"), " ") }
 }
 """
     other = backend.server.backend()

@@ -98,7 +98,7 @@ always_plan = ["null_resource"]
 
 
 def test_a_probe_shows_that_a_block_without_a_cached_result_is_unedited(folder, backend):
-    team = team_with(folder, backend, 'join("", [for name in ["database.txt"] : file(name)])')
+    team = team_with(folder, backend, 'file(trim("database.txt", " "))')
     team.main.commit("database.txt", "size-1", "size-2")
     team.main.kl(APPLY)
     bob = team.clone("bob")

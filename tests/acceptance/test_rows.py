@@ -186,7 +186,7 @@ def test_a_constant_override_is_an_input(terraform, override, skipping):
 NOTICES = """
 locals { files = merge(local.org.teams, { r1 = "b" }) }
 R "notice" {
-  for_each = { for name, source in local.files : name => file("texts/${source}") }
+  for_each = { for name, source in local.files : name => file("texts/${trim(source, " ")}") }
   input    = each.value
 }
 -- texts/a --
@@ -218,7 +218,10 @@ def test_entries_from_computed_paths_are_skipped(terraform):
 
 @pytest.mark.costly
 def test_a_computed_path_in_the_body_is_named_as_the_obstacle(terraform):
-    create(terraform, NOTICES + "-- other.tf --\n" + loop('file("texts/${local.files[each.key]}")'))
+    create(
+        terraform,
+        NOTICES + "-- other.tf --\n" + loop('file("texts/${trim(local.files[each.key], " ")}")'),
+    )
     terraform.write("new", "texts/b")
     assert "no entry, because terraform_data.other reads a computed path" in compare(terraform)
 

@@ -4,8 +4,9 @@ import json
 
 import pytest
 
+from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.configuration.checkout import Checkout
-from pyengine._workflows.configuration.evaluation import UNKNOWN, Values, constant
+from pyengine._workflows.configuration.evaluation import UNKNOWN, Values
 from pyengine.backend_block import written_backend
 from pyengine.module_directory import configuration_files, uses_tofu
 from pyengine.quoting import quoted
@@ -26,7 +27,7 @@ def values_in(top, files, flags=()):
         ('join("-", toset(["b", "a", "b"]))', "a-b"),
         ('toset(["a"])[0]', UNKNOWN),
         ('tolist(toset(["b", var.x]))[0]', UNKNOWN),
-        ('tomap({a = 1, b = "x"}).a', "1"),
+        ('tomap({a = 1, b = "x"}).b', "x"),
         ('true ? "a" : false ? "b" : "c"', "a"),
         ('(true ? false : true) ? "b" : "c"', "c"),
         ('true ? "a" : var.x', "a"),
@@ -49,8 +50,8 @@ def values_in(top, files, flags=()):
         ("<<-E\n  a\n   \n\tb\n  E", " a\n   \nb\n"),
     ],
 )
-def test_expressions(text, expected):
-    assert repr(constant(text)) == repr(expected)
+def test_expressions(tmp_path, text, expected):
+    assert repr(values_in(tmp_path, {}).of(text)) == repr(expected)
 
 
 @pytest.mark.parametrize(
@@ -86,13 +87,15 @@ def test_an_argument_is_converted_to_the_variables_type(tmp_path):
         ({"for_each": 'toset(["b", "a", "b"])'}, ["a", "b"]),
         ({"for_each": 'true ? toset(["a"]) : []'}, ["a"]),
         ({"for_each": 'false ? toset(["a"]) : []'}, []),
-        ({"for_each": '["a", "b"]'}, [UNKNOWN]),
-        ({"for_each": 'toset(["a", var.x])'}, [UNKNOWN]),
+        ({"for_each": '{ for key in ["a"] : key => 1 if var.x }'}, [UNKNOWN]),
+        ({"for_each": 'toset(["a", var.x])'}, [UNKNOWN, "a"]),
         ({"count": '"0"'}, []),
     ],
 )
-def test_instances(given, expected):
-    assert [each.of("each.key") for each in Values(None, None).instances(given)] == expected
+def test_instances(tmp_path, given, expected):
+    ((name, text),) = given.items()
+    values = values_in(tmp_path, {"main.tf": f'resource "t" "a" {{ {name} = {text} }}'})
+    assert [each.of("each.key") for each in values.instances_of(Node("", "t.a"))] == expected
 
 
 @pytest.mark.parametrize(
@@ -111,8 +114,8 @@ def test_templates_in_json(tmp_path, template, expected):
 
 
 @pytest.mark.parametrize("text", ['"\\\n\b\f\0', "${a}%{b}", "$"])
-def test_a_quoted_string_has_its_text(text):
-    assert constant(quoted(text)) == text
+def test_a_quoted_string_has_its_text(tmp_path, text):
+    assert values_in(tmp_path, {}).of(quoted(text)) == text
 
 
 def test_the_files_of_each_binary(tmp_path):

@@ -251,7 +251,7 @@ def test_keys_of_workspaces_and_disabled_readers(repository):
     ("files", "reason"),
     [
         ({"r.tf": 'variable "k" {}\n' + reader("var.k")}, "no state records it"),
-        ({"r.tf": reader('lower("NET.tfstate")')}, "key cannot be evaluated"),
+        ({"r.tf": reader('strrev("etatsft.ten")')}, "key cannot be evaluated"),
         (
             {"r.tf": reader('"${each.key}.tfstate"', '  for_each = toset(["net", "other"])\n')},
             "imported from s3://sw/other.tfstate",

@@ -44,11 +44,11 @@ R "queue" {
 R "secret" { input = "${var.pin} ${data.local_sensitive_file.tag.content}" }
 R "unknown" {
   input = jsonencode([
-    T.queue.id, data.local_file.late.content, file(lower("../FEED")), fileset("..", "f*"),
+    T.queue.id, data.local_file.late.content, file(trim("../feed", " ")), fileset("..", "f*"),
     templatefile("../template", {}), plantimestamp(),
   ])
 }
-R "shown" { input = file(lower("../TEMPLATE")) }
+R "shown" { input = file(trim("../template", " ")) }
 """
 
 
@@ -101,7 +101,7 @@ def test_the_summary_names_each_input_that_is_not_bound(repository):
     others = {
         "calls in file:../template": "not evaluated",
         "data.local_file.late": "read during the apply",
-        'file(lower("../FEED")) in terraform_data.unknown': "not evaluated",
+        'file(trim("../feed", " ")) in terraform_data.unknown': "not evaluated",
         'fileset("..", "f*") in terraform_data.unknown': "not evaluated",
         "plantimestamp()": "not evaluated",
         "var.session": "ephemeral",

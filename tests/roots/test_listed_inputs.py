@@ -31,8 +31,10 @@ FOLLOWED = [
     'input = [for n in (true ? local.names : []) : templatefile("${n}.txt", {})]',
     'input = "%{for n in local.names}${file("${n}.txt")}%{endfor}"',
     'for_each = local.names\ninput = filemd5("${each.key}.txt")',
-    'for_each = toset([for n in local.names : "${n}.txt" if n != "b"])\ninput = file(each.key)',
+    'for_each = toset([for n in local.names : "${n}.txt" if var.missing])\ninput = file(each.key)',
     'for_each = { for n in local.names : upper(n) => n }\ninput = file("${each.value}.txt")',
+    'input = [for n in local.names : file("${trimsuffix(lower(n), ".yml")}.txt")]',
+    'dynamic "rule" {\nfor_each = local.names\ncontent { text = file("${rule.value}.txt") }\n}',
 ]
 DOUBTFUL = [
     'input = fileset(var.missing, "*")',
@@ -43,14 +45,14 @@ DOUBTFUL = [
     'input = fileset("users", "../users/*")',
     "input = file(tolist(local.names)[0])",
     'input = file(join("", local.names))',
-    "input = [for n in local.names : file(upper(n))]",
+    "input = [for n in local.names : file(title(n))]",
     "input = [for n in local.names : file(file(n))]",
     "input = [for i, n in tolist(local.names) : file(i)]",
     "input = [for n in local.names : [for n in var.missing : file(n)]]",
     'input = [for n in local.names : "%{for n in var.missing}${file(n)}%{endfor}"]',
     "input = [for n in local.names : <<E\n%{~ for n in var.missing ~}\n${file(n)}%{endfor}\nE\n]",
     "input = [for n in local.shadowed : file(n)]",
-    "for_each = { for n in local.names : upper(n) => n }\ninput = file(each.key)",
+    "for_each = { for n in local.names : title(n) => n }\ninput = file(each.key)",
 ]
 EDITS = ["echo 3 >users/a", "touch users/c", "mv users/b users/c", "rm users/a", "echo 3 >shared"]
 

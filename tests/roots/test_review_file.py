@@ -68,7 +68,7 @@ def test_each_invocation_of_an_action_counts(service):
     assert unreviewed(service, [invoke], [invoke] * 3) == [1, 2]
 
 
-@pytest.mark.parametrize("source", ['"..\\\\two"', '"./link"', '"../${lower("TWO")}"'])
+@pytest.mark.parametrize("source", ['"..\\\\two"', '"./link"', '"../${strrev("owt")}"'])
 def test_the_digest_covers_a_module_however_it_is_reached(tmp_path, source):
     files = {
         "app/main.tf": f'module "m" {{ source = {source} }}',

@@ -69,10 +69,11 @@ def found_in(top, files, flags=()):
             ["net"],
         ),
         ({"a.tf": remote('"S/${var.e}"') + 'variable "e" {}'}, [UNKNOWN]),
-        ({"a.tf": remote('"S/${lower("A")}"')}, [UNKNOWN]),
+        ({"a.tf": remote('"S/${lower("A")}"')}, ["a"]),
+        ({"a.tf": remote('"S/${terraform.workspace}"')}, [UNKNOWN]),
         ({"a.tf": remote('"S/%{if true}a%{endif}"')}, [UNKNOWN]),
         ({"a.tf": remote("local.a") + "locals {\na = local.b\nb = local.a\n}"}, [UNKNOWN]),
-        ({"a.tf": remote('1 == 2 ? "S/a" : "S/b"')}, [UNKNOWN]),
+        ({"a.tf": remote('1 == 2 ? "S/a" : "S/b"')}, ["b"]),
         ({"a.tf": 'data "terraform_remote_state" "x" { backend = "http" }'}, [UNKNOWN]),
     ],
 )  # fmt: skip

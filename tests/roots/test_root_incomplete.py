@@ -117,7 +117,7 @@ def test_lookups_behind_declarations_and_unknown_addresses(repository):
     repository.root(
         "hidden",
         lookup + 'data "terraform_remote_state" "net" {\nbackend = "http"\n'
-        'config = { address = trimspace("STATES/net") }\n}\nR "a" { input = O.net.v }',
+        'config = { address = trim("STATES/net", " ") }\n}\nR "a" { input = O.net.v }',
     )
     incomplete = dict.fromkeys(["declared", "hidden"], "incomplete")
     assert repository.plan().results == {"net": "changes"} | incomplete
@@ -132,7 +132,7 @@ def test_a_reader_with_an_unknown_address_and_no_preview_is_incomplete(repositor
         repository.root(
             f"of-{name}",
             'data "terraform_remote_state" "up" {\nbackend = "http"\n'
-            f'config = {{ address = trimspace("STATES/{name}") }}\n}}\n'
+            f'config = {{ address = trim("STATES/{name}", " ") }}\n}}\n'
             'R "a" { input = [O.up.v, fileset(path.module, "*.tf")] }',
         )
     repository.apply()

@@ -15,6 +15,7 @@ variable "env" { default = "dev" }
 variable "unset" { default = null }
 variable "missing" {}
 locals { names = toset(["a", "b"]) }
+locals { files = { prod = "a.yml" } }
 """
 MODULE = """
 variable "name" {}
@@ -44,19 +45,31 @@ EXACT = {
     call("for_each = local.names", "name = each.key"): "m/a.yml m/b.yml",
     call("count = 0", "name = var.env"): "m/prod.yml",
     call("count = 1", 'name = "a"', 'other = file("${count.index}.yml")'): "0.yml m/a.yml",
+    thing("input = [for name in local.names : file(name)]"): "a b",
+    thing('input = [for no, /* a */ var in [{ env = "a" }] : file(var.env)]'): "a",
+    thing('input = file("${lower(upper(var.env))}.yml")'): "prod.yml",
+    thing('input = file(var.env == "prod" ? "prod.yml" : "dev.yml")'): "prod.yml",
+    thing('input = var.env == "prod" ? file("${var.env}.yml") : file("b.yml")'): "b.yml prod.yml",
+    thing('input = file(try(local.files[var.env], "b.yml"))'): "a.yml",
+    thing('input = file("${split("-", replace("a_b", "_", "-"))[1]}.yml")'): "b.yml",
 }
 INEXACT = [
+    thing('input = file(var.missing ? "a.yml" : "b.yml")'),
+    thing('input = file(try(data.terraform_remote_state.a.outputs.name, "b.yml"))'),
+    thing('input = file("${path.cwd}/a.yml")'),
     thing("input = file(var.missing)"),
     thing("input = file(terraform_data.b.output)"),
     thing('input = file("${terraform.workspace}.yml")'),
     thing('input = file(file("${var.env}.yml"))'),
     thing("input = file([var.env]...)"),
-    thing("input = [for name in local.names : file(name)]"),
-    thing('input = [for var in [{ env = "a" }] : file(var.env)]'),
-    thing('input = [for no, /* a */ var in [{ env = "a" }] : file(var.env)]'),
     thing('input = "%{for var in local.list}${file(var.env)}%{endfor}"'),
-    thing("for_each = local.names", 'dynamic "each" {\ncontent { a = file(each.key) }\n}'),
-    thing('dynamic "a" {\niterator = var\ncontent { a = file(var.env) }\n}'),
+    thing(
+        "for_each = local.names",
+        'dynamic "each" {\nfor_each = var.missing\ncontent { a = file(each.key) }\n}',
+    ),
+    thing(
+        'dynamic "a" {\nfor_each = var.missing\niterator = var\ncontent { a = file(var.env) }\n}'
+    ),
     thing("for_each = var.missing", "input = file(each.key)"),
     call("for_each = var.missing", "name = each.key"),
 ]
@@ -84,6 +97,14 @@ def test_an_exact_path_is_hashed_for_every_instance(tmp_path, text):
 def test_any_other_path_is_always_planned(tmp_path, text):
     _, reasons = read(tmp_path, text)
     assert "computed path" in reasons[0]
+
+
+def test_a_path_can_come_from_a_file_a_json_block_and_an_override(tmp_path):
+    (tmp_path / "index.yml").write_text("prod: a.yml")
+    (tmp_path / "b.tf.json").write_text('{"locals": {"b": "${file(\\"${var.env}.txt\\")}"}}')
+    (tmp_path / "override.tf").write_text(thing("input = [local.b, file(local.index[var.env])]"))
+    text = thing("input = 1") + '\nlocals { index = yamldecode(file("index.yml")) }'
+    assert read(tmp_path, text) == (["a.yml", "index.yml", "prod.txt"], [])
 
 
 def test_a_value_that_is_no_path_is_not_quoted(tmp_path):

@@ -150,7 +150,7 @@ def test_an_unknown_address_in_a_downloaded_module_goes_last(repository, service
     repository.write(
         ".source/main.tf",
         'data "terraform_remote_state" "z" {\nbackend = "http"\n'
-        'config = { address = trimspace("STATES/z") }\n}\noutput "v" { value = O.z.v }',
+        'config = { address = trim("STATES/z", " ") }\n}\noutput "v" { value = O.z.v }',
     )
     call = f'module "m" {{ source = "{repository.top}/.source" }}'
     repository.root("a", f'{call}\noutput "v" {{ value = module.m.v }}')

@@ -117,7 +117,7 @@ def test_a_provider_is_downloaded_once(repository):
 def test_a_root_of_unknown_order_goes_last(repository, service):
     reader = (
         'data "terraform_remote_state" "up" {\nbackend = "http"\n'
-        'config = { address = trimspace("STATES/%s") }\n}\noutput "v" { value = O.up.v }'
+        'config = { address = trim("STATES/%s", " ") }\n}\noutput "v" { value = O.up.v }'
     )
     repository.root("a", reader % "z")
     repository.root("z", 'output "v" { value = "one" }')

@@ -27,7 +27,6 @@ def find_set_arguments(
     Only the `wanted` arguments of each type are evaluated, with the root module's `values`.
     `is_certain` says whether the variables of a block have the values that its applies get.
     """
-    assert values.configuration is not None
     found = {}
     for node in values.configuration.nodes("resource"):
         body = read_body(values.configuration, node)

@@ -64,7 +64,7 @@ class Checkout(Configuration):
             return None
         kind, body = self._backend_block
         hidden = () if with_variables else self.module("").keys("var")
-        values = Values(self, self.variables, known=dict.fromkeys(hidden, UNKNOWN))
+        values = Values(self, self.variables, given=dict.fromkeys(hidden, UNKNOWN))
         own = hcl.Body(
             [entry for entry in body.entries if entry[0] != "workspaces"], body.expressions
         )

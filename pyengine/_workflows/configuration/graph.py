@@ -34,6 +34,7 @@ class Configuration:
         self.installed = {module.key: module for module in read_installed(data)}
         self._directories: dict[str, ModuleDirectory] = {}
         self._modules: dict[str, ModuleDirectory] = {}
+        self._called = {"": True}
         self.providers = ProviderGraph(self)
 
     def module_path(self, module: str) -> str:
@@ -182,13 +183,15 @@ class Configuration:
         return ""
 
     def __contains__(self, node: Node) -> bool:
-        return node.module in self._called and (
+        return self._is_called(node.module) and (
             not node.key or node.key in self.module(node.module)
         )
 
-    @cached_property
-    def _called(self) -> frozenset[str]:
-        return frozenset(self.modules)
+    def _is_called(self, module: str) -> bool:
+        """This reads only the callers, so it also works while modules are being found."""
+        if module not in self._called:
+            self._called[module] = parent(module) in self
+        return self._called[module]
 
     def closure(
         self, start: Iterable[Node], *, order: bool = False, guesses: bool = True

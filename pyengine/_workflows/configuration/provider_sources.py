@@ -33,7 +33,8 @@ class ComputedSources:
             template = configuration.providers.source_of(block)
             if is_template(template):
                 values = Values(configuration, Variables(configuration.directory, flags))
-                self._sources[block] = _as_source(values.at_init(block.module, f'"{template}"'))
+                source = values.before_expansion(block.module).of(f'"{template}"')
+                self._sources[block] = _as_source(source)
 
     def source_of(self, block: Node) -> str | None:
         """Return the source of any provider block, or None if it is unknown."""

@@ -12,11 +12,18 @@ import hashlib
 import os
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Final
 
+import msgspec
+
+from pyengine._workflows.configuration.arguments import to_native
 from pyengine._workflows.configuration.directory import stamp
 from pyengine._workflows.configuration.items import UnreadableError
 from pyengine._workflows.configuration.json_syntax import JsonFile
 from pyengine._workflows.configuration.syntax import NativeFile
+from pyengine.quoting import quoted
+
+_decode: Final = msgspec.json.Decoder(float_hook=msgspec.Raw).decode  # a number keeps its text
 
 
 class Variables:
@@ -99,3 +106,10 @@ class Variables:
         self.assignments[digest] = found
         for name, text in found:
             self.texts.setdefault(name, []).append(text)
+
+
+def expression_in_file(text: str) -> str:
+    """Return the expression in the text of a variable file's assignment, in native syntax."""
+    if text.startswith("json "):
+        return to_native(_decode(text.removeprefix("json ")), quoted)
+    return text.partition("=")[2].strip()

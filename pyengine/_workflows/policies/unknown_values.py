@@ -142,7 +142,7 @@ def _read_files(plan: PlanJson, configuration: Configuration) -> dict[str, dict[
     if not wanted:
         return {}
     variables = {f"var.{name}": given.get("value") for name, given in plan.variables.items()}
-    values = Values(configuration, Variables(configuration.directory, []), known=variables)
+    values = Values(configuration, Variables(configuration.directory, []), given=variables)
     with_value = find_set_arguments(values, wanted, lambda _: True)
     return {
         show(node): {

@@ -14,11 +14,11 @@ from typing import Final, Protocol
 
 from pyengine._workflows.configuration import terms
 from pyengine._workflows.configuration.conversion import UNKNOWN, Value
-from pyengine._workflows.configuration.expressions import ANY
+from pyengine._workflows.configuration.expressions import ANY, is_file_function
 from pyengine._workflows.configuration.items import FallbackError
 from pyengine._workflows.configuration.terms import Term
 from pyengine._workflows.configuration.tracing import functions, joins
-from pyengine._workflows.configuration.tracing.files import DECODERS, Files, reads_file
+from pyengine._workflows.configuration.tracing.files import DECODERS, Files
 from pyengine._workflows.configuration.tracing.sources import (
     NOTHING,
     Aspect,
@@ -208,7 +208,7 @@ class Evaluator:
     def _apply(self, term: terms.Call, arguments: list[Traced]) -> Traced:
         """Return the result of a function, which may read a file or decode its text."""
         function = term.function
-        if reads_file(function) and arguments:
+        if is_file_function(function) and arguments:
             path = as_key(arguments[0]).content
             if path is UNKNOWN:
                 path = ANY if term.expands else self._pattern(term.arguments[0])
@@ -254,7 +254,7 @@ class Evaluator:
         entries, dropped = [], set[Source]()
         # The sources of the condition, for each name in the collection.
         conditions: dict[object, Reads] = defaultdict(frozenset)
-        for entry, inner in self._iterations(term, collection):
+        for entry, inner in self.iterations(term, collection):
             condition = inner.value(term.condition) if term.condition else Traced(content=True)
             if term.condition:
                 name = (
@@ -294,7 +294,7 @@ class Evaluator:
             result.removal = (lambda _: collection.shape) if has_index else collection.absence
         return Traced(functions.grouped(result, as_lists=term.groups), over.reads)
 
-    def _iterations(
+    def iterations(
         self, term: terms.For, collection: Collection
     ) -> Iterator[tuple[Entry, "Evaluator"]]:
         """Yield each entry, and an evaluator that knows the names of the loop."""

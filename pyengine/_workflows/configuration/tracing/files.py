@@ -18,7 +18,7 @@ from pyengine._workflows.configuration.data_files import (
     reads_further_files,
     walk,
 )
-from pyengine._workflows.configuration.expressions import ANY, FILE_CALL, NO_DATA
+from pyengine._workflows.configuration.expressions import ANY, NO_DATA
 from pyengine._workflows.configuration.file_sets import FileSet
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.named_files import content_digest
@@ -36,11 +36,6 @@ from pyengine._workflows.configuration.tracing.traced import ERROR, Text, Traced
 
 DECODERS: Final = ("yamldecode", "jsondecode", "csvdecode", "split")
 _CHART_FILE: Final = "Chart.yaml"
-
-
-def reads_file(function: str) -> bool:
-    """Return whether a function takes a path as its first argument."""
-    return FILE_CALL.fullmatch(f"{function}(".encode()) is not None
 
 
 class Files:

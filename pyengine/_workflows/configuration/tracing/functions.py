@@ -246,6 +246,9 @@ def _coalesce(values: Sequence[Traced]) -> Traced:
             break
         if value.content not in (None, ""):
             skipped = values[:number]
+            has_string = any(isinstance(each.content, str) for each in values)
+            if has_string and isinstance(value.content, int):
+                return as_key(value).reading(opaque(*values).reads)
             return unify(value, [*skipped, *values[number + 1 :]]).reading(reads_of(skipped))
     return opaque(*values)
 

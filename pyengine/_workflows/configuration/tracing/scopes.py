@@ -12,7 +12,6 @@ from typing import Final, NamedTuple
 
 from pyengine._workflows.configuration.addresses import Node, parent
 from pyengine._workflows.configuration.conversion import UNKNOWN, Value, convert
-from pyengine._workflows.configuration.evaluation import parse_type
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.tracing.data_sources import DataSources, is_from_data_source
 from pyengine._workflows.configuration.tracing.definitions import Definition, Definitions
@@ -34,14 +33,14 @@ from pyengine._workflows.configuration.tracing.traced import (
     known,
     opaque,
 )
-from pyengine._workflows.configuration.tracing.variable_types import with_type
+from pyengine._workflows.configuration.tracing.variable_types import parse_type, with_type
 
 Key = int | str | None
 # The instances of a larger `count` are not listed, so a reference to one reads all of them.
 _MAX_COUNT: Final = 100_000
 
 
-class _Call(NamedTuple):
+class ModuleInstance(NamedTuple):
     """An instance of a module call."""
 
     module: str = ""
@@ -60,12 +59,12 @@ class Scope:
         definitions: Definitions,
         files: Files,
         data: DataSources | None = None,
-        call: _Call | None = None,
+        call: ModuleInstance | None = None,
     ) -> None:
         """Without `data`, the attributes of data sources are opaque, and have no sources."""
         self._configuration, self._definitions, self._files = configuration, definitions, files
         self._data = data or DataSources()
-        self._module, self._keys, self._caller = _Call() if call is None else call
+        self._module, self._keys, self._caller = ModuleInstance() if call is None else call
         self.evaluator = Evaluator(self, files, self._caller.budget if self._caller else Budget())
         self._values: dict[str, Traced] = {}
         self.loop = cache(self._evaluate_loop)
@@ -193,8 +192,10 @@ class Scope:
         return self._inside(call, self._entry(call, key))
 
     def _inside(self, call: Node, entry: Entry | None) -> "Scope":
-        inner = _Call(call.called_module, self._keys_of(entry), self._instance(call, entry))
-        return Scope(self._configuration, self._definitions, self._files, self._data, inner)
+        inner = ModuleInstance(
+            call.called_module, self._keys_of(entry), self._instance(call, entry)
+        )
+        return type(self)(self._configuration, self._definitions, self._files, self._data, inner)
 
     def _keys_of(self, entry: Entry | None) -> tuple[Value, ...]:
         return (*self._keys, entry.key.content if entry else None)

@@ -3,6 +3,7 @@
 from dataclasses import replace
 from functools import partial
 
+from pyengine._workflows.configuration import terms
 from pyengine._workflows.configuration.conversion import UNKNOWN, Type, convert
 from pyengine._workflows.configuration.tracing.functions import call, to_set
 from pyengine._workflows.configuration.tracing.traced import (
@@ -15,6 +16,24 @@ from pyengine._workflows.configuration.tracing.traced import (
     select,
 )
 from pyengine._workflows.configuration.tracing.unification import unify_elements
+
+
+def parse_type(term: terms.Term | None) -> Type:
+    """Return the constraint in a `type` argument."""
+    match term:
+        case None:
+            return "any"
+        case terms.Literal(str(text)):  # in a JSON file
+            return parse_type(terms.parse(text))
+        case terms.Name("list" | "map" as name):
+            return name, "any"
+        case terms.Name(name):
+            return name
+        case terms.Call(function, [inner, *default]):
+            return function, parse_type(inner), *map(terms.constant, default)
+        case terms.Object(fields):
+            return {name: parse_type(inner) for name, inner in fields.items()}
+    return UNKNOWN
 
 
 def with_type(value: Traced, kind: Type) -> Traced:

@@ -92,8 +92,8 @@ class RemoteStateBlock:
         module = root.module(node.module)
         expressions = body_in(module, node.key)
         unknown_inputs = dict.fromkeys(module.keys("var"), UNKNOWN)
-        without_inputs = Values(root, root.variables, node.module, known=unknown_inputs)
-        instances = _instances(variants, node, expressions)
+        without_inputs = Values(root, root.variables, node.module, given=unknown_inputs)
+        instances = _instances(variants, node)
 
         backend = without_inputs.of(expressions.get("backend"))
         is_old_backend = backend in list(ARGUMENTS)  # a list, since the value may be unhashable
@@ -328,18 +328,14 @@ class RemoteStateBlock:
         return varying
 
 
-def _instances(
-    variants: Sequence[Checkout], node: Node, expressions: Body
-) -> list[tuple[Checkout, Values]]:
+def _instances(variants: Sequence[Checkout], node: Node) -> list[tuple[Checkout, Values]]:
     """Return the values in each instance of a block, in each variant of its root module."""
-    instances: list[tuple[Checkout, Values]] = []
-    for checkout in variants:
-        root_values = Values(checkout, checkout.variables)
-        for module_values in root_values.in_module(node.module, with_disabled=True):
-            # A block with `count = 0` counts once, because it may be enabled later.
-            block_values = list(module_values.instances(expressions)) or [module_values]
-            instances += [(checkout, values) for values in block_values]
-    return instances
+    # A block with `count = 0` counts once, because it may be enabled later.
+    return [
+        (checkout, values)
+        for checkout in variants
+        for values in Values(checkout, checkout.variables).instances_of(node, with_absent=True)
+    ]
 
 
 def _evaluate_source(

@@ -12,18 +12,19 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from itertools import takewhile
+from os.path import commonprefix
 from pathlib import Path
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol
 
 import msgspec
 
+from pyengine._workflows.configuration import terms
 from pyengine._workflows.configuration.addresses import Node, show
 from pyengine._workflows.configuration.bodies import nested_blocks, read_body
-from pyengine._workflows.configuration.evaluation import UNKNOWN, Value
+from pyengine._workflows.configuration.evaluation import UNKNOWN, Value, Values
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.remote_states import remote_states
-from pyengine._workflows.configuration.terms import Term
-from pyengine._workflows.configuration.url_beginnings import UrlValues, known_text
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.invocation import Invocation
 from pyengine._workflows.planning.preparing.state_client import StateClient
@@ -36,6 +37,7 @@ from pyengine.settings.trust import is_vouched_for, same_server
 from pyengine.state_url import names_state
 from pyengine.wording import listed
 
+_MAX_DEPTH: Final = 8  # ends the search in a cycle of local values
 _MAY_READ: Final = re.compile(rb"terraform_remote_state|\bmodule\b(?!\.)")
 
 
@@ -45,6 +47,16 @@ class _ShownVariable(msgspec.Struct):
 
 class _ShownPlan(msgspec.Struct):
     variables: dict[str, _ShownVariable] = {}
+
+
+class _Receiver(NamedTuple):
+    """An instance of a data source with an `http` backend whose password may be empty."""
+
+    node: Node
+    address: Value
+    # The text with which the address certainly begins.
+    beginning: str
+    is_password_known: bool
 
 
 class CheckedRoot(Protocol):
@@ -117,7 +129,7 @@ def _check_remote_states(root: CheckedRoot, args: Sequence[str]) -> None:
             "forbidden",
             f"cannot tell whether {root.binary.name} would send your token to another server in"
             f" {listed(sorted(set(unknown)))}; build the address from literals, variables and"
-            " local values, or set a password in that config. Write a computed password as"
+            " files, or set a password in that config. Write a computed password as"
             " coalesce(VALUE), so that it cannot be empty. If you trust every server that this"
             " configuration reads, export your token as TF_HTTP_PASSWORD, and your own name as"
             " TF_HTTP_USERNAME",
@@ -147,13 +159,15 @@ def _unreadable_readers(configuration: Configuration) -> list[str]:
 def _unknown_readers(root: CheckedRoot, variables: Variables) -> list[str]:
     """Return the data sources that may send the token to an untrusted server. Raise if one does."""
     unknown = []
-    for node, address, password in _token_receivers(root.configuration, variables):
+    for node, address, beginning, is_password_known in _token_receivers(
+        root.configuration, variables
+    ):
         # The rest of an address can change its server, unless the state's name has begun.
-        is_server_known = isinstance(address, str) or names_state(known_text(address))
-        url = address if isinstance(address, str) else f"{known_text(address)}any"
+        is_server_known = isinstance(address, str) or names_state(beginning)
+        url = address if isinstance(address, str) else f"{beginning}any"
         if is_server_known and _is_trusted(root, url):
             continue
-        if not is_server_known or password is UNKNOWN:
+        if not is_server_known or not is_password_known:
             unknown.append(show(node))
         else:
             raise KilolockError(
@@ -172,29 +186,61 @@ def _is_trusted(root: CheckedRoot, url: str) -> bool:
     return False
 
 
-def _token_receivers(
-    configuration: Configuration, variables: Variables
-) -> Iterator[tuple[Node, Value, Value]]:
-    """Yield the address and password of each `http` backend whose password may be empty."""
-    root_values = UrlValues(configuration, variables)
+def _token_receivers(configuration: Configuration, variables: Variables) -> Iterator[_Receiver]:
+    root_values = Values(configuration, variables)
     for node in remote_states(configuration):
         given = _arguments(configuration, node)
-        for module in root_values.in_module(node.module):
-            for values in module.instances(given):
-                backend = values.of(given.get("backend"))
-                if isinstance(backend, str) and backend != "http":
-                    continue
-                config = values.of(given.get("config", "{}"))
-                if not isinstance(config, dict):
-                    yield node, UNKNOWN, UNKNOWN
-                    continue
-                address, password = config.get("address"), config.get("password")
-                # Without an address, Terraform uses the user's own TF_HTTP_ADDRESS.
-                if address and (not password or password is UNKNOWN):
-                    yield node, address, password
+        for values in root_values.instances_of(node):
+            backend, config = (values.of(given.get(name)) for name in ("backend", "config"))
+            if config is None or (isinstance(backend, str) and backend != "http"):
+                continue
+            if not isinstance(config, dict):
+                yield _Receiver(node, UNKNOWN, "", is_password_known=False)
+                continue
+            written = _written(values, node, given["config"])
+            fields = written.fields if isinstance(written, terms.Object) else {}
+            address, password = config.get("address"), config.get("password")
+            has_password = password and password is not UNKNOWN
+            # Without an address, Terraform uses the user's own TF_HTTP_ADDRESS.
+            if (
+                address
+                and not has_password
+                and not _is_filled(values, node, fields.get("password"))
+            ):
+                beginning = _beginning(values, node, fields.get("address"))
+                yield _Receiver(node, address, beginning, password is not UNKNOWN)
 
 
-def _arguments(configuration: Configuration, node: Node) -> Mapping[str, Term]:
+def _written(values: Values, node: Node, term: terms.Term | None) -> terms.Term | None:
+    """Return a term, or the definition of the local value that it names."""
+    match term:
+        case terms.Step(terms.Name("local"), terms.Literal(name)):
+            return read_body(values.configuration, Node(node.module, f"local.{name}")).get("value")
+    return term
+
+
+def _is_filled(values: Values, node: Node, password: terms.Term | None) -> bool:
+    """Return whether a password cannot be empty. `coalesce` fails instead of being so."""
+    written = _written(values, node, password)
+    is_coalesced = isinstance(written, terms.Call) and written.function == "coalesce"
+    return is_coalesced or bool(_beginning(values, node, password))
+
+
+def _beginning(values: Values, node: Node, term: terms.Term | None, depth: int = 0) -> str:
+    """Return the text with which a string certainly begins, even if its end is unknown."""
+    if isinstance(value := values.of(term), str):
+        return value
+    match _written(values, node, term) if depth < _MAX_DEPTH else None:
+        case terms.Call("template", pieces):
+            known = list(takewhile(lambda text: isinstance(text, str), map(values.of, pieces)))
+            return "".join(known) + _beginning(values, node, pieces[len(known)], depth + 1)
+        case terms.Call("?", [_, *results]):
+            texts = [_beginning(values, node, result, depth + 1) for result in results]
+            return commonprefix(texts)  # noqa: RUF071 - they are not paths
+    return ""
+
+
+def _arguments(configuration: Configuration, node: Node) -> Mapping[str, terms.Term]:
     """Return the members of a data source, which may be inside a `check` block."""
     for check in configuration.nodes("check"):
         if check.module == node.module and configuration.fact(check, "data") == node.key:

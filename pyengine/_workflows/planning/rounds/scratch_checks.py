@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final
 
 from pyengine._workflows.configuration.addresses import Node, show
-from pyengine._workflows.configuration.computed_paths import ComputedPaths, FileRead
+from pyengine._workflows.configuration.computed_paths import ComputedPaths, FileCall
 from pyengine._workflows.configuration.cut import Cut
 from pyengine._workflows.configuration.data_files import templates
 from pyengine._workflows.configuration.expressions import (
@@ -83,7 +83,7 @@ def before_plan(
 def _check_templates(
     configuration: Configuration,
     node: Node,
-    reads: Iterable[FileRead],
+    reads: Iterable[FileCall],
     checked: set[tuple[str, str]],
 ) -> None:
     """Raise FallbackError if a node's template uses paths that may differ in the copy.
