@@ -20,6 +20,7 @@ FORMS = {
         "@M[@S]", "@M.a", "@L[@I]", "tolist(@L)[@I]", "element(@L, @I)", "@R.team", "@R.port",
         "try(@M[@S], @S)", "try(@L[@I], @S)", "try(@R.key, @S)", "try(@S, @S, @S)",
         "@O.*.port[@I]", "([@O, @O][*][*].team)[@I][0]",
+        "lookup(@M, @S)", "try(lookup(@M, @S), @S)", "coalesce(@I, @S)",
         "try([@S, @R.key][0], @S)", "lookup(@M, @S, @S)", 'lookup(@R, "key", @S)',
         "coalesce(@S, @S)", "(@B ? @S : @S)", "length(@L)", "length(@M)", "length(@O)", "@I", "@B",
         'join(",", @L)', 'format("%s-%v", @S, @S)', 'format("%d%%", @I)', '"${@S}"', '"${@S}${@S}"',

@@ -105,6 +105,8 @@ def to_set(collection: Collection) -> Collection:
 def _combine(function: str, arguments: Sequence[Traced]) -> Traced:
     """Return the result of a function of a collection and further arguments, or of scalars."""
     match function, arguments:
+        case "lookup", [Traced(Collection("map")) as table, key]:
+            return select(table, key)
         case "lookup", [Traced(Collection("map")) as table, key, default]:
             return _lookup(table, key, default)
         case "element", [Traced(Collection("list") as items) as table, Traced(int(index)) as key]:
