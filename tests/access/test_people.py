@@ -180,7 +180,7 @@ def test_persons_decide_only_if_both_runs_have_one(guarded, company, shop, heade
     assert is_own(company.sign_in("ann@example.org")) is not by_person
     assert is_own(company.sign_in(BOB), headers={})
     assert is_own(company.sign_in(BOB, run_id="7"))
-    assert is_own(guarded.token("state:read"))
+    assert is_own(guarded.token("state:read")) is not by_person
 
     query = "select actor, person from kl.apply_runs where state_name = %(name)s"
     assert guarded.server.rows(query, name=shop.name) == [("root@one", ANN)]
@@ -222,6 +222,35 @@ def test_a_colleague_learns_whose_run_it_was(company, shop, claims, in_messages,
         assert on_pages in page.text, path
 
 
+def test_two_stored_tokens_are_two_actors(guarded, company, shop):
+    ann, bob = (guarded.token("state:read", "state:write") for _ in range(2))
+    objects = [{"address": "terraform_data.b"}]
+    run = {"state": shop.name, "apply_id": str(uuid.uuid4())}
+    company.call(
+        ann, "begin_scoped_apply", **run, lane="full-trunk-fallback", slice="", actor="root@one",
+        objects=objects, git_commit="1" * 40,
+    ).raise_for_status()  # fmt: skip
+    guarded.request(ann, "POST", shop.path, json=state(2, resource("a"), resource("b")))
+    company.call(ann, "finish_scoped_apply", **run, status="committed").raise_for_status()
+    moves = [{"address": "terraform_data.a", "to": "terraform_data.c"}]
+    headers = DEFAULT_ACTOR | {"Kilolock-Actor": "root@one"}
+    company.call(ann, "move_resources", headers, state=shop.name, moves=moves, apply=True)
+
+    def only_warns(token, actor="root@two", **options):
+        caller = {"state": shop.name, "actor": actor, **options}
+        (run,) = company.call(token, "last_runs", **caller, objects=objects).json()
+        (move,) = company.call(token, "moved_away", **caller, addresses=["terraform_data.a"]).json()
+        assert run["actor"].startswith("root@one (token ")
+        assert run["only_warns"] == move["only_warns"]
+        return run["only_warns"]
+
+    assert only_warns(ann)
+    assert not only_warns(ann, "bob@two")  # a team may share one token
+    assert not only_warns(bob)
+    assert not only_warns(company.sign_in(BOB))
+    assert only_warns(bob, headers={})  # he has chosen that actor
+
+
 @pytest.mark.variant
 def test_a_state_mv_stops_only_other_persons(company, shop):
     moves = [{"address": "terraform_data.a", "to": "terraform_data.b"}]
@@ -238,7 +267,11 @@ def test_a_state_mv_stops_only_other_persons(company, shop):
 
 @pytest.mark.slow
 @pytest.mark.skipif("terraform" not in programs(), reason="terraform is not on PATH")
-def test_two_people_with_one_system_user_do_not_undo_each_other(guarded, company, tmp_path):
+@pytest.mark.parametrize("is_signed_in", [True, False], ids=["sign-ins", "stored tokens"])
+def test_two_people_with_one_system_user_do_not_undo_each_other(
+    guarded, company, tmp_path, is_signed_in
+):
+    stored = {email: guarded.token("state:read", "state:write") for email in (ANN, BOB)}
     terraform = Terraform(tmp_path.resolve(), programs()["terraform"])
     repository = Monorepo(terraform, guarded.server.url, f"shop/{uuid.uuid4()}")
     repository.root("app", 'R "a" { input = "old" }')
@@ -250,7 +283,8 @@ def test_two_people_with_one_system_user_do_not_undo_each_other(guarded, company
             subprocess.run(command, cwd=repository.top, check=True, capture_output=True)
 
     def apply(email, code=0, **variables):
-        usual = {"TF_HTTP_USERNAME": "x", "TF_HTTP_PASSWORD": company.sign_in(email), "CI": "0"}
+        token = company.sign_in(email) if is_signed_in else stored[email]
+        usual = {"TF_HTTP_USERNAME": "x", "TF_HTTP_PASSWORD": token, "CI": "0"}
         return repository.apply(code=code, **usual | variables)
 
     git("init -b main", "add .", "commit -m First", "checkout -b ann")
@@ -259,7 +293,11 @@ def test_two_people_with_one_system_user_do_not_undo_each_other(guarded, company
     apply(ANN)
     git("checkout main")
     stopped = apply(BOB, 1)
-    assert f"the work of {ANN}" in stopped.out + stopped.err
+    assert (f"the work of {ANN}" if is_signed_in else " (token ") in stopped.out + stopped.err
     # A CI job is another actor than Ann, even with her token.
     assert apply(ANN, 1, CI="1").results == {"app": "stopped"}
     assert apply(BOB, KL_ACTOR=getpass.getuser()).results == {"app": "applied"}
+
+    git("merge ann")
+    assert apply(BOB).results == {"app": "applied"}
+    assert apply(ANN).results == {}

@@ -36,24 +36,55 @@ as $$
     select coalesce(current_setting('kl.default_actor', true), '') = 'on';
 $$;
 
--- Return the caller's person, which is used to decide whether a run is the caller's own. Null
--- unless the caller uses the default actor, because an explicitly chosen actor takes precedence.
-create or replace function kl_internal.acting_person()
+-- The credential that tells two users apart, even if both have one system user, as root in
+-- containers: a person, or a stored token. A job has none, as each gets a new token. Inlined.
+create or replace function kl_internal.credential_of(p_principal text, p_identity jsonb)
+returns text
+language sql immutable parallel safe
+as $$
+    select case
+        when p_identity - 'token_name' = '{}' then p_principal
+        else 'person:' || kl_internal.person_of(p_identity)
+    end;
+$$;
+
+-- Return the caller's credential. Null unless the caller uses the default actor, because an
+-- explicitly chosen actor takes precedence.
+create or replace function kl_internal.acting_credential()
 returns text
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
-    select kl_internal.person_of(caller.identity)
+    select kl_internal.credential_of(caller.principal, caller.identity)
     from kl_internal.caller() as caller
     where kl_internal.has_default_actor();
 $$;
 
--- The person of an earlier run, or null unless that run used the default actor. Inlined.
-create or replace function kl_internal.acting_person_of(p_run kl_internal.apply_runs)
+-- The credential of an earlier run, or null unless that run used the default actor. Inlined.
+create or replace function kl_internal.acting_credential_of(p_run kl_internal.apply_runs)
 returns text
 language sql immutable parallel safe
 as $$
-    select case when p_run.has_default_actor then p_run.person end;
+    select case
+        when p_run.has_default_actor then coalesce('person:' || p_run.person, p_run.principal)
+    end;
+$$;
+
+-- Whether two commands are one actor's. Two persons are compared by their names alone. A token may
+-- be shared by a team, so it can only tell apart two actors of the same name. Inlined.
+create or replace function kl_internal.is_same_actor(
+    p_credential       text,
+    p_other_credential text,
+    p_has_same_name    boolean
+)
+returns boolean
+language sql immutable parallel safe
+as $$
+    select case
+        when p_credential <> p_other_credential then false
+        when p_credential = p_other_credential and starts_with(p_credential, 'person:') then true
+        else p_has_same_name
+    end;
 $$;
 
 -- How a message names the author of a run. A verified name that is not an email address is an
@@ -61,11 +92,30 @@ $$;
 -- with it. Inlined.
 create or replace function kl_internal.author_of_run(p_run kl_internal.apply_runs)
 returns text
-language sql immutable parallel safe
+language sql stable
 as $$
     select case
-        when kl_internal.acting_person_of(p_run) is null then p_run.actor
+        when p_run.has_default_actor is not true then p_run.actor
+        when p_run.person is null
+            then p_run.actor || coalesce(' (token ' || kl_internal.token_of_run(p_run) || ')', '')
         when p_run.person like '%@%' then p_run.person
         else p_run.actor || ' (ID ' || p_run.person || ')'
     end;
+$$;
+
+-- Return the name of a run's token. An environment's own database has no tokens, so there the name
+-- is known only once the run has saved.
+create or replace function kl_internal.token_of_run(p_run kl_internal.apply_runs)
+returns text
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select token.name
+    from kl_internal.tokens as token
+    where token.id = kl_internal.uuid_or_null(substr(p_run.principal, length('token:') + 1))
+    union all
+    select version.identity ->> 'token_name'
+    from kl_internal.state_versions as version
+    where version.state_id = p_run.state_id and version.run_id = p_run.id::text
+    limit 1;
 $$;

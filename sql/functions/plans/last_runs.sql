@@ -43,13 +43,13 @@ declare
     v_is_encrypted boolean := (kl_internal.current_version(v_state_id)).encrypted;
     v_reads_all    boolean :=
         kl_internal.may('state:read', v_state.environment_id, v_state.name, '');
-    v_person       text;
+    v_credential   text;
 begin
     if not kl_internal.has_run_with_commit(v_state_id) then
         return;
     end if;
 
-    v_person := kl_internal.acting_person();
+    v_credential := kl_internal.acting_credential();
     return query
     with changes as (
         select change.*
@@ -99,7 +99,7 @@ begin
     from by_run
     cross join lateral kl_internal.run_of(v_state_id, by_run.run_id) as run
     cross join lateral kl_internal.whose_run(
-        run, v_person, p_actor, p_is_unnamed_job,
+        run, v_credential, p_actor, p_is_unnamed_job,
         -- A caller that does not say what it works on may be another pull request of one actor.
         coalesce(p_work::jsonb, '{"pull_request": {"number": "unknown"}}')
     ) as whose
@@ -134,6 +134,7 @@ limited to p_slice gets the uncommitted edits only of a run of that slice''s roo
 Actors are compared without their @host, and all CI jobs without the environment variable KL_ACTOR
 (p_is_unnamed_job) are one actor. If kl runs outside CI and without KL_ACTOR, a signed-in person is
 the actor. Two signed-in persons are compared by their whole names, including any part after an @.
+There, two stored tokens are also two actors.
 Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.
 Tags: private.';
 

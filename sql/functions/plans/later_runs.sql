@@ -25,8 +25,8 @@ begin
         select later.id, later.git_commit, later.source
         from kl_internal.apply_runs as later
         cross join lateral kl_internal.whose_run(
-            later, kl_internal.acting_person_of(earlier), earlier.actor, earlier.is_unnamed_job,
-            earlier.source -> 'work'
+            later, kl_internal.acting_credential_of(earlier), earlier.actor,
+            earlier.is_unnamed_job, earlier.source -> 'work'
         ) as whose
         where later.state_id = v_state_id and later.finished_at > earlier.finished_at
             and later.finished_at < earlier.finished_at + interval '30 days'

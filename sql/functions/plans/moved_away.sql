@@ -16,13 +16,19 @@ as $$
 declare
     v_state_id constant uuid := (kl_internal.find_state(p_state, 'state:read', p_slice)).id;
     v_paths    constant kl_internal.paths := (kl_internal.find_slice(v_state_id, p_slice)).writes;
-    v_person   constant text := kl_internal.acting_person();
+    v_caller   constant text := kl_internal.acting_credential();
 begin
     return query
     select
-        given.address, object.address, version.actor, move.version_no,
-        move.is_inherited or coalesce(
-            kl_internal.person_of(version.identity) = v_person,
+        given.address, object.address,
+        case
+            when starts_with(mover.credential, 'token:') and v_caller <> mover.credential
+                then format('%s (token %s)', version.actor, version.identity ->> 'token_name')
+            else version.actor
+        end,
+        move.version_no,
+        move.is_inherited or kl_internal.is_same_actor(
+            mover.credential, v_caller,
             kl_internal.actor_key(version.actor, false) = kl_internal.actor_key(p_actor, false)
         )
     from unnest(p_addresses) as given (address)
@@ -35,6 +41,7 @@ begin
     cross join lateral kl_internal.path_after_moves(move) as destination (path)
     cross join lateral kl_internal.open_object(v_state_id, destination.path) as object
     cross join lateral kl_internal.version_of(v_state_id, move.version_no) as version
+    cross join kl_internal.credential_of(version.principal, version.identity) as mover (credential)
     where v_paths @> object.path and not exists (
         -- Skip an address that has had an object again since the move, because it no longer stands
         -- for the moved object.
@@ -52,8 +59,7 @@ comment on function kl.moved_away(text, text[], text, text) is
 'Find the objects that a state mv has moved from p_addresses to other addresses in the same state.
 
 only_warns: reverting the move does not stop an apply, because p_actor made the move, or an upgrade
-derived it from the history. If both the caller and the author of the move are signed-in persons,
-the persons are compared instead of the actors, as in kl.last_runs.
+derived it from the history. Persons and tokens tell actors apart, as in kl.last_runs.
 Raises: KL001, KL002, KL101, KL102, KL201, KL205, KL206.
 Tags: private.';
 

@@ -1,5 +1,5 @@
 -- Decide whether the earlier run p_run is the caller's own work (is_own), for kl.last_runs.
--- p_person is the caller's signed-in person, or null. p_is_unnamed_job: the caller is a CI job
+-- p_credential is the caller's (access/people.sql), or null. p_is_unnamed_job: the caller is a job
 -- without the environment variable KL_ACTOR. p_work: the caller's {"pull_request": {"number",
 -- "url"}, "job"}, where job is "default" for a CI job of the default branch.
 --
@@ -8,16 +8,13 @@
 -- trigger the jobs of one pipeline. For example, Atlantis applies pull requests 1 and 2 under one
 -- name. Neither counts as the other's own work, so with -skip-reverts neither reverts the other.
 --
--- If the run and the caller both have a signed-in person (access/people.sql), compare the persons
--- instead of the actor names, because many people share a system user such as root.
---
 -- only_warns: an apply without -skip-reverts may revert the run, and only prints a warning. This is
 -- true for the same actor, the same pull request, or two CI jobs of the default branch. A pipeline
 -- is meant to overwrite its earlier deployments, as in a rollback to a tag, or on a staging state
 -- for all pull requests. Inlined.
 create or replace function kl_internal.whose_run(
     p_run            kl_internal.apply_runs,
-    p_person         text,
+    p_credential     text,
     p_actor          text,
     p_is_unnamed_job boolean,
     p_work           jsonb
@@ -46,8 +43,8 @@ as $$
     ),
     same as (
         select
-            coalesce(
-                kl_internal.acting_person_of(p_run) = p_person,
+            kl_internal.is_same_actor(
+                kl_internal.acting_credential_of(p_run), p_credential,
                 kl_internal.actor_key(p_run.actor, p_run.is_unnamed_job)
                     = kl_internal.actor_key(p_actor, p_is_unnamed_job)
             ) as actor,
