@@ -41,7 +41,9 @@ def test_the_second_apply_waits_and_loses_no_member(groups):
     members = groups.live()["members"]
     assert (members["red-amy"], members["red-ben"], members["red-cat"]) == (True, False, True)
     assert done.out.count("kl: waiting for ann (run ") == 1
-    assert "both applies may rewrite the same object of the provider vault. If" in done.out
+    assert "both applies may rewrite the same object of the provider vault." in done.out
+    assert "They change vault_identity_group_member_entity_ids. If these types" in done.out
+    assert "kl unlock" not in done.out
 
 
 def test_only_a_turn_of_the_same_parent_is_waited_for(groups):
@@ -169,7 +171,7 @@ def test_provisioners_share_one_turn(folder, backend):
             assert not team.has("new-trigger")
         done = waiting.finish()
     assert done.exit_code == 0, done.out
-    assert "because both applies run provisioners. If" in done.out
+    assert "because both applies run provisioners. They change terraform_data. If" in done.out
     assert "independent_types in .kl.toml" in done.out
 
 

@@ -183,10 +183,11 @@ def test_a_turn_has_the_queue_and_the_release_of_its_lock(backend):
     assert backend.server.call("turn_holders", state=backend.name, slice="bob") == [
         {
             "family": "provider vault",
+            "types": [],
             "actor": "ann",
             "apply_id": None,
             "lock_id": "ann",
-            "waits": False,
+            "seems_dead": False,
         }
     ]
 
@@ -194,6 +195,27 @@ def test_a_turn_has_the_queue_and_the_release_of_its_lock(backend):
     assert "is ahead in the queue" in lock(backend, "carol")
     assert lock(backend, "bob") is None
     assert backend.server.call("turn_holders", state=backend.name, slice="bob") == []
+
+
+def test_a_holder_seems_dead_after_ten_minutes_without_a_save(backend):
+    assert second_waits(backend, member("g1"), member("g1"))
+
+    def seems_dead():
+        return [row["seems_dead"] for row in call(backend.slice("bob"), "turn_holders")]
+
+    assert seems_dead() == [False]
+    backend.server.rows(
+        "update kl_internal.reservations set created_at = created_at - interval '11 min'"
+        " where state_id = %(state_id)s returning 1",
+        state_id=backend.server.call("state_id", state=backend.name),
+    )
+    assert seems_dead() == [True]
+
+    ann = backend.slice("ann")
+    document = ann.get().json()
+    saved = document | {"serial": document["serial"] + 1, "resources": [resource("ann", type="t")]}
+    ann.post(saved, lock_id="ann").raise_for_status()
+    assert seems_dead() == [False]
 
 
 def test_a_retry_waits_only_for_its_present_turns(backend):
