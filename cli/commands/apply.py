@@ -85,8 +85,7 @@ _OVERRIDES: Final = (
 @click.option(
     ALLOW_REVERTS,
     is_flag=True,
-    help="With a scope: continue although the plan undoes a colleague's apply, whose edits this"
-    " checkout lacks.",
+    help="Continue although the plan undoes a colleague's apply, whose edits this checkout lacks.",
 )
 @click.option("-auto-approve", is_flag=True, help="Skip the confirmation prompt.")
 @terraform_flags

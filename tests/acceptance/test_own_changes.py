@@ -227,7 +227,7 @@ def test_the_default_branch_writes_an_output_beside_a_revert(folder, backend):
 def test_an_own_edit_that_a_colleague_has_overwritten_is_not_left_out(folder, backend):
     team, alice = with_guest(folder, backend)
     team.main.commit("web.tf", "old-web", "new-web")
-    team.main.kl("apply -auto-approve")
+    team.main.kl("apply -auto-approve -allow-reverts")
     assert "cannot leave out" in alice.kl(SKIP, 1)
 
 

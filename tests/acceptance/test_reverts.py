@@ -68,6 +68,36 @@ def test_an_outdated_checkout_stops_until_it_is_updated(team, alice, bob):
     assert "warning" not in bob.kl(APPLY)
 
 
+def test_an_apply_without_a_scope_stops_until_the_merge(team, alice, bob):
+    alice.commit("web.tf", "old-web", "alice-web")
+    alice.kl("apply -auto-approve")
+    bob.commit("db.tf", "old-db", "bob-db")
+    assert STOP in bob.kl("apply -auto-approve", 1)
+    bob.kl("plan -out=kl.log")
+    bob.terraform("plan", "-out=terraform.log")
+    for name in ("kl.log", "terraform.log"):
+        assert STOP in bob.kl(f"apply {name}", 1), name
+    assert team.has("alice-web")
+
+    # Only a plan of the base can show that Bob has the edit.
+    team.merge_amended(alice, "web.tf")
+    bob.shell(PULL)
+    bob.commit("web.tf", "alice-web", "bob-web")
+    assert WARNING not in bob.kl("apply -auto-approve")
+    team.merge(bob)
+    assert "No changes" in team.main.terraform("plan")
+
+
+def test_an_apply_without_a_scope_takes_back_abandoned_work(team, alice, bob):
+    alice.commit("repos.yml", "", "c: alice-repo")
+    alice.kl(APPLY)
+    bob.commit("db.tf", "old-db", "bob-db")
+    bob.follow(bob.kl("apply -auto-approve", 1), "alice")
+    bob.kl("apply -auto-approve")
+    team.merge(bob)
+    assert "No changes" in team.main.terraform("plan")
+
+
 def test_the_override_is_recorded(team, alice, bob):
     alice.commit("repos.yml", "b: old-b\n", "")
     alice.kl(APPLY)
@@ -78,12 +108,12 @@ def test_the_override_is_recorded(team, alice, bob):
 
 
 @pytest.mark.costly
-def test_every_plan_warns_and_only_a_scoped_apply_stops(team, alice, bob):
+def test_every_plan_warns_and_only_a_review_or_a_destroy_goes_on(team, alice, bob):
     alice.commit("web.tf", "old-web", "alice-web")
     alice.kl(APPLY)
     for scope in ("", "-changed", "-f web.tf", "-target=T.web", "-recursive", "-destroy"):
         assert WARNING in bob.kl(f"plan {scope}"), scope
-    for scope in ("-target=T.web", "-recursive -changed"):
+    for scope in ("-target=T.web", "-destroy -target=T.web", "-recursive -changed", "-recursive"):
         assert STOP in bob.kl(f"apply {scope} -auto-approve", 1), scope
     assert "-allow-reverts, or answer yes" in bob.kl("apply -f web.tf", 1)
     assert WARNING not in bob.kl("apply -f db.tf -auto-approve")
@@ -91,9 +121,7 @@ def test_every_plan_warns_and_only_a_scoped_apply_stops(team, alice, bob):
 
     bob.kl("plan -recursive -changed -out=review.json -summary=plan.md")
     assert WARNING in (bob.folder / "plan.md").read_text()
-    for number, line in enumerate(
-        ("-recursive review.json", "-recursive -auto-approve", "-auto-approve")
-    ):
+    for number, line in enumerate(("-recursive review.json", "-destroy -auto-approve")):
         assert WARNING in bob.kl(f"apply {line}"), line
         assert not team.has("alice-web")
         alice.commit("web.tf", "alice-web", f"alice-web{number}")

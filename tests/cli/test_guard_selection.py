@@ -33,10 +33,10 @@ def names(case):
 @pytest.mark.parametrize(
     ("given", "expected"),
     [
-        (replace(PLAN, is_plain=True), f"POLICY {LINKS}"),
+        (replace(PLAN, is_plain=True), f"POLICY REVERT {LINKS}"),
         (replace(PLAN, files=["a.tf"]), f"POLICY {NAMED} {LINKS}"),
         (replace(PLAN, changed=True, will_apply=True), f"POLICY {CHANGED} {LINKS}"),
-        (replace(APPLY, is_plain=True), f"POLICY {LINKS}"),
+        (replace(APPLY, is_plain=True), f"REVERT POLICY {LINKS}"),
         (replace(APPLY, targets=[parse_target("a.b")]), f"{NAMED} POLICY {LINKS}"),
         (
             replace(APPLY, changed=True, skip_reverts=True),
@@ -50,10 +50,12 @@ def test_the_guards_of_one_root_module(invocation, given, expected):
     assert names(case_of(invocation, given)) == expected
 
 
-@pytest.mark.parametrize("entrance", [Entrance.SAVED_PLAN, Entrance.CHECK])
-def test_the_guards_of_a_plan_from_elsewhere(invocation, entrance):
+@pytest.mark.parametrize(
+    ("entrance", "first"), [(Entrance.SAVED_PLAN, "REVERT POLICY"), (Entrance.CHECK, "POLICY")]
+)
+def test_the_guards_of_a_plan_from_elsewhere(invocation, entrance, first):
     case = case_of(invocation, Request("apply", []), entrance=entrance)
-    assert names(case) == f"POLICY {LINKS}"
+    assert names(case) == f"{first} {LINKS}"
 
 
 @pytest.mark.parametrize(
@@ -86,7 +88,7 @@ def test_every_guard_has_a_check():
 
 def test_a_missing_fact_is_an_error(invocation):
     with pytest.raises(AttributeError, match="Case has no result of policies"):
-        judge(case_of(invocation, replace(APPLY, is_plain=True)))
+        judge(case_of(invocation, replace(PLAN, is_plain=True)))
 
 
 def test_a_recursive_request_cannot_be_judged_as_a_single_root(invocation):

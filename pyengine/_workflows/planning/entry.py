@@ -219,7 +219,10 @@ def _judge_reverts(
     if is_allowed or request.is_destroy or not request.stops_at_reverts:
         return reverts, warn_of_reverts(reverts)
 
-    origins.judge([revert for revert in reverts if revert.stops_apply], changes)
+    stopping = [revert for revert in reverts if revert.stops_apply]
+    if stopping and request.is_plain:  # the base is planned on a cut, although this plan has none
+        origins = Origins(root, variables, request.flags, Planner(root).fallback)
+    origins.judge(stopping, changes)
     reverts = origins.without_own(reverts)
     if reverts and describe_work(root).is_default_job:
         harmless = [each for each in changes if not loses_sensitive(root, last.plan, each)]

@@ -91,8 +91,8 @@ class Request:
 
     @property
     def stops_at_reverts(self) -> bool:
-        """Return whether the request has a scope, and no review that has shown its reverts."""
-        return not (self.is_plain or self.full or self.has_review)
+        """Return whether neither a review nor a -destroy of everything has allowed reverts."""
+        return not (self.has_review or self.destroys_all)
 
     @property
     def is_destroy(self) -> bool:

@@ -25,8 +25,8 @@ Ten mechanisms ask whether another run has changed something. A result in capita
 |   outputs        | change after the plan?       |                           | output again      |
 | 8 Losing outputs | Would that new value lose    | The output before and     | It is not written,|
 |                  | the change of a missing run? | after that run            | and the run fails |
-| 9 Removed blocks | May a block that only the    | The state and the         | REMOVED_BLOCK     |
-|                  | state has be a colleague's?  | configuration, without git|                   |
+| 9 Removed blocks | May a block that only the    | The object's last run,    | REMOVED_BLOCK     |
+|                  | state has be a colleague's?  | and the block's history   |                   |
 | 10 Changed       | Did an apply write a child   | Stored dependencies and   | The plan is stale |
 |    children      | of an object that is updated?| identifiers               |                   |
 
@@ -41,7 +41,7 @@ Their Python, and their files below sql/functions:
    plans/running_applies.sql
 7. applying/outputs; slices/withhold_outputs.sql and plans/unwritten_outputs.sql
 8. reverts/values.py; plans/mere_reverts.sql
-9. changed/report.py; slices/unconfigured_resources.sql
+9. changed/objections.py and reverts/deletions.py; slices/unconfigured_resources.sql
 10. applying/staleness.py; plans/changed_children.sql
 
 Two applies that rewrite one parent also take turns (applying/turns.py; locks/turns.sql).
