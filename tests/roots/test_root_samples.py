@@ -64,7 +64,7 @@ def test_one_plan_proves_the_account_and_an_empty_one_stops_the_apply(repository
 
 
 @pytest.mark.costly
-def test_the_drift_of_a_sample_does_not_enter_the_plan(repository):
+def test_the_drift_of_a_sample_is_named_but_does_not_enter_the_plan(repository):
     reader = 'R "reader" { input = disk_item.a.policy }'
     app = _settled(repository, item("a"), item("b"), reader)
 
@@ -72,15 +72,19 @@ def test_the_drift_of_a_sample_does_not_enter_the_plan(repository):
     done = repository.apply()
     assert UNCHANGED in done.out
     assert _plans(done) == 1
+    assert "outside Terraform" not in done.out
+
+    def assert_only_named():
+        done = repository.apply()
+        assert UNCHANGED in done.out
+        assert "disk_item.a changed outside Terraform" in done.out
 
     app.change("a", policy="open")  # only the reader would change
-    assert UNCHANGED in repository.apply().out
-
+    assert_only_named()
     app.change("a", size=5)
-    assert UNCHANGED in repository.apply().out
-
+    assert_only_named()
     (app.disk / "a.json").unlink()
-    assert UNCHANGED in repository.apply().out
+    assert_only_named()
 
 
 @pytest.mark.costly
@@ -130,13 +134,14 @@ def test_a_sample_that_prevents_a_cut_does_not_widen_the_plan(repository):
 
 
 @pytest.mark.costly
-def test_a_sample_that_cannot_be_read_is_named(repository):
+def test_a_sample_that_cannot_be_read_fails_the_plan(repository):
     app = _settled(repository, item("a"))
     (app.disk / "a.json").unlink()
     (app.disk / "a.json").mkdir()
-    done = repository.apply(code=1)
-    assert done.results == {"app": "stopped"}
-    assert "could not read disk_item.a to check the account" in done.out
+    for done in (repository.plan("-refresh", code=1), repository.apply(code=1)):
+        assert done.results == {"app": "failed"}
+        assert "could not read disk_item.a to check the account" in done.out
+        assert "-accept-deletions" not in done.out
 
 
 @pytest.mark.costly

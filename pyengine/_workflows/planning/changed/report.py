@@ -72,6 +72,8 @@ def notices(changed: ChangedResult, last: Round, request: Request) -> Iterator[s
         yield f"check blocks were not evaluated: {names(checks)}"
     if left_out := name_left_out(changed, last):
         yield left_out
+    if last.place and last.place.notice:
+        yield last.place.notice
     if not changed.scope.outline.may_write:
         yield RoutineNotice(
             "this token cannot write, so the plan took no lock and cached no results"

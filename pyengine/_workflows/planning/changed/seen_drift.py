@@ -18,13 +18,19 @@ def require_refresh_of_drift(root: RootModule, last: Round) -> None:
     if not last.plan.has_drift:
         return
     with bookkeeping(root.reporter, "record the drift that this plan has found"):
-        state = UnusedDrift(root, is_ignored=True).hide(last, None).plan.state
-        drifted: set[str] = set()
-        for node in find_drift(state):
-            # `show -json` lists the drifted objects only in the plan.
-            candidates = state.stored_addresses(node) or last.plan.instances
-            drifted.update(filter(state.has_drifted, candidates))
+        drifted = find_drifted(root, last)
         if is_encrypted(root):  # the server must learn no instance key
             drifted = set(addresses(map(node_of, drifted)))
         if drifted:
             root.state.call("forget_readings", blocks=sorted(drifted))
+
+
+def find_drifted(root: RootModule, last: Round) -> set[str]:
+    """Return the addresses of a plan's objects that are gone, or have drift that may matter."""
+    state = UnusedDrift(root, is_ignored=True).hide(last, None).plan.state
+    drifted: set[str] = set()
+    for node in find_drift(state):
+        # `show -json` lists the drifted objects only in the plan.
+        candidates = state.stored_addresses(node) or last.plan.instances
+        drifted.update(filter(state.has_drifted, candidates))
+    return drifted

@@ -79,6 +79,8 @@ class PlaceCheck:
     objection: str | None = None
     # The blocks whose reads speak against the place.
     witnesses: AbstractSet[Node] = frozenset()
+    # Names the drift that the check has read, and that the plan lacks.
+    notice: str | None = None
 
 
 @dataclass(frozen=True)
