@@ -76,23 +76,35 @@ def test_an_upstream_change_that_keeps_the_outputs_needs_no_plan_of_its_reader(a
     assert applied.kl(APPLY).planned == {"base", "edited"}
 
 
+@pytest.mark.variant
+def test_a_root_that_no_plan_may_skip_is_planned_by_the_apply(repository):
+    repository.root(
+        "idle", 'R "name" { input = "notes.txt" }\nR "a" { input = file(T.name.input) }'
+    )
+    repository.write("idle/notes.txt", "old")
+    repository.apply()
+    repository.plan(REVIEW)
+    assert repository.kl(APPLY).planned == {"idle"}
+    _edit_a_file(repository)
+    assert repository.kl(APPLY, 1).results == {"idle": "stopped"}
+
+
 @pytest.fixture
 def with_data_source(repository):
-    install_providers(repository.terraform, "local")
-    reader = 'READ(base)\ndata "local_file" "a" { filename = "notes.txt" }\n'
+    install_providers(repository.terraform, "null")
+    reader = 'READ(base)\ndata "null_data_source" "a" { inputs = { a = 1 } }\n'
     repository.root("base", 'R "a" { input = "old" }\noutput "name" { value = "first" }')
-    repository.root("idle", reader + 'R "a" { input = [O.base.name, data.local_file.a.content] }')
-    repository.write("idle/notes.txt", "old")
+    repository.root(
+        "idle", reader + 'R "a" { input = [O.base.name, data.null_data_source.a.outputs] }'
+    )
     repository.apply()
     return repository
 
 
 @pytest.mark.variant
-def test_a_root_that_gets_no_receipt_is_skipped_until_its_file_is_edited(with_data_source):
+def test_a_root_with_a_data_source_is_skipped_without_an_upstream_change(with_data_source):
     with_data_source.plan(REVIEW)
     assert with_data_source.kl(APPLY).planned == set()
-    _edit_a_file(with_data_source)
-    assert with_data_source.kl(APPLY, 1).results == {"idle": "stopped"}
 
 
 @pytest.mark.variant

@@ -97,20 +97,14 @@ def read_inputs(
     variables: Variables,
     binary: TerraformBinary,
     settings: Settings,
-    *,
-    for_review: bool = False,
 ) -> Inputs:
-    """Hash the inputs of a root, from its checkout or from its initialized configuration.
-
-    Only a review needs the digest of a root whose data sources prevent every receipt.
-    """
+    """Hash the inputs of a root, from its checkout or from its initialized configuration."""
     assert root.address is not None
     if reason := _find_never_skip_reason(configuration, variables, binary):
         return Inputs(never_skip_reason=reason)
     lookups = find_lookups(configuration)
-    always_planned = _find_always_planned_type(configuration, lookups, settings)
-    if always_planned and not for_review:
-        return Inputs(never_skip_reason=always_planned)
+    if reason := _find_always_planned_type(configuration, lookups, settings):
+        return Inputs(never_skip_reason=reason)
 
     # A fingerprint is the hash of one block's inputs. It is "volatile" if kl cannot hash them all,
     # which forbids any skip. A setting can allow the `settled` blocks and the clock, so they are
@@ -128,7 +122,7 @@ def read_inputs(
     locked = read_lock_file(root.directory) or {}
     unproven_reason = _find_unproven_reason(configuration, lookups, settings)
     return Inputs(
-        never_skip_reason=always_planned or _find_volatile_block(blocks),
+        never_skip_reason=_find_volatile_block(blocks),
         unproven_reason=unproven_reason or pins.find_unpinned(configuration, variables, locked),
         digest=hash_values(
             files_digest(configuration) if isinstance(configuration, Checkout) else None,

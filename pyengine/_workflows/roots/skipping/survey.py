@@ -90,24 +90,20 @@ class ReceiptComparison:
             self._compare([root])
 
     def hash_inputs(self, root: DiscoveredRoot) -> Inputs | None:
-        """Return a root's inputs for a review, even without -changed, or None without a digest."""
+        """Return a root's inputs for a review, or None if no run may skip that root."""
         inputs = self.inputs.get(root)
-        if inputs is None or not inputs.digest:
+        if inputs is None:
             try:
-                inputs = self._read_inputs(root, self._repository.read_again(root), for_review=True)
+                inputs = self._read_inputs(root, self._repository.read_again(root))
             except (KilolockError, OSError):
                 return None  # its plan reports the error
-        return inputs if inputs.digest else None
+        return None if inputs.never_skip_reason else inputs
 
-    def _read_inputs(
-        self, root: DiscoveredRoot, checkout: Checkout, *, for_review: bool = False
-    ) -> Inputs:
+    def _read_inputs(self, root: DiscoveredRoot, checkout: Checkout) -> Inputs:
         settings = self._repository.servers.settings(root)
         is_tofu = self._repository.heads[root].is_tofu
         binary = find_binary(root.directory, root.directory, settings, has_tofu_state=is_tofu)
-        return read_inputs(
-            root, checkout, checkout.variables, binary, settings, for_review=for_review
-        )
+        return read_inputs(root, checkout, checkout.variables, binary, settings)
 
     def _compare(self, roots: Sequence[DiscoveredRoot]) -> None:
         """Set the reason to plan, or the rule for the skip, of each of these roots."""
