@@ -2,13 +2,18 @@
 -- an update because of such a value, as Helm's does for a release whose status is "failed". So a
 -- computed change gets the two plans of sort_findings.sql, too:
 --
---     the plan from the live value  the plan from the earlier one  verdict  kind
---     leaves the object alone       not needed                     left     computed
---     changes the object            leaves it alone                undone   changed
---     changes the object            changes it, too                left     computed
+--     the plan from the live value     the plan from the earlier one  verdict  kind
+--     leaves the object alone          not needed                     left     computed
+--     plans another known value        any                            undone   changed
+--     changes the object otherwise     leaves it alone                undone   changed
+--     changes the object otherwise     changes it, too                left     computed
 --
--- In the last row, an edit of the block is pending. A finding with the verdict "left" is not
--- planned again, so a value that changes at every read, such as an ETag, costs one plan.
+-- In the last row, an edit of the block is pending. The second plan cannot decide alone, because a
+-- provider may plan from what it finds in the cloud, as Helm's does for "resources". Both plans
+-- then change the object.
+--
+-- A finding with the verdict "left" is planned again only if it spreads to another path inside its
+-- value. So a value that changes at every read, such as an ETag, costs one plan.
 
 -- Whether an open finding of the kind "computed" needs a plan. It does not while a plan changes its
 -- object for another reason. A failed plan is repeated only once the value has stopped changing.
@@ -72,23 +77,46 @@ begin
     -- Several values may have changed. Blame those that the plan treats most like drift.
     perform kl_internal.record_verdict(ranked.finding, case
         when not v_is_planned then null
+        when v_is_changed and ranked.is_overwritten then 'undone'
         when v_is_changed and v_is_cause and ranked.rank = ranked.best then 'undone'
         else 'left'
     end, p_plans, p_kind => 'computed')
     from (
-        select finding, judged.rank, min(judged.rank) over () as best
+        select
+            finding, judged.rank, min(judged.rank) over () as best,
+            -- The client sends no values for a replacement.
+            p_plans -> 'from_live' <> 'null' and kl_internal.overwrites(
+                intended, live, planned, null, p_is_argument => false
+            ) as is_overwritten
         from unnest(p_findings) as finding
         cross join kl_internal.part_of(
             p_values -> 'from_live', finding.argument, finding.field, finding.element
         ) as planned
+        cross join kl_internal.intended_value(finding, p_values) as intended
+        cross join kl_internal.finding_value(finding, finding.after_id, p_values) as live
         cross join lateral (
             select case planned
-                when kl_internal.intended_value(finding, p_values) then 1
-                when kl_internal.finding_value(finding, finding.after_id, p_values) then 3
+                when intended then 1
+                when live then 3
                 else 2  -- it becomes unknown
             end
         ) as judged (rank)
     ) as ranked;
     return v_is_planned or p_plans ? 'problem';
 end;
+$$;
+
+-- The paths at which two values differ, also inside JSON-encoded strings.
+create or replace function kl_internal.differing_paths(p_old jsonb, p_new jsonb)
+returns text[]
+language sql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+    select array(
+        select distinct leaf.path
+        from (values (p_old, false), (p_new, true)) as side (value, is_new)
+        cross join kl_internal.leaves_of(kl_internal.overwritten_form(side.value)) as leaf
+        group by leaf.path, leaf.value
+        having count(distinct side.is_new) = 1
+    );
 $$;

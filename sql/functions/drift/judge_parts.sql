@@ -258,6 +258,12 @@ begin
             found_at = p_origin.judged_at, run_id = p_origin.run_id, left_no = null,
             is_stored = p_origin.is_stored and p_reading.arguments is null, is_inherited = false,
             plan_problem = case when v_sorted = 'computed' then finding.plan_problem end,
+            plan_verdict = case
+                when v_sorted <> 'computed' or finding.plan_verdict is null
+                    or kl_internal.differing_paths(v_earlier, v_live)
+                        <@ kl_internal.differing_paths(v_intended, v_earlier)
+                then finding.plan_verdict  -- otherwise plan it again (computed_verdicts.sql)
+            end,
             plan_inputs = null, is_announced = false, is_expected = v_expected
         where finding.state_id = p_finding.state_id and finding.id = p_finding.id;
     elsif (v_sorted, p_reading.live_id) <> (p_finding.kind, p_finding.after_id) then
