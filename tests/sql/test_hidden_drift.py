@@ -1,5 +1,7 @@
 """Drift that hides in a computed attribute, or in what a plain apply has stored."""
 
+import json
+
 import pytest
 
 from tests.support.findings import Team, aws
@@ -53,6 +55,21 @@ def test_a_computed_value_that_a_plan_would_undo_is_drift(team, ended_by):
 
     (team.apply if ended_by == "apply" else team.refresh)(thing(etag="4"))
     assert team.findings() == []
+
+
+def test_a_provider_that_plans_from_the_cloud_undoes_drift_in_both_plans(team):
+    def status(image, generation):
+        return json.dumps({"image": image, "generation": generation})
+
+    team.apply(thing(status=status("app", 1)))
+    team.refresh(thing(status=status("app", 2)))
+    team.sort(lambda start: start, changes_from_live=False)
+    assert team.findings() == []
+
+    team.refresh(thing(status=status("other", 3)))
+    planned = {"status": status("app", 4)}
+    team.sort(lambda _start: planned, changes_from_live=True, changes_from_earlier=True)
+    assert list(team.kinds().values()) == ["changed"]
 
 
 @pytest.mark.variant
@@ -146,6 +163,15 @@ def test_a_block_that_is_newer_than_the_last_refresh_hides_no_drift(team):
 def test_stored_drift_that_was_repaired_is_no_finding(team):
     team.apply(thing(access="open"))
     team.apply(thing())
+    team.refresh()
+    assert team.findings() == []
+
+
+@pytest.mark.variant
+def test_an_apply_that_stores_a_repair_opens_no_finding(team):
+    team.refresh(thing(access="open"))
+    team.apply(thing(size=2, access="open"))
+    team.apply(thing(size=2))
     team.refresh()
     assert team.findings() == []
 

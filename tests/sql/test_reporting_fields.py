@@ -66,6 +66,25 @@ def test_only_a_write_that_repairs_or_adopts_ends_the_finding(team, written, has
     assert team.findings() == ([] if has_ended else [UPGRADED])
 
 
+@pytest.mark.parametrize(
+    ("writes", "findings"),
+    [
+        ([release(revision=3)], []),
+        ([release(revision=3), release(live="debug", revision=4)], [UPGRADED]),
+        ([release("v2", "v2", 3), release("v2", "debug", 4), release("v2", "v2", 5)], []),
+        ([release("v2", "v2", 3), release("v2", "v1", 4)], ['metadata.values.tag "v2" -> "v1"']),
+    ],
+    ids=["rollback", "drifts again", "rollback of stored drift", "rollback of an apply"],
+)
+def test_a_stored_return_to_the_applied_value_opens_no_finding(team, writes, findings):
+    team.blocks[RELEASE] = ["values"]
+    team.refresh()
+    for written in writes:
+        team.apply(written)
+    team.refresh()
+    assert team.findings() == findings
+
+
 @pytest.mark.variant
 def test_an_ignored_argument_ignores_its_field(team):
     team.call("ignore_drift", address=RELEASE, attribute="timeout", reason="another argument")

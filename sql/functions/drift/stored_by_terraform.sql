@@ -9,6 +9,9 @@
 -- from the start. If the provider has derived the value from something else, the plans of
 -- sort_findings.sql show that, and end the finding as adopted.
 --
+-- The write is compared with the applied value, and not with the last stored one, which may be
+-- drift itself. So a write that stores a repair opens no finding.
+--
 -- An update can also change an unset argument as a side effect. The state cannot tell that from
 -- drift, so it is a finding, too, unless kl_internal.is_side_effect knows the argument.
 --
@@ -36,13 +39,13 @@ declare
     v_paths    constant kl_internal.paths := kl_internal.configured_paths(v_state_id, p_run.slice);
     v_since_no constant bigint := kl_internal.examined_up_to(p_run);
     v_write    record;
-    v_names    text[];
+    v_name     text;
 begin
     for v_write in
         select written.id, written.opened_no, written.path, link.previous_id,
-            first_value(link.previous_id) over (
+            array_agg(link.previous_id) over (
                 partition by written.path order by written.opened_no
-            ) as earliest_id,
+            ) as earlier_ids,
             recorded.names || array(select jsonb_array_elements_text(given.names)) as set_names
         from kl_internal.state_versions as version
         cross join lateral unnest(kl_internal.opened_ids(version)) as opened (id)
@@ -66,19 +69,69 @@ begin
             )
         order by written.opened_no
     loop
-        v_names := kl_internal.only_read_arguments(
-            p_run, v_write.earliest_id, v_write.previous_id, v_write.id, v_write.set_names
-        );
-        continue when v_names = '{}';
-        perform kl_internal.judge_readings(p_origin, array[kl_internal.new_reading(
-            p_stored_id => v_write.previous_id, p_live_id => v_write.id, p_arguments => v_names
-        )]);
-        update kl_internal.drift as finding
-        set left_no = v_write.opened_no, is_inherited = p_origin.is_first
-        where finding.open_state = v_state_id and finding.path = v_write.path
-            and finding.after_id = v_write.id and finding.argument = any (v_names);
+        foreach v_name in array kl_internal.only_read_arguments(
+            p_run, v_write.previous_id, v_write.id, v_write.set_names
+        ) loop
+            perform kl_internal.judge_readings(p_origin, array[kl_internal.new_reading(
+                p_stored_id => coalesce(kl_internal.object_as_applied(
+                    v_state_id, v_write.id, v_name, v_since_no, v_write.earlier_ids,
+                    v_write.set_names
+                ), v_write.previous_id),
+                p_live_id => v_write.id,
+                p_arguments => array[v_name]
+            )]);
+            update kl_internal.drift as finding
+            set left_no = v_write.opened_no, is_inherited = p_origin.is_first
+            where finding.open_state = v_state_id and finding.path = v_write.path
+                and finding.after_id = v_write.id and finding.argument = v_name;
+        end loop;
     end loop;
 end;
+$$;
+
+-- The ID of the object that has the applied value of the argument p_name, before the write of
+-- p_written_id. That is the intended value of a finding that a write since p_since_no has ended, or
+-- else the value before the examined writes. p_earlier_ids: the objects that those have replaced,
+-- oldest first. Any update changes a reporting field, so for that, only the objects count in which
+-- the arguments p_set_names are as written.
+create or replace function kl_internal.object_as_applied(
+    p_state_id    uuid,
+    p_written_id  bigint,
+    p_name        text,
+    p_since_no    bigint,
+    p_earlier_ids bigint[],
+    p_set_names   text[]
+)
+returns bigint
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select candidate.id
+    from kl_internal.object_of(p_state_id, p_written_id) as written
+    cross join unnest(array(
+        select ended.before_id
+        from kl_internal.drift as ended
+        where ended.state_id = p_state_id and ended.path = written.path and ended.argument = p_name
+            and ended.settled_at is not null  -- as in drift_settled_idx
+            and ended.settled_no > p_since_no and ended.settled_no <= written.opened_no
+            and ended.kind <> 'computed' and ended.settled_by in ('apply', 'http_backend', 'import')
+        order by ended.id
+    ) || p_earlier_ids) with ordinality as candidate (id, no)
+    cross join kl_internal.real_attributes(p_state_id, candidate.id) as old (attributes)
+    cross join kl_internal.real_attributes(p_state_id, p_written_id) as new (attributes)
+    where not exists (
+        select
+        from kl.reporting_fields as known
+        cross join unnest(p_set_names) as argument
+        where known.type = kl_internal.type_of(p_state_id, p_written_id)
+            and known.attribute = p_name
+            and kl_internal.value_change(
+                jsonb_build_object(argument, old.attributes -> argument),
+                jsonb_build_object(argument, new.attributes -> argument)
+            ) is not null
+    )
+    order by candidate.no
+    limit 1;
 $$;
 
 -- The last version whose write a refresh in the root module does not examine.
@@ -107,11 +160,9 @@ as $$
 $$;
 
 -- The arguments whose values a write has only read from the cloud, that the state still has, and
--- that have no finding. p_earliest_id: the object before the first of the examined writes.
--- p_set_names: the arguments that the object's block sets, or has set.
+-- that have no finding. p_set_names: the arguments that the object's block sets, or has set.
 create or replace function kl_internal.only_read_arguments(
     p_run         kl_internal.refresh_runs,
-    p_earliest_id bigint,
     p_previous_id bigint,
     p_written_id  bigint,
     p_set_names   text[]
@@ -166,9 +217,6 @@ begin
             and v_written -> name = kl_internal.real_attributes(
                 v_state_id, (kl_internal.object_to_refresh(p_run, v_object.path)).id
             ) -> name
-            -- A return to the earliest value is the repair of drift that another write has stored.
-            and v_written -> name
-                is distinct from kl_internal.real_attributes(v_state_id, p_earliest_id) -> name
             and not exists (
                 select
                 from kl_internal.watched_findings(v_state_id, v_object.path) as finding
