@@ -15,7 +15,6 @@ from pyengine.provider.discovery import FoundProvider
 from pyengine.provider.errors import Diagnostic, ProviderError
 from pyengine.refresh._accounts import WRONG_ACCOUNT
 from pyengine.refresh._planned import current_from_plan
-from pyengine.refresh._servers import leaves_server_to_environment
 from pyengine.refresh.providers import Providers, ReadyProvider, RequiredProvider, Session
 from pyengine.refresh.reading import CurrentObject, StoredObject, has_relative_path, read_object
 from pyengine.refresh.result import (
@@ -147,7 +146,9 @@ class Reader:
                 self.pending.discard(required.provider)
                 self._note_provider(required, provider.found, provider.notices)
                 if not provider.guess:
-                    self._note_configured(required)
+                    self.configured.add(required.provider)
+                if provider.lacks_server:
+                    self.without_server.add(required.provider)
                 for warning in provider.warnings:
                     self._warn(required, None, warning)
                 await self._read_objects(required, provider, required.objects)
@@ -238,15 +239,6 @@ class Reader:
         self._result.providers[str(found.address)] = found.version
         for code, notice in notices.items():
             self._warn(required, None, Diagnostic("warning", notice), code)
-
-    def _note_configured(self, required: RequiredProvider) -> None:
-        self.configured.add(required.provider)
-        block = self._root.blocks.get(required.provider) if self._root else None
-        config = block.config if block else None
-        if required.is_configured:
-            config = bytes(required.config)
-        if config and leaves_server_to_environment(required.provider, config):
-            self.without_server.add(required.provider)
 
     def _note_read(
         self, required: RequiredProvider, stored: StoredObject, current: CurrentObject

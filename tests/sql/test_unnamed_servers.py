@@ -1,7 +1,10 @@
 """A refresh of a provider whose server the environment chooses."""
 
+import json
+
 import pytest
 
+from pyengine.codec.schema import Attribute, NestedBlock, SchemaBlock
 from pyengine.refresh._servers import leaves_server_to_environment
 from tests.support.findings import AWS, Team, aws
 
@@ -61,16 +64,31 @@ def test_accepted_drift_does_not_return_although_the_state_lacks_it(backend):
     assert team.news() == []
 
 
+def schema_of(*names, **blocks):
+    nested = [NestedBlock(name, "LIST", schema_of(*inner)) for name, inner in blocks.items()]
+    return SchemaBlock([Attribute(name, "string") for name in names], nested)
+
+
 @pytest.mark.parametrize(
-    ("source", "config", "expected"),
+    ("name", "schema", "config", "expected"),
     [
-        ("cyrilgdn/postgresql", b'{"host": "db.example.com"}', False),
-        ("cyrilgdn/postgresql", b'{"host": null, "username": "admin"}', True),
-        ("cyrilgdn/postgresql", b'{"host": {"env": "PGHOST"}}', True),
-        ("hashicorp/kubernetes", b'{"config_path": "~/.kube/config"}', True),
-        ("hashicorp/aws", b"{}", False),
+        ("db", schema_of("host", "username"), {"host": "db.example.com"}, False),
+        ("db", schema_of("host", "username"), {"host": None, "username": "admin"}, True),
+        ("db", schema_of("host"), {"host": {"env": "PGHOST"}}, True),
+        ("vm", schema_of("pm_api_url", "proxy_url"), {"proxy_url": "http://proxy"}, True),
+        ("vm", schema_of("pm_api_url"), {"pm_api_url": "http://vm"}, False),
+        ("board", schema_of("url", "oncall_url"), {"oncall_url": "http://oncall"}, True),
+        ("kube", schema_of("host", "config_path"), {"config_path": "~/.kube/config"}, True),
+        ("kube", schema_of("host", "config_context"), {"config_context": "prod"}, False),
+        ("chart", schema_of(kubernetes=["host"]), {"kubernetes": [{"host": "http://k"}]}, False),
+        ("chart", schema_of("host", registry=["url"]), {"registry": [{"url": "oci://r"}]}, True),
+        ("cloud", schema_of("region", "ec2_metadata_service_endpoint"), {}, False),
+        ("cloud", schema_of("region", "s3_us_east_1_regional_endpoint"), {}, False),
+        ("cloud", schema_of("project", "dns_custom_endpoint", "universe_domain"), {}, False),
+        ("github", schema_of("owner", "base_url"), {"owner": "acme"}, False),
+        ("github", schema_of("owner", "base_url"), {"base_url": "http://git"}, True),
     ],
 )
-def test_which_arguments_name_a_server(source, config, expected):
-    provider = f'provider["registry.terraform.io/{source}"]'
-    assert leaves_server_to_environment(provider, config) is expected
+def test_which_arguments_name_a_server(name, schema, config, expected):
+    provider = f'provider["registry.terraform.io/acme/{name}"]'
+    assert leaves_server_to_environment(provider, schema, json.dumps(config).encode()) is expected
