@@ -159,7 +159,7 @@ PROD = {
 
 
 @pytest.mark.costly
-def test_refresh_rules(reader, server, tmp_path):
+def test_findings(reader, server, tmp_path):
     aws = SimulatedAws(tmp_path)
     aws.install()
     _enter_prod(reader, server)
@@ -168,15 +168,13 @@ def test_refresh_rules(reader, server, tmp_path):
     aws.change("aws_instance.web", public_ip="192.0.2.2")
     aws.delete("aws_s3_bucket.logs")
     tags = {"team": "web", "owner": "finance"}
-    grown = {"publicly_accessible": True, "allocated_storage": 30}
     before = {
-        "tolerated-fields": lambda: aws.change("aws_db_instance.main", **grown),
-        "drift-that-an-apply-stores": lambda: aws.change("aws_s3_bucket.assets", tags=tags),
+        "settled-drift": lambda: aws.change("aws_s3_bucket.assets", tags=tags),
         "unconfirmed-deletions": lambda: aws.delete("aws_sqs_queue.orders"),
         "shared-arguments": lambda: aws.change(GROUP, ingress=[_open(22), _open(443)]),
         "failures": lambda: aws.deny("aws_db_instance.main"),
     }
-    reader.read("docs/drift/drift-rules.md", before)
+    reader.read("docs/drift/findings.md", before)
 
 
 def _enter_prod(reader, server):
