@@ -57,12 +57,8 @@ def _add_roots(reader: Reader) -> None:
 
 
 @pytest.mark.costly
-def test_root_rules(reader: Reader) -> None:
+def test_reviews_and_scripting(reader: Reader) -> None:
     _add_roots(reader)
-    reader.read("docs/plan-and-apply/root-module-rules.md")
-
-
-@pytest.mark.costly
-def test_value_rules(reader: Reader) -> None:
-    _add_roots(reader)
-    reader.read("docs/plan-and-apply/reviewed-values.md")
+    reader.read("docs/plan-and-apply/reviews.md")
+    reader.run("export TF_VAR_tag=v2")
+    reader.read("docs/reference/scripting.md")
