@@ -204,6 +204,10 @@ async def _renew_derived(conn: db.Connection, *, gains_shapes: bool) -> None:
             " from kl_internal.blocks as block"
         )
     await conn.execute("select kl_internal.mask_stored_listings()")
+    await conn.execute(  # no refresh would plan these again
+        "update kl_internal.drift set plan_verdict = null, plan_inputs = null"
+        " where open_state is not null and kind = 'computed' and plan_verdict is not null"
+    )
     await conn.execute(
         "select kl_internal.invalidate_states(array(select s.id from kl_internal.states as s))"
     )
