@@ -84,7 +84,7 @@ class PolicyResult(Struct, frozen=True):
     is_advisory: bool
     # In commands, the names of the environment's states start with this prefix.
     state_prefix: str = ""
-    # Only an administrator may ignore the policy in an apply.
+    # Ignoring the policy in an apply needs the permission policy:override.
     is_enforced: bool = False
     # Only `kl` sets this, for -ignore-policy.
     is_ignored: bool = False

@@ -13,7 +13,15 @@ from server.commands.options import Command
 
 GRANTS_HEADING: Final = "GRANTS (ENVIRONMENT, PERMISSIONS, STATES)"
 _PERMISSIONS: Final = click.Choice(
-    ["state:view", "state:read", "state:write", "outputs:read", "metrics:read", "admin"]
+    [
+        "state:view",
+        "state:read",
+        "state:write",
+        "outputs:read",
+        "metrics:read",
+        "policy:override",
+        "admin",
+    ]
 )
 _LIMITS: Final = ("environment", "state_prefix", "slice")
 

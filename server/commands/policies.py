@@ -61,8 +61,8 @@ def policy() -> None:
 @click.option(
     "--enforce",
     is_flag=True,
-    help="Refuse plain terraform apply in the policy's environment. Only an administrator can then"
-    " use -ignore-policy.",
+    help="Refuse plain terraform apply in the policy's environment. An apply with -ignore-policy"
+    " then needs the permission policy:override.",
 )
 @_environment_option
 @click.option(

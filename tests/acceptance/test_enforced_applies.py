@@ -289,8 +289,8 @@ def test_an_override_in_another_database_needs_an_administrator(newest_cluster, 
             run(terraform, "apply -auto-approve")
 
             write(terraform, "public")
-            assert "Only an administrator" in run(terraform, "apply -auto-approve", 1).err
-            assert "only an administrator can override" in run(terraform, override, 1).err
+            assert "the permission policy:override" in run(terraform, "apply -auto-approve", 1).err
+            assert "needs the permission policy:override" in run(terraform, override, 1).err
             assert inputs(backend) == {"logs": "private"}
             run(administrator, override)
             assert inputs(backend) == {"logs": "public"}

@@ -100,20 +100,19 @@ def test_a_policy_that_is_enforced_after_the_check_refuses_the_run(shop):
         assert apply.lock(apply.id) == 423
 
 
-def test_only_an_administrator_overrides(shop):
-    engineer, administrator = Apply(shop), Apply(shop, "admin")
+@pytest.mark.parametrize("permission", ["policy:override", pytest.param("admin", marks=variant)])
+def test_an_override_needs_its_permission(shop, permission):
+    engineer, approved = Apply(shop), Apply(shop, permission)
     refusal = engineer.admit(ignored=["names"])
     assert refusal.status_code == 403
-    assert "only an administrator can override the enforced policy names" in refusal.text
+    assert "the enforced policy names needs the permission policy:override" in refusal.text
     assert engineer.lock(engineer.id) == 423
     assert engineer.admit(passed=["names"], ignored=["merely mandatory"]).is_success
     assert events(shop, "override_policy") == []
 
-    assert administrator.admit(ignored=["names"]).is_success
-    assert administrator.lock(administrator.id) == 200
-    assert events(shop, "override_policy") == [
-        {"policies": ["names"], "apply_id": administrator.id}
-    ]
+    assert approved.admit(ignored=["names"]).is_success
+    assert approved.lock(approved.id) == 200
+    assert events(shop, "override_policy") == [{"policies": ["names"], "apply_id": approved.id}]
 
 
 def test_an_unfinished_run_without_a_lock_covers_only_its_own_writes(shop):

@@ -45,7 +45,8 @@ $$;
 comment on function kl.create_token(text, text[], text, text, interval, text, jsonb) is
 'Create a token for the server. The token is returned only once; the database stores its hash.
 
-p_permissions: state:view, state:read, state:write, outputs:read, metrics:read, admin.
+p_permissions: state:view, state:read, state:write, outputs:read, metrics:read, policy:override,
+admin.
 p_environment: only states of this environment. p_state_prefix: only the state of this name and
 those below it: "shop" covers shop and shop/prod, and "shop/" only the latter. p_slice: only the
 slice of this name in them. p_lifetime: null for a token that never expires. p_grants: instead of

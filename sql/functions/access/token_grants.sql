@@ -57,11 +57,12 @@ declare
 begin
     v_problem := case
         when jsonb_typeof(v_permissions) is distinct from 'array' or v_permissions = '[]'
-            or not v_permissions <@ to_jsonb(
-                '{state:view,state:read,state:write,outputs:read,metrics:read,admin}'::text[]
-            )
+            or not v_permissions <@ to_jsonb(array[
+                'state:view', 'state:read', 'state:write', 'outputs:read', 'metrics:read',
+                'policy:override', 'admin'
+            ])
             then 'a token needs permissions: state:view, state:read, state:write, outputs:read,'
-                ' metrics:read or admin'
+                ' metrics:read, policy:override or admin'
         when p_grant - '{permissions,environment,state_prefix,slice,claims}'::text[] <> '{}'
             or (p_grant - 'permissions' - 'claims')
                 @? 'strict $.* ? (!(@.type() like_regex "string|null"))'

@@ -38,17 +38,18 @@ begin
         raise exception using
             errcode = 'KL102', detail = json_build_object('policies', v_unchecked),
             message = format(
-                '%s could not check this plan; only an administrator can apply it, with'
-                    ' -ignore-policy',
+                '%s could not check this plan; to apply it, add -ignore-policy, which needs the'
+                    ' permission policy:override',
                 kl_internal.name_enforced(v_unchecked)
             );
     end if;
-    if v_overridden <> '{}' and not kl_internal.may('admin', v_state.environment_id, v_state.name)
-    then
+    if v_overridden <> '{}' and not kl_internal.may(
+        'policy:override', v_state.environment_id, v_state.name, p_slice
+    ) then
         raise exception using
             errcode = 'KL102', detail = json_build_object('policies', v_overridden),
             message = format(
-                'only an administrator can override %s, and %s does not have the permission admin',
+                'overriding %s needs the permission policy:override, which %s does not have',
                 kl_internal.name_enforced(v_overridden), kl_internal.caller_name()
             );
     end if;
@@ -69,7 +70,7 @@ comment on function kl.admit_apply(text, uuid, text[], text[], text) is
 'Let a run of kl apply take its lock in an environment with enforced policies.
 
 p_passed: the policies that its plan has passed. p_ignored: those in -ignore-policy. Each enforced
-policy must be in one of them. To ignore one needs the permission admin, and is an event.
+policy must be in one of them. Ignoring one needs policy:override, and is an event.
 p_slice: as for kl.begin_scoped_apply.
 Locks: state row. Raises: KL001, KL101, KL102, KL206, KL310.
 Tags: private, repeatable.';
