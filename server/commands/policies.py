@@ -84,7 +84,8 @@ def add_policy(
     """Store a policy, or replace the one of that name.
 
     FILE has one SELECT that returns state_name, address and message for each violation. It first
-    runs on the current states, and is refused if it fails, or has a mistyped type or attribute.
+    runs on the current states, and is refused if it fails, or has a type or an attribute that no
+    object and no known schema has.
     """
     settings = settings_of(context, query_url=query_url)
     given = Policy(name, textfile.read_stream(file, code="query_refused"), advisory, enforce)
@@ -103,7 +104,7 @@ async def _add(
 ) -> tuple[PolicyResult, bool, list[str]]:
     """Try a policy and store it. Return its outcome, whether it replaces one, and warnings."""
     from pyengine._policies.evaluation import check, find_gaps
-    from pyengine._policies.near_misses import refuse_near_misses
+    from pyengine._policies.unknown_names import refuse_unknown_names
     from pyengine.query import Limits, QueryDoor
 
     if not (settings.embedded or settings.query_url):
@@ -128,7 +129,7 @@ async def _add(
         if result.error:
             raise KilolockError("query_refused", f"the policy was not stored: {result.error}")
         warnings = await find_gaps(door, given.statement, environment)
-        refuse_near_misses(warnings)
+        refuse_unknown_names(warnings)
         async with database.transaction(caller) as conn:
             replaces = await db.call(
                 conn,

@@ -2,9 +2,12 @@
 
 import pytest
 
+from pyengine.install import tree
 from tests.support.documents import state
 from tests.support.old_states import block
+from tests.support.policies import stored
 
+SHIPPED = sorted((tree.directory() / "policies").glob("*.sql"))
 POLICY = "select state_name, address, 'a' as message from planned_resources where {}"
 TYPO = POLICY.format("properties ->> 'publicly_accesible' = 'true'")
 WARNING = "no object has the attribute publicly_accesible; the nearest name is publicly_accessible"
@@ -52,23 +55,34 @@ def test_a_policy_with_an_action_that_no_plan_has_is_not_stored(kld, condition):
     assert "the policy was not stored: the column actions is never 'destroy'" in refusal
 
 
+@pytest.mark.parametrize(
+    ("condition", "problem"),
+    [
+        ("type = 'corp_widget_rule'", "import its provider's schema"),
+        ("type = 'aws_db_instance' and properties ->> 'is_public' = 'true'", "attribute is_public"),
+        ("properties ->> 'is_open_to_all' = 'true'", "attribute is_open_to_all"),
+        ("type = 'aws_instance' and properties #>> '{root_block_device,iops}' = '1'", "is a list"),
+    ],
+)
+def test_a_name_without_a_near_one_is_not_stored(kld, condition, problem):
+    assert problem in kld("policy", "add", "rules", "-", sql=POLICY.format(condition))
+    assert "rules" not in kld("policy", "list")
+
+
 @pytest.mark.variant
-def test_a_new_name_gets_a_warning_when_added_and_in_an_audit(kld, check):
-    warning = "no object and no known schema has the type corp_widget_rule"
-    added = kld("policy", "add", "rules", "-", sql=POLICY.format("type = 'corp_widget_rule'"))
-    assert added.startswith("Added")
-    assert warning in added
-    assert f"warning: policy rules: {warning}" in check({}).out.decode()
+@pytest.mark.parametrize("file", SHIPPED, ids=lambda file: file.stem)
+def test_a_shipped_policy_is_stored_before_its_first_object(kld, file):
+    assert kld("policy", "add", "shipped", str(file)).startswith("Added")
 
 
-def test_a_token_learns_no_name_from_other_states(kld, check, sign_in):
+def test_a_token_learns_no_name_from_other_states(server, check, sign_in):
     typos = POLICY.format("properties ? 'codenam_two' or type = 'corp_widge_two'")
-    kld("policy", "add", "typos", "-", sql=typos)
-    assert b"codename" in check({}).out
-    assert b"corp_widget" in check({}).out
+    with stored(server, "typos", typos):
+        assert b"codename" in check({}).out
+        assert b"corp_widget" in check({}).out
 
-    sign_in("state:view", state_prefix="shop")
-    printed = check({}).out
+        sign_in("state:view", state_prefix="shop")
+        printed = check({}).out
     assert b"codenam" not in printed  # a warning would quote the policy
     assert b"codename" not in printed
     assert b"corp_widget" not in printed
