@@ -47,7 +47,7 @@ def _encode_backend(root: RootModule, encoded_plan: bytes, apply_id: str) -> byt
         if address := config[name] or root.backend.address(name):
             config[name] = with_parameter(address, RUN_PARAMETER, apply_id)
     backend = proto.Backend(config=proto.Value(msgpack=msgpack.packb(config)))
-    return proto.Plan(backend=backend).SerializeToString()
+    return bytes(proto.Plan(backend=backend).SerializeToString())
 
 
 def _read_username(root: RootModule) -> str:
