@@ -74,6 +74,8 @@ class UncheckedValue(Struct, frozen=True):
     reason: str
     # The value stops the plan, and so is also listed as a violation.
     stops: bool = False
+    # How to make an unknown value known, if the plan says so.
+    advice: str | None = None
 
 
 class PolicyResult(Struct, frozen=True):

@@ -1,5 +1,7 @@
 -- No two VPCs have overlapping IPv4 ranges, so that any two can be connected later.
 -- Each overlap has its own row, so removing one leaves the messages of the others unchanged.
+--
+-- Limits: a sensitive or unknown range stops the plan, unless IPAM chooses it.
 with ranges as materialized (
     select
         r.state_name, r.address, r.type = 'aws_default_vpc' as is_default,

@@ -1,6 +1,11 @@
 -- Every AWS object with the attribute tags_all has the tags owner and environment.
 -- Each missing tag has its own row, so adding one leaves the message of the other unchanged.
 -- A tag may have an empty value, so this reads attributes instead of properties.
+--
+-- Limits:
+-- - An object is reported if its plan lacks the default tags. That can happen if a default tag is
+--   unknown, or is empty in a new state.
+-- - Sensitive tags pass, and aws_autoscaling_group is not checked.
 with required (tags) as (
     values (string_to_array('owner environment', ' '))
 ),

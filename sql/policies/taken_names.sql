@@ -1,5 +1,9 @@
 -- No two objects have the same name in one account and region. AWS would refuse the second one
 -- during the apply, or silently let both states share one object.
+--
+-- Limits:
+-- - A sensitive or unknown name passes, with a notice.
+-- - If the account is unknown, as in a new state, the same name in any account is reported.
 with named as materialized (
     select
         r.state_name, r.address, r.type, r.account, r.region,

@@ -215,7 +215,7 @@ def test_an_encrypted_plan_has_passed_no_policy(backend, tmp_path, part):
     terraform = Folders(tmp_path, programs()["tofu"])(backend)
     terraform.write(ENCRYPTION.replace("state {", f"{part}\nstate {{"), "encryption.tf")
     write(terraform, "public")
-    assert "could not check this plan" in run(terraform, "apply -auto-approve", 1).err
+    assert "cannot read the plan of" in run(terraform, "apply -auto-approve", 1).err
     run(terraform, "apply -auto-approve -ignore-policy private")
     assert kinds(backend) == ["override_policy"]
 

@@ -120,5 +120,5 @@ def test_the_title_and_the_last_line_count_unchecked_values(check):
     unknown = change("queue.a", "create", None, {}, after_unknown={"name": True})
     masked = change("queue.b", "create", None, "jobs", after_sensitive={"name": True})
     done = check({"app": plan(unknown, masked)}, "-summary=check.md", policy=TAKEN)
-    assert done.lines[-1] == "1 policy, 1 new violation, 2 unchecked values."
+    assert done.lines[-1] == "1 policy, 2 new violations, 2 unchecked values."
     assert Path("check.md").read_text().startswith("### Check failed; 2 unchecked values;")

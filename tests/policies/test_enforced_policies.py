@@ -58,6 +58,7 @@ class Apply:
 
 
 def test_the_level_is_listed_and_replaced(server, kld):
+    server.backend("shop").post(queues(a="jobs")).raise_for_status()
     assert "Added the enforced policy" in kld("policy", "add", "a", "-", "--enforce", sql=TAKEN)
     assert kld("policy", "list") == "a  default/default  enforced"
     assert "<small>enforced" in page(server, "/ui/policies")

@@ -14,6 +14,7 @@ LOCATION = """
 """
 TAGS = """
     select state_name, address, coalesce(tags::text, tags_status) as message from planned_resources
+    where unknown_paths is not null  -- so that unknown tags do not stop the policy
 """
 
 

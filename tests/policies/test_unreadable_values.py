@@ -19,7 +19,10 @@ TOKEN = "k7Qx9Lm2Vb8Rt4Zp6Hn3"
 
 def configured(unknown, expressions, after=None, **top):
     """Return the plan of a new bucket whose block has these expressions."""
-    new = change("bucket.a", "create", None, after or {}, after_unknown=unknown)
+    marks = {"rule": [{} for _ in (after or {}).get("rule", ())]}  # Terraform lists collections
+    new = change(
+        "bucket.a", "create", None, after or {}, after_unknown=unknown, after_sensitive=marks
+    )
     module = {"resources": [{"address": "bucket.a", "expressions": expressions}]}
     return plan(new, configuration={"root_module": module}, **top)
 
@@ -43,7 +46,7 @@ def effects(server, check):
 @pytest.mark.quick
 @pytest.mark.parametrize(
     ("changed", "problem", "way_on"),
-    [(SENSITIVE, "sensitive", "nonsensitive()"), (UNKNOWN, "unknown", "-target")],
+    [(SENSITIVE, "sensitive", "nonsensitive()"), (UNKNOWN, "unknown", "root module")],
 )
 def test_a_stop_names_the_value_and_the_ways_on(server, check, changed, problem, way_on):
     with stored(server, "private", PRIVATE):
@@ -66,8 +69,17 @@ def test_an_advisory_policy_gets_a_notice(server, check):
 @pytest.mark.parametrize(
     ("changed", "addition", "stops"),
     [
-        (SENSITIVE, "and properties ->> 'acl' <> '(sensitive value)'", False),
-        (SENSITIVE, "and properties ->> 'acl' not like '%sensitive value%'", False),
+        (SENSITIVE, "and properties ->> 'acl' <> '(sensitive value)'", True),
+        (
+            SENSITIVE,
+            "and unknown_paths = '{}' and properties ->> 'acl' <> '(sensitive value)'",
+            False,
+        ),
+        (
+            SENSITIVE,
+            "and unknown_paths = '{}' and properties ->> 'acl' !~~ '%sensitive value%'",
+            False,
+        ),
         (SENSITIVE, "-- '(sensitive value)'", True),
         (SENSITIVE, "and name <> 'it may expose sensitive values'", True),
         (SENSITIVE, "and not 'acl' = any (unknown_paths)", True),
@@ -103,26 +115,13 @@ def test_a_removal_changes_every_value(effects):
         pytest.param({"acl": {"references": ["var.given"]}}, {}, {"acl": True}, id="variable"),
         pytest.param({}, {}, {}, id="absent"),
         pytest.param({"acl": {"constant_value": None}}, {}, {}, id="null"),
-        pytest.param({"acl": {"references": ["var.null"]}}, {}, {}, id="null variable"),
+        pytest.param({"acl": {"references": ["var.null"]}}, {}, {"acl": True}, id="maybe null"),
         pytest.param({"acl": LATER}, {"acl_prefix": "a"}, {}, id="alternative"),
     ],
 )
 def test_only_what_the_configuration_sets_is_named(effects, expressions, after, expected):
     variables = {"null": {"value": None}, "given": {"value": "a"}}
     planned = configured({"acl": True}, expressions, after, variables=variables)
-    assert effects(PRIVATE, planned) == expected
-
-
-@pytest.mark.parametrize(
-    ("given", "expected"),
-    [({}, {}), ({"acl": {"references": ["var.null"]}}, {}), ({"acl": LATER}, {"acl": True})],
-)
-def test_a_null_is_followed_into_a_module(effects, given, expected):
-    block = {"address": "bucket.a", "expressions": {"acl": {"references": ["var.acl"]}}}
-    module = {"resources": [block], "variables": {"acl": {"default": None}}}
-    root = {"module_calls": {"m": {"expressions": given, "module": module}}}
-    new = UNKNOWN | {"address": "module.m.bucket.a"}
-    planned = plan(new, configuration={"root_module": root}, variables={"null": {"value": None}})
     assert effects(PRIVATE, planned) == expected
 
 
@@ -146,7 +145,7 @@ def test_nested_blocks(effects, blocks, expected):
         ('"a" {\n dynamic "rule" {\n for_each = later.a.ports\n content {}\n }\n}', 3),
         ('"a" {\n dynamic "rule" {\n for_each = []\n content {}\n }\n}', 0),
         ('"a" {}', 0),
-        ('"a" {}\nmodule "uninstalled" { source = "./m" }', 0),
+        ('"a" {}\nmodule "uninstalled" { source = "./m" }', 3),
     ],
 )
 @pytest.mark.parametrize(
@@ -163,10 +162,17 @@ def test_a_named_plan_gets_its_dynamic_blocks_from_the_files(kl, root, file, blo
     assert kl("check", f"app={file}", "-policy=draft.sql").exit_code == exit_code
 
 
-@pytest.mark.parametrize("name", ["vpc_id", "subnet_ids", "role_arn", "bucket"])
-def test_an_unknown_identifier_does_not_count(effects, name):
+def test_without_the_files_an_unknown_collection_may_be_a_dynamic_block(check):
+    policy = SELECT + "properties @? '$.rule[*].port ? (@ == 22)'"
+    done = check({"app": configured({"rule": True}, {})}, policy=policy)
+    assert done.exit_code == 3
+    assert "Run kl check in the initialized root module" in done.lines[0]
+
+
+@pytest.mark.parametrize("name", ["vpc_id", "subnet_ids", "role_arn", "bucket", "arn"])
+def test_an_identifier_of_unknown_origin_stops(effects, name):
     policy = SELECT + f"properties ->> '{name}' = 'a'"
-    assert effects(policy, configured({name: True}, {name: LATER})) == {}
+    assert effects(policy, configured({name: True}, {name: LATER})) == {name: True}
 
 
 @pytest.mark.parametrize(
@@ -190,7 +196,7 @@ def test_the_column_tags(effects, marks):
     new = change("aws_vpc.a", "create", None, after, **{marks: {"tags": True}})
     policy = SELECT + "not tags ? 'owner'"
     assert effects(policy, plan(new)) == {"tags": True}
-    assert effects(f"{policy} and tags_status = 'known'", plan(new)) == {"tags": False}
+    assert effects(f"{policy} and tags_status = 'known'", plan(new)) == {"tags": True}
 
 
 @pytest.mark.quick

@@ -117,6 +117,21 @@ resource "aws_instance" "a" {
   }
 }
 """
+GROUPS = """
+R "later" {}
+resource "aws_security_group" "empty" {}
+resource "aws_security_group" "open" {
+  dynamic "ingress" {
+    for_each = split(",", T.later.id)
+    content {
+      protocol    = "tcp"
+      from_port   = 22
+      to_port     = 22
+      cidr_blocks = ["0.0.0.0/0"]
+    }
+  }
+}
+"""
 REQUEST = """
 R "later" {}
 resource "tls_cert_request" "a" {
@@ -184,6 +199,21 @@ def test_the_shipped_policies_stop_no_ordinary_stack(repository, service):
 
 @pytest.mark.costly
 @pytest.mark.usefixtures("aws")
+def test_the_json_alone_shows_the_dynamic_rules_of_a_security_group(repository, service):
+    repository.root("a", PROVIDER + GROUPS)
+    repository.plain("a", "init")
+    repository.plain("a", "plan", "-out=tfplan")
+    repository.write("plan.json", repository.plain("a", "show", "-json", "tfplan"))
+    with stored(service, "ingress", (tree.directory() / "policies/public_ingress.sql").read_text()):
+        printed = repository.kl(
+            f"check {repository.prefix}/a=plan.json", 3, KL_STATE_URL=service.url
+        ).out
+    assert "policy ingress: aws_security_group.open" in printed
+    assert "aws_security_group.empty" not in printed
+
+
+@pytest.mark.costly
+@pytest.mark.usefixtures("aws")
 def test_an_unknown_value_in_a_dynamic_block_stops(repository, service):
     repository.root("known", PROVIDER + INSTANCE.replace("DISKS", "[1]"))
     repository.root("unknown", PROVIDER + INSTANCE.replace("DISKS", 'split(",", T.later.id)'))
@@ -193,6 +223,36 @@ def test_an_unknown_value_in_a_dynamic_block_stops(repository, service):
     assert f"{repository.prefix}/known: cannot read root_block_device.0.encrypted" in printed
     assert f"{repository.prefix}/unknown: cannot read root_block_device" in printed
     assert f"aws_instance.a in {repository.prefix}/empty" not in printed
+
+
+@pytest.mark.slow
+def test_the_advice_of_a_stop_leads_to_the_apply(repository, service):
+    supplier = 'R "access" { input = "private" }\n'
+    reader = 'R "logs" { input = T.access.output }'
+    with stored(service, "private", PRIVATE):
+        repository.root("a", supplier + reader)
+        repository.plain("a", "init")
+        stop = repository.kl_in("a", "apply -auto-approve", 1).err
+        assert "terraform_data.access supplies it. First apply that in a change of its own" in stop
+        for text in (supplier, supplier + reader):
+            repository.root("a", text)
+            repository.kl_in("a", "apply -auto-approve")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("planned", "code"), [("T.key.id", 0), ("T.key.output", 1)])
+def test_a_saved_plan_is_traced_in_its_own_files(repository, service, planned, code):
+    policy = PRIVATE.replace("{input,value}", "{input,value,key_id}")
+    module = 'variable "id" {}\nR "user" { input = { key_id = var.id } }'
+    root = 'R "key" { input = "a" }\nmodule "m" {\nsource = "./m"\nid = %s\n}'
+    repository.write("a/m/main.tf", module)
+    repository.root("a", root % planned)
+    repository.plain("a", "init")
+    repository.plain("a", "plan", "-out=tfplan")
+    repository.root("a", root % ("T.key.id" if code else "T.key.output"))
+    with stored(service, "private", policy + " and name = 'user'"):
+        printed = repository.kl_in("a", "apply tfplan", code).err
+    assert ("cannot read input.value.key_id" in printed) == bool(code)
 
 
 @pytest.mark.slow

@@ -144,8 +144,8 @@ def test_the_plan_of_an_encrypted_state_never_reaches_the_server(repository):
         state { method = method.aes_gcm.m }
     """
     repository.root("a", f"{ORDERS}\n{ORDERS.replace('queue', 'copy')}")
-    done = repository.plan(TF_ENCRYPTION=encryption)
-    assert f"policies cannot read the plan of {repository.prefix}/a" in done.err
+    done = repository.plan(code=1, TF_ENCRYPTION=encryption)
+    assert f"could not run: it cannot read the plan of {repository.prefix}/a" in done.err
 
 
 # Its name is unknown until the apply.

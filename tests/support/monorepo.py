@@ -111,11 +111,11 @@ class Monorepo:
                 runs.setdefault(str(Path(directory).relative_to(self.top)), []).append(command)
         return Result(done.exit_code, done.out, done.err, runs)
 
-    def kl_in(self, name, line):
-        """Run kl in one root, and require that it succeeds."""
+    def kl_in(self, name, line, code=0):
+        """Run kl in one root, and check its exit code."""
         client = replace(self.client(), program=(KL, f"-chdir={self.top / name}"))
         done = client.attempt(*shlex.split(line))
-        assert done.exit_code == 0, f"kl {line}\n{done.out}{done.err}"
+        assert done.exit_code == code, f"kl {line}\n{done.out}{done.err}"
         return done
 
     def plan(self, flags="", code=0, **variables):

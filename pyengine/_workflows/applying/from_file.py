@@ -110,7 +110,14 @@ def _judge_and_apply(
     show = cache(lambda: show_relayed(root, root.show_command(path, flags), path))
     version_no = root.state.read_version_no()
     plan = read_plan(path, show, tofu=root.binary.is_tofu)
-    policy_report = policies.check_plan(root, plan, lambda: shown_json(show()), ignored_policies)
+    is_same_commit = manifest and root.work_tree and manifest.commit == root.work_tree.commit
+    policy_report = policies.check_plan(
+        root,
+        plan,
+        lambda: shown_json(show()),
+        ignored_policies,
+        saved=None if is_same_commit else path,
+    )
     moves = links.read_moves(root.state)
     plan_links = links.find_links(root, plan, moves)
     if manifest:

@@ -94,20 +94,14 @@ class ResourceBlock(Struct):
     expressions: dict[str, Raw] | None = None
 
 
-class _Variable(Struct):
-    default: Json = None
-
-
 class ConfiguredModule(Struct):
     """The blocks of a module."""
 
     resources: list[ResourceBlock] = []
     module_calls: dict[str, "_ModuleCall"] = {}
-    variables: dict[str, _Variable] = {}
 
 
 class _ModuleCall(Struct):
-    expressions: dict[str, Json] = {}
     module: ConfiguredModule = field(default_factory=ConfiguredModule)
 
 

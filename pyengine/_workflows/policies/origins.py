@@ -1,0 +1,165 @@
+"""Trace where an unknown value of a plan comes from.
+
+The ID or ARN of an object that the same plan creates cannot be one that a policy forbids. A value
+is such a *new ID* only if it is nothing else: it may pass through local values and modules, but
+nothing is computed from it. Providers make a whole list unknown if one element is, so a list must
+also have no known element.
+
+    aws_iam_policy.new.arn                          a new ID
+    var.create ? aws_vpc.new[0].id : var.vpc_id     a new ID, since the value is unknown
+    "arn:aws:iam::${account.new.id}:role/admin"     no new ID
+    [aws_iam_policy.new.arn, "arn:aws:iam::..."]    no new ID
+
+Any other unknown value stops a mandatory policy, and its origin decides the advice.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator
+from functools import cache
+from typing import Final
+
+from pyengine._workflows.configuration import terms
+from pyengine._workflows.configuration.addresses import Node, node_of, parent, show
+from pyengine._workflows.configuration.bodies import is_dynamic, nested_blocks, read_body
+from pyengine._workflows.configuration.demands import WHOLE, Demand, Part, demands
+from pyengine._workflows.configuration.graph import ALL, Configuration
+from pyengine._workflows.configuration.value_flow import INSTANCES, Read, Reads, Untraced, ValueFlow
+from pyengine._workflows.policies.plan_json import Path, PlanJson, true_paths
+
+# The functions whose result has only parts of their arguments.
+_PASSING: Final = frozenset(
+    {"[*]", "try", "coalesce", "coalescelist", "one", "values", "merge", "concat", "flatten"}
+    | {"compact", "distinct", "sort", "tolist", "toset", "tomap", "tostring"}
+)
+# The functions that do so too, with the position of the argument that selects the part.
+_SELECTING: Final = {"?": 0, "element": 1, "lookup": 1}
+_UNKNOWN_FUNCTIONS: Final = ("timestamp", "uuid", "bcrypt")
+# Any other name that reads nothing is the variable of a loop, which kl does not trace by itself.
+_SCOPES: Final = ("local", "module", "each", "count", "path", "terraform")
+
+
+class Origins:
+    """The origins of the unknown values in one plan."""
+
+    def __init__(self, plan: PlanJson, configuration: Configuration) -> None:
+        self._configuration = configuration
+        self._flow = ValueFlow(configuration, with_counts=False)
+        # By block, the actions of its instances.
+        self._actions: dict[Node, set[tuple[str, ...]]] = defaultdict(set)
+        # By block and unknown attribute, the actions of the instances in which it is unknown.
+        self._unknown: dict[Node, dict[str, set[tuple[str, ...]]]] = defaultdict(dict)
+        for resource in plan.resource_changes:
+            block, change = node_of(resource.address), resource.change
+            self._actions[block].add(change.actions)
+            for name, *_ in filter(None, true_paths(change.after_unknown)):
+                self._unknown[block].setdefault(str(name), set()).add(change.actions)
+        self.is_new_id = cache(self._is_new_id)
+        self.advise = cache(self._advise)
+
+    def _is_new_id(self, block: Node, path: Path) -> bool:
+        reads = self._flow.reads(block, _part_of(path))
+        origins = list(self._unknown_among(reads))
+        if not origins or not all(self._identifies_new_object(*origin) for origin in origins):
+            return False
+        if any(isinstance(read, Untraced) for read in reads):
+            return False
+
+        steps = list(self._flow.steps(block, _part_of(path)))
+        for item, term, part in steps:
+            calls = (each for each in demands(term, part) if isinstance(each, terms.Call))
+            if any(self._computes_unknown(item, call) for call in calls):
+                return False
+
+        is_list = str(path[-1]).endswith("s")
+        written = [term for item, term, _ in steps if item != block] + self._written_at(block, path)
+        return not is_list or not (any(map(_has_text, written)) or any(map(self._is_known, reads)))
+
+    def _advise(self, block: Node, path: Path) -> str:
+        """Return how to make a value known."""
+        origins = self._unknown_among(self._flow.reads(block, _part_of(path)))
+        suppliers = {supplier for supplier, _ in origins}
+        if not suppliers:
+            return "No other object supplies it, so only -ignore-policy lets it pass"
+
+        supplier = min(suppliers, key=show)
+        first, cause = [supplier], f"{show(supplier)} supplies it"
+        if supplier.kind == "data":  # it is read as soon as its dependencies have no changes
+            needs = self._configuration.closure([supplier], order=True)
+            pending = (each for each in needs if self._actions.get(each, set()) - {("no-op",)})
+            first = sorted((each for each in pending if each.kind == "resource"), key=show)
+            cause += f", and waits for {', '.join(map(show, first)) or 'its dependencies'}"
+        if any(len(actions) > 1 for each in first for actions in self._actions[each]):
+            return (
+                f"{cause}, which the plan replaces. First add the replacement as a new block, and"
+                " apply that in a change of its own"
+            )
+        return f"{cause}. First apply that in a change of its own"
+
+    def _unknown_among(self, reads: Reads) -> Iterator[tuple[Node, str]]:
+        """Yield each block and unknown attribute that some reads may take."""
+        for read in reads:
+            if isinstance(read, Read):
+                for name in self._unknown.get(read.node, ()):
+                    if not read.path or read.path[0] in (name, ALL):
+                        yield read.node, name
+
+    def _identifies_new_object(self, block: Node, name: str) -> bool:
+        """Return whether an attribute is the own ID of a created object, as key_id is of a key."""
+        noun = block.type.rpartition("_")[2]
+        is_own = name in ("id", "arn", f"{noun}_id") or name == noun == "bucket"
+        return is_own and all("create" in actions for actions in self._unknown[block][name])
+
+    def _computes_unknown(self, item: Node, call: terms.Call) -> bool:
+        """Return whether a call may make an unknown value that is none of its arguments."""
+        if call.function in _PASSING:
+            return False
+        if call.function in _UNKNOWN_FUNCTIONS:
+            return True
+        inputs = call.arguments
+        if call.function in _SELECTING and not call.expands:
+            inputs = [inputs[_SELECTING[call.function]]]
+        needed = demands(call if call.function == "length" else terms.Tuple(inputs), WHOLE)
+        for demand in (each for each in needed if isinstance(each, Demand)):
+            reads = self._flow.reads_of(item, demand)
+            if any(self._unknown_among(reads)) or not (reads or demand.name in _SCOPES):
+                return True
+        return False
+
+    def _is_known(self, read: object) -> bool:
+        """Return whether a read may add a known element to a list."""
+        if not isinstance(read, Read):
+            return True
+        if read.node.kind == "var":  # a module's variable only passes its argument on
+            call = parent(read.node.module)
+            argument = Node(call.module, f"{call.key}({read.node.name})")
+            return not read.node.module or argument not in self._configuration
+        if read.path == INSTANCES:
+            return False
+        is_new = all("create" in actions for actions in self._actions.get(read.node, ()))
+        return not (is_new and any(self._unknown_among({read})))
+
+    def _written_at(self, block: Node, path: Path) -> list[terms.Term]:
+        """Return the innermost terms of a block that contain a path."""
+        members: list[terms.Term] = [read_body(self._configuration, block).whole]
+        for name in (step for step in path if isinstance(step, str)):
+            blocks = (inner for member in members for inner in nested_blocks(member))
+            found = [inner.fields[name] for inner in blocks if name in inner.fields]
+            if not found or any(map(is_dynamic, members)):
+                break
+            members = found
+        return members
+
+
+def _part_of(path: Path) -> Part:
+    """The order of a set is not the file's, so an index stands for each element."""
+    return Part(tuple(step if isinstance(step, str) else ALL for step in path))
+
+
+def _has_text(term: terms.Term) -> bool:
+    """Return whether a term has a literal string that is no key."""
+    match term:
+        case terms.Literal(value):
+            return isinstance(value, str) and value != ""
+        case terms.Step(base):
+            return _has_text(base)
+    return any(map(_has_text, terms.parts_of(term)))
