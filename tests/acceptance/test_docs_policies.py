@@ -1,4 +1,4 @@
-"""Run the commands of the guide and the rules for policies, on an embedded database."""
+"""Run the commands of the guide and the reference for policies, on an embedded database."""
 
 import json
 
@@ -21,15 +21,4 @@ def test_policies(tmp_path):
         added = change("aws_sqs_queue.new", "create", None, "jobs")
         reader.write("plan.json", plan(added).decode())
         reader.read("docs/plan-and-apply/policies.md")
-
-
-@pytest.mark.costly
-def test_policy_rules(tmp_path):
-    address = 'address = "http://127.0.0.1:8080/v1/states/prod"'
-    backend = f'backend "http" {{\n{address}\nlock_{address}\nunlock_{address}\n}}'
-    with reading(tmp_path, KL_DATA_DIR=f"{tmp_path}/data") as reader:
-        reader.run("mkdir ~/prod; cd ~/prod")
-        reader.run("kld serve")
-        reader.write("backend.tf", f"terraform {{\n{backend}\n}}")
-        reader.run("terraform init", must_succeed=True)
-        reader.read("docs/plan-and-apply/policy-rules.md")
+        reader.read("docs/reference/policy-views.md")
