@@ -241,7 +241,8 @@ def test_security(reader: Reader, server: Server) -> None:
     _expect_a_public_server(reader)
     reader.here["database kilolock"] = f"database {server.database.name}"
     reader.administrate()
-    reader.read("docs/operate/security.md")
+    for page in ("security", "tokens", "masking"):
+        reader.read(f"docs/operate/{page}.md")
 
 
 @pytest.mark.slow

@@ -295,6 +295,6 @@ def test_only_tags_and_regions_that_our_columns_lack_get_a_warning(database):
 
 
 def test_the_manual_has_the_newest_included_release_of_each_provider():
-    page = PAGES["docs/operate/security.md"].read_text(encoding="utf-8")
+    page = PAGES["docs/operate/masking.md"].read_text(encoding="utf-8")
     for provider, releases in RELEASES.items():
         assert f"| `{provider}` | {releases[0]} |" in page
