@@ -8,7 +8,7 @@ import re
 import pytest
 
 from tests.support.atlantis import apply_merged
-from tests.support.branches import SKIP, Team
+from tests.support.branches import APPLY, SKIP, Team
 from tests.support.cloud import running_cloud
 from tests.support.company import cloud_variables
 from tests.support.documents import state
@@ -48,6 +48,7 @@ cron: old-cron
 
 web: old-web
 """
+SAVE = "plan -changed -skip-reverts -out=plan.log"
 
 
 class Account:
@@ -124,6 +125,52 @@ def test_each_branch_changes_only_the_object_that_it_has_edited(start, account):
     }
     assert_only_the_deployer_differs(team, ann, bob)
     assert "has nothing to apply" in apply_merged(team)
+
+
+@pytest.mark.costly
+def test_a_saved_plan_outlasts_the_apply_of_another_deployer(start):
+    team = start()
+    ann = deployer(team, "ann", "values.yml", "old-api", "new-api")
+    bob = deployer(team, "bob", "values.yml", "", "new: new-value")
+    ann.kl(SAVE)
+    bob.kl(SKIP)
+    ann.kl("apply plan.log")
+    assert_only_the_deployer_differs(team, ann, bob)
+
+
+@pytest.mark.costly
+def test_the_printed_line_ends_the_stop_while_the_other_branch_is_open(start):
+    team = start(settings="")
+    ann = deployer(team, "ann", "values.yml", "old-api", "new-api")
+    bob = deployer(team, "bob", "main.tf", "old-banner", "new-banner")
+    ann.kl(APPLY)
+    (line,) = re.findall(r"default tag deployed_by;.* in .kl.toml: (.*)", bob.kl(SKIP, 1))
+    assert line == UNBOUND
+    bob.commit(".kl.toml", "", line)
+    assert "1 changed" in bob.kl(SKIP)
+    assert_only_the_deployer_differs(team, ann, bob)
+
+
+@pytest.mark.costly
+@pytest.mark.parametrize(
+    ("edit", "tag", "value"),
+    [
+        (('"open"', '"closed"'), "access", "closed"),
+        (("merge(local.tags, { deployed_by = var.deployer })", "local.tags"), "deployed_by", None),
+    ],
+    ids=["another tag", "removed key"],
+)
+def test_a_new_object_waits_for_an_edit_of_the_default_tags(start, account, edit, tag, value):
+    team = start()
+    ann = deployer(team, "ann", "main.tf", *edit)
+    bob = deployer(team, "bob", "values.yml", "", "new: new-value")
+    ann.kl(SKIP)
+    assert "wait for the merge of the work of ann" in bob.kl(SKIP, 1)
+    team.merge(ann)
+    bob.shell("git pull -q --no-rebase --no-edit origin main")
+    bob.kl(SKIP)
+    assert set(account.tags(tag).values()) == {value}
+    assert_only_the_deployer_differs(team, bob)
 
 
 @pytest.mark.costly

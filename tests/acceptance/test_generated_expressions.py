@@ -4,7 +4,6 @@ import os
 
 import pytest
 
-from pyengine._workflows.applying.shared_values import Hasher, hash_values
 from pyengine._workflows.configuration import terms
 from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.configuration.checkout import Checkout
@@ -14,6 +13,7 @@ from pyengine._workflows.configuration.tracing.files import Files
 from pyengine._workflows.configuration.tracing.scopes import Scope
 from pyengine._workflows.configuration.tracing.traced import is_complete, plain
 from pyengine._workflows.configuration.value_flow import INSTANCES, Read, ValueFlow
+from pyengine._workflows.planning.reverts.shared_values import Hasher, hash_values
 from tests.support.console import agrees
 from tests.support.edited_data import (
     EDITS,

@@ -91,8 +91,9 @@ R "page" {
 @pytest.mark.costly
 def test_the_base_builds_no_archive(folder, backend):
     text = (
-        SEATS.replace("each.value", "data.archive_file.code.output_md5")
+        SEATS.replace("each.value", "data.archive_file.code.type")
         + """
+R "function" { input = data.archive_file.code.output_md5 }
 data "archive_file" "code" {
   type        = "zip"
   source_file = "code.txt"

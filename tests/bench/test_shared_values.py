@@ -3,8 +3,8 @@
 import msgspec
 import pytest
 
-from pyengine._workflows.applying.shared_values import Hasher, hash_values
 from pyengine._workflows.configuration.checkout import Checkout
+from pyengine._workflows.planning.reverts.shared_values import Hasher, hash_values
 from tests.bench.results import CONSTANT
 from tests.support.documents import instance, lock_info, resource, state
 from tests.support.measuring import settle

@@ -8,10 +8,10 @@ import json
 import msgspec
 import pytest
 
-from pyengine._workflows.applying.shared_values import Hasher, hash_values
 from pyengine._workflows.configuration.addresses import node_of
 from pyengine._workflows.configuration.checkout import Checkout
 from pyengine._workflows.configuration.tracing.data_sources import DataSources
+from pyengine._workflows.planning.reverts.shared_values import Hasher, hash_values
 from tests.support.scoped_plans import files_of
 from tests.support.shared_values import differences
 
@@ -35,7 +35,7 @@ PRIVATE = ("public", "private")
 def hashes(tmp_path_factory):
     """Return the hashes for some instances after some edits. A leading "-" marks a removal."""
 
-    def compute(text, edits, addresses, flags=(), key=b"key", data=None):
+    def compute(text, edits, addresses, flags=(), key=b"key", data=None, **options):
         for old, new in zip(edits[::2], edits[1::2], strict=True):
             assert old in text
             text = text.replace(old, new)
@@ -51,6 +51,7 @@ def hashes(tmp_path_factory):
             Hasher(key),
             written=[name for name in names if name[0] != "-"],
             removed=[name[1:] for name in names if name[0] == "-"],
+            **options,
             data=DataSources(
                 lambda block: [each for each in (data or {}).items() if node_of(each[0]) == block]
             ),
@@ -501,8 +502,80 @@ def test_only_the_default_tags_of_a_provider_count(compare):
     provider = 'provider "p" {\n token = "mine"\n default_tags { tags = { a = local.cfg.acl } }\n}'
     text = f'{provider}\nresource "p_x" "x" {{}}\nresource "p_x" "y" {{}}\n{DATA}'
     assert compare(text, (), "p_x.x", PRIVATE, "p_x.y") == {"cfg.yml: acl"}
-    assert compare(text, (), "p_x.x", ("{ a =", "{ b ="), "p_x.y") == {"provider.p"}
+    assert compare(text, (), "p_x.x", ("{ a =", "{ b ="), "p_x.y") == {"provider.p.default_tags"}
     assert not compare(text, (), "p_x.x", ("mine", "yours"), "p_x.y")
+
+
+@pytest.mark.parametrize(
+    ("setting", "tag"),
+    [
+        ('default_tags { tags = { by = "WHO", acl = local.cfg.acl } }', "tags.by"),
+        ('default_tags { tags = merge({ acl = local.cfg.acl }, { by = "WHO" }) }', "tags.by"),
+        ("default_tags { tags = merge(var.tags, { acl = local.cfg.acl }) }", "tags.by"),
+        ("default_labels = { by = var.tags.by, acl = local.cfg.acl }", "labels.by"),
+    ],
+)
+def test_only_the_value_of_an_unbound_tag_does_not_count(hashes, setting, tag):
+    text = f"""provider "p" {{\n {setting}\n}}\nresource "p_x" "x" {{}}
+variable "tags" {{ type = map(string) }}
+-- terraform.tfvars --\ntags = {{ by = "WHO", x = 1 }}{DATA}"""
+    own = hashes(text, (), "p_x.x", unbound_tags=[tag])
+    assert not differences(own, hashes(text, ("WHO", "bob"), "p_x.x", unbound_tags=[tag]))
+    assert differences(own, hashes(text, ("by = ", "to = "), "p_x.x", unbound_tags=[tag]))
+    found = differences(own, hashes(text, PRIVATE, "p_x.x", unbound_tags=[tag]))
+    assert own.find_tags(found) == {tag.replace("by", "acl")}
+    bound = hashes(text, (), "p_x.x")
+    assert bound.find_tags(differences(bound, hashes(text, ("WHO", "bob"), "p_x.x"))) == {tag}
+
+
+@pytest.mark.parametrize(
+    "block",
+    [
+        f'R "new" {{ for_each = {BUCKETS} }}',
+        f'R "new" {{ count = length({BUCKETS}) }}',
+        'R "new" { for_each = T.x }',
+        'R "new" { for_each = local.made }\nlocals { made = T.x }',
+        'R "new" { input = values(T.x)[*].id }',
+    ],
+)
+def test_a_new_block_reads_all_keys(hashes, block):
+    text = loop(BUCKETS, "1", block)
+    address = "T.new" + ('["a"]' if "for_each" in block else "[0]" if "count" in block else "")
+    colleague = hashes(text, ADD_D, 'T.x["d"]')
+    new = hashes(text, (), address, new_blocks=[node_of("terraform_data.new")])
+    assert differences(new, colleague) == {"cfg.yml: buckets"}
+    assert not differences(hashes(text, (), address), colleague)
+
+
+def test_a_new_block_reads_the_keys_of_the_calls_around_it(hashes):
+    text = SITE % f"for_each = {BUCKETS}"
+    blocks = [node_of("module.site.terraform_data.x")]
+    new = hashes(text, (), 'module.site["a"].T.x', new_blocks=blocks)
+    assert differences(new, hashes(text, ADD_D, 'module.site["d"].T.x')) == {"cfg.yml: buckets"}
+
+
+def test_a_new_block_that_selects_one_key_reads_no_other(hashes):
+    text = loop(BUCKETS, "1", 'R "new" { input = T.x["a"].id }')
+    new = hashes(text, (), "T.new", new_blocks=[node_of("terraform_data.new")])
+    assert not differences(new, hashes(text, ADD_D, 'T.x["d"]'))
+
+
+@pytest.mark.parametrize(
+    ("kind", "argument", "is_live"),
+    [
+        ("aws_ami", "name_regex = local.cfg.acl", True),
+        ("local_file", 'filename = "${path.module}/cfg.yml"', False),
+        ("local_file", "filename = local.file", False),
+        ("archive_file", 'source_dir = "."', False),
+        ("external", 'program = ["make"]', False),
+    ],
+)
+def test_a_data_source_is_live_unless_it_may_read_the_checkout(hashes, kind, argument, is_live):
+    text = f"""data "{kind}" "d" {{ {argument} }}\nR "x" {{ input = data.{kind}.d.id }}
+locals {{ file = "cfg.yml" }}{DATA}"""
+    found = hashes(text, (), "T.x", data={f"data.{kind}.d": {"id": "7"}})
+    live = {value.label for value in found.values.values() if value.is_live and value.is_read}
+    assert live == ({f"data.{kind}.d.id"} if is_live else set())
 
 
 def test_an_error_of_the_tracer_is_logged_and_differs_from_every_run(hashes, caplog):

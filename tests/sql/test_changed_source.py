@@ -97,6 +97,29 @@ def test_without_comparable_hashes_any_write_of_the_block_counts(backend, plan, 
     assert causes(plan, own, blocks=["t.x", "output.o"]) == expected
 
 
+@pytest.mark.parametrize(("flags", "differs"), [({}, True), ({"is_live": True}, False)])
+def test_an_earlier_run_differs_in_any_value_but_a_live_one(backend, flags, differs):
+    earlier = begin_apply(plan_of(backend, "bob", OTHER), shared_values=hashes("old"))
+    own = hashes("new")
+    own["values"]["name"] |= flags
+    rows = backend.server.call(
+        "differing_sources",
+        state=backend.name,
+        runs=[earlier],
+        blocks=["t.x"],
+        block_texts={},
+        shared_values=own,
+    )
+    assert rows == ([{"run_id": earlier, "cause": "value", "name": "local.acl"}] if differs else [])
+
+
+@pytest.mark.parametrize(("seen_no", "is_stale"), [(1, True), (2, False), (None, False)])
+def test_a_run_between_two_rounds_of_a_plan_counts(backend, seen_no, is_stale):
+    apply_in_the_real_directory(backend, blocks=["t.x"], shared_values=hashes("new"))
+    plan = plan_of(backend, "plan", OWN)
+    assert bool(causes(plan, hashes("old") | {"seen_no": seen_no})) == is_stale
+
+
 def test_a_guess_without_the_key_is_not_compared(backend, plan):
     start_colleague(backend, hashes("secret"), ["t.other"], block_texts={"t.other": "secret"})
     assert causes(plan, hashes("guess", key="other"), block_texts={"t.other": "guess"}) == []

@@ -10,7 +10,6 @@ Before Terraform starts:
 
 - variable_files.py copies the variable files that can be read only once.
 - saved_plan.py describes a plan in a manifest, and saves both in one file.
-- shared_values.py hashes the source code and the values that a plan reads, for that manifest.
 - guard_notices.py words the verdict of planning/guards/judging.py for an apply. For a plan,
   plan_and_save.py does that itself.
 - turns.py tells the server which parents the apply rewrites, so that it waits for their turns.

@@ -7,8 +7,9 @@
 """
 
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
+from functools import cache, partial
 
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.conflicts.links import Link, warnings
@@ -48,6 +49,7 @@ from pyengine._workflows.planning.reverts.search import (
     objects_of,
     with_superseded,
 )
+from pyengine._workflows.planning.reverts.shared_values import SourceHashes, hash_source
 from pyengine._workflows.planning.reverts.source import (
     Source,
     describe_source,
@@ -66,6 +68,7 @@ from pyengine._workflows.planning.reverts.ways_out import (
 from pyengine._workflows.planning.rounds.one_round import PlanFailedError, Round, Workplace
 from pyengine._workflows.planning.scoping.hints import names
 from pyengine._workflows.planning.skip_reverts import report as skip_report
+from pyengine._workflows.planning.skip_reverts.comparison import find_difference
 from pyengine._workflows.planning.skip_reverts.objections import find_remaining, find_stop
 from pyengine._workflows.planning.skip_reverts.selection import SkippedReverts
 from pyengine._workflows.policies.report import Report
@@ -95,6 +98,8 @@ class Planned:
     reverted_moves: list[StateMove]
     # The edits that an apply of the plan records.
     source: Source | None
+    # Returns the hashes that it records, too. They are computed once, and only on demand.
+    hash_source: Callable[[], SourceHashes]
     # With -skip-reverts: the IDs of the runs whose changes it has left alone.
     skipped_runs: list[str] | None
     # With -skip-reverts: the outputs to which this checkout gives the value that such a run wrote.
@@ -142,8 +147,13 @@ def plan_request(planner: Planner, request: Request) -> Planned:
         moves = settle_followed(root, variables, last.plan, moves, version_no)
 
     links = find_links(root, last.plan, moves)
+    # A run that ends between two rounds may be in none of them, so the apply compares it.
+    compared_no = seen_no if skipped and seen_no else None
+    hashes = cache(partial(hash_source, root, last.plan, strategy.flags, compared_no))
     if skipped:
-        reverts, objection, notices = _conclude_skipping(root, variables, request, skipped, last)
+        reverts, objection, notices = _conclude_skipping(
+            root, variables, request, skipped, last, hashes
+        )
     else:
         reverts, notices = _judge_reverts(root, variables, request, origins, last)
         objection = None
@@ -166,6 +176,7 @@ def plan_request(planner: Planner, request: Request) -> Planned:
         reverts,
         reverted_moves,
         source=describe_source(root, variables, last, coverage) if request.will_apply else None,
+        hash_source=hashes,
         skipped_runs=sorted(skipped.run_ids) if skipped else None,
         equal_outputs=sorted(node.name for node in skipped.equal_outputs) if skipped else [],
         has_pending_outputs=bool(skipped and skipped.has_pending_outputs),
@@ -233,12 +244,20 @@ def _judge_reverts(
 
 
 def _conclude_skipping(
-    root: RootModule, variables: Variables, request: Request, skipped: SkippedReverts, last: Round
+    root: RootModule,
+    variables: Variables,
+    request: Request,
+    skipped: SkippedReverts,
+    last: Round,
+    hashes: Callable[[], SourceHashes],
 ) -> tuple[list[Revert], Objection | None, list[str]]:
     """Return the reverts that remain despite -skip-reverts, its objection, and its notices."""
     reverts = find_remaining(root, variables, skipped, last.plan)
     stop = find_stop(root, variables, request.flags, skipped, last, reverts)
+    if stop is None and skipped.reverts:
+        stop = find_difference(root, skipped, last.plan, hashes())
     notices = skip_report.notices(root, skipped) + warn_of_reverts(reverts)
+    notices += advise_unbinding(root, stop.tags if stop else ())
     causes = stop.causes if stop else skip_report.find_unconfirmed(skipped)
     notices += skip_report.ways_out(root, request, skipped, causes, last.plan.changes)
     return reverts, stop.objection if stop else None, notices

@@ -1,7 +1,7 @@
 """Evaluate a configuration, and trace which parts of the source code an instance reads.
 
 A *source* is a part that can differ between two plans: a local value, a variable, a file, a data
-source, or an element of one of those, such as `sizes.small` in cfg.yml. applying/shared_values.py
+source, or an element of one of those, such as `sizes.small` in cfg.yml. reverts/shared_values.py
 hashes the sources of a plan's changed instances, so that the server can compare them with those of
 a later run. Terraform cannot say where a value comes from.
 
@@ -17,5 +17,6 @@ tests/acceptance/test_generated_expressions.py checks two promises against Terra
   and operators, `unification` for implicit conversions, and `files` and `documents` for data files.
 - `scopes` resolves references in an instance of a module or a block, with `variable_types` and
   `data_sources`.
+- `default_tags` finds what each default tag of a provider reads.
 - `loop_inputs` finds the inputs that a `for_each` combines.
 """

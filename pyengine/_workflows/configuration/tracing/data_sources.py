@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable
 from functools import cache
 from typing import Final
 
-from pyengine._workflows.configuration.addresses import Node, enclosing, parse_target, show
+from pyengine._workflows.configuration.addresses import Node, enclosing, node_of, parse_target, show
 from pyengine._workflows.configuration.conversion import UNKNOWN, Value
 from pyengine._workflows.configuration.tracing.sources import Source
 from pyengine._workflows.configuration.tracing.traced import Text, Traced, opaque, written_map
@@ -58,10 +58,10 @@ def instance_keys(address: str) -> tuple[int | str | None, ...]:
     )
 
 
-def is_from_data_source(source: Source) -> bool:
-    """Return whether a source is a part of a data source's value."""
-    root = next(source.lineage())
-    return isinstance(root.step, tuple) and root.step[0] == _STEP
+def data_source_of(source: Source) -> Node | None:
+    """Return the data source of whose value a source is a part."""
+    step = next(source.lineage()).step
+    return node_of(step[1]) if isinstance(step, tuple) and step[0] == _STEP else None
 
 
 def has_type(value: Value) -> bool:

@@ -2,8 +2,7 @@
 
 The search follows local values, variables, the arguments and outputs of modules, and the arguments
 and attributes of data sources. It stops at resources, because an apply locks those that it reads.
-Of a provider block it reads only the default tags, and no data source's attribute. So an engineer's
-own token or identity is no source, and neither is an ephemeral variable.
+An ephemeral variable is no source. default_tags.py covers the provider blocks.
 """
 
 from collections.abc import Callable
@@ -13,7 +12,7 @@ from typing import Final, NamedTuple
 from pyengine._workflows.configuration.addresses import Node, parent
 from pyengine._workflows.configuration.conversion import UNKNOWN, Value, convert
 from pyengine._workflows.configuration.graph import Configuration
-from pyengine._workflows.configuration.tracing.data_sources import DataSources, is_from_data_source
+from pyengine._workflows.configuration.tracing.data_sources import DataSources
 from pyengine._workflows.configuration.tracing.definitions import Definition, Definitions
 from pyengine._workflows.configuration.tracing.evaluator import Budget, Evaluator
 from pyengine._workflows.configuration.tracing.files import Files
@@ -22,7 +21,6 @@ from pyengine._workflows.configuration.tracing.sources import (
     NOTHING,
     Bundle,
     Reads,
-    unbundle,
     without_keys,
 )
 from pyengine._workflows.configuration.tracing.traced import (
@@ -69,7 +67,6 @@ class Scope:
         self._values: dict[str, Traced] = {}
         self.loop = cache(self._evaluate_loop)
         self.called = cache(self._enter)
-        self.reads_of_provider = cache(self._trace_provider)
 
     def reads_of_body(self, block: Node, key: Key) -> Reads:
         """Return the sources of a resource's instance, or of the providers that a call passes."""
@@ -130,18 +127,6 @@ class Scope:
         if node.kind == "resource" and node in self._configuration:
             return self._instances(node, lambda _: Traced(UNKNOWN))
         return self.look_up(address)
-
-    def _trace_provider(self, prefix: str) -> Reads:
-        """Return the sources of the default tags for the types with a prefix, such as "aws"."""
-        keys = self._configuration.module(self._module).keys("provider")
-        reads = NOTHING
-        for block in (
-            Node(self._module, key) for key in keys if key.startswith(f"provider.{prefix}")
-        ):
-            loop = self._definitions.argument(block, "for_each")
-            each = Traced(UNKNOWN) if loop.term is None else opaque(_evaluate(self.evaluator, loop))
-            reads |= self._body(block, self.evaluator.binding({"each": each})).reads
-        return frozenset(source for source in unbundle(reads) if not is_from_data_source(source))
 
     def _enabled(self, block: Node) -> Traced | None:
         """Return the value of OpenTofu's `enabled`, if a block has it."""
@@ -298,6 +283,19 @@ class Scope:
         term, source = self._definitions.body(block)
         assert term is not None
         return opaque(instance.value(term)).reading(frozenset([source]))
+
+
+class ScopeOfNewBlock(Scope):
+    """A scope in which a reference to a resource also reads the keys of its loop.
+
+    No colleague's checkout has a new block, so their plans cannot show that a new key affects it.
+    """
+
+    def _resolve(self, address: str) -> Traced:
+        node = Node(self._module, address)
+        if node.kind == "resource" and node in self._configuration:
+            return self.look_up_elements(address)
+        return super()._resolve(address)
 
 
 def _evaluate(evaluator: Evaluator, definition: Definition) -> Traced:

@@ -4,6 +4,10 @@ configuration/tracing finds the sources, such as `acl` in cfg.yml. Two plans may
 through different paths: one takes `acl`, and the other the whole file. So a plan also records the
 sources around those that it reads. They count only if the other plan reads them.
 
+A plan that adds a block reads all keys of its loops, since the merged code would have an instance
+for a colleague's key, too. A retag (concurrency/retags.py) reads only the default tags, and the
+value of an unbound tag is never read.
+
 Names and contents may be secret, so both are HMACs. Only a caller who may read the root module's
 state gets the key, so no other token can test a guess against a colleague's run.
 """
@@ -12,11 +16,11 @@ import hmac
 import logging
 import os
 import traceback
-from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from functools import cache, partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -29,18 +33,22 @@ from pyengine._workflows.configuration.addresses import (
     show,
 )
 from pyengine._workflows.configuration.block_texts import hash_texts
+from pyengine._workflows.configuration.file_reads import FileReads
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.items import FallbackError
+from pyengine._workflows.configuration.side_effects import runs_code, writes_files
 from pyengine._workflows.configuration.terms import Literal
 from pyengine._workflows.configuration.tracing.data_sources import (
     DataSources,
+    data_source_of,
     has_type,
     instance_keys,
 )
+from pyengine._workflows.configuration.tracing.default_tags import trace_default_tags
 from pyengine._workflows.configuration.tracing.definitions import Definitions
 from pyengine._workflows.configuration.tracing.files import Files
 from pyengine._workflows.configuration.tracing.loop_inputs import group_inputs
-from pyengine._workflows.configuration.tracing.scopes import Scope
+from pyengine._workflows.configuration.tracing.scopes import Scope, ScopeOfNewBlock
 from pyengine._workflows.configuration.tracing.sources import (
     ABSENT,
     Aspect,
@@ -48,8 +56,9 @@ from pyengine._workflows.configuration.tracing.sources import (
     digest_of,
     unbundle,
 )
-from pyengine._workflows.configuration.tracing.traced import Collection
+from pyengine._workflows.configuration.tracing.traced import Collection, collection_of
 from pyengine._workflows.configuration.variables import Variables
+from pyengine._workflows.planning.concurrency.retags import find_retags, list_unbound_tags
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.reverts.last_runs import is_encrypted
 from pyengine._workflows.terraform.plan import Plan
@@ -69,6 +78,8 @@ class HashedValue(Struct, frozen=True, omit_defaults=True):
     label: str
     # False if the plan reads only a part of it.
     is_read: bool = False
+    # It comes from a data source that reads no file of the checkout, so the later value is right.
+    is_live: bool = False
 
 
 class HashedLoop(Struct, frozen=True):
@@ -87,12 +98,28 @@ class SharedValues(Struct, frozen=True):
     key_id: str
     values: dict[str, HashedValue]
     loops: dict[str, HashedLoop]
+    # For the labels of some values, the default tags that read them.
+    tags: dict[str, list[str]] = {}
+    # The apply is compared with the runs after this version, even if the plan's slice is newer.
+    seen_no: int | None = None
+
+    def find_tags(self, labels: Iterable[str]) -> set[str]:
+        """Return the default tags that read some values."""
+        return {tag for label in labels for tag in self.tags.get(label, ())}
 
     def without_labels(self) -> "SharedValues":
         """Return the same hashes, with nothing that describes the configuration."""
         values = {name: replace(each, label="an input") for name, each in self.values.items()}
         loops = {name: replace(each, label="a block") for name, each in self.loops.items()}
-        return SharedValues(self.key_id, values, loops)
+        return replace(self, values=values, loops=loops, tags={})
+
+
+class SourceHashes(NamedTuple):
+    """What a plan relies on. Both are None without changes, and for an encrypted state."""
+
+    # The hash of the text of each changed block, and of each module call around one.
+    block_texts: dict[str, str] | None = None
+    shared_values: SharedValues | None = None
 
 
 class Hasher:
@@ -125,27 +152,33 @@ class Hasher:
 
 
 def hash_source(
-    root: RootModule, plan: Plan, flags: Sequence[str]
-) -> tuple[dict[str, str] | None, SharedValues | None]:
+    root: RootModule, plan: Plan, flags: Sequence[str], seen_no: int | None
+) -> SourceHashes:
     """Return the hashes of the texts of a plan's blocks, and of the values that they read."""
     if not plan.managed or is_encrypted(root):
-        return None, None
+        return SourceHashes()
     configuration, hasher = root.configuration, Hasher.of(root)
-    blocks = {change.node for change in plan.managed}
-    blocks.update(node_of(change.moved_from) for change in plan.managed if change.moved_from)
+    retags = find_retags(root, plan)
+    edits = [change for change in plan.managed if change.address not in retags]
+    blocks = {change.node for change in edits}
+    blocks.update(node_of(change.moved_from) for change in edits if change.moved_from)
     texts = {} if configuration.unreadable else hash_texts(configuration, blocks)
 
-    current = [change for change in plan.managed if not change.deposed]
+    current = [change for change in edits if not change.deposed]
     values = hash_values(
         configuration,
         _read_variables(root, flags),
         hasher,
         written=[change.address for change in current if not change.is_removal],
         removed=[change.address for change in current if change.is_removal],
+        retagged=retags,
+        new_blocks={block for block in blocks if not plan.state.has(block)},
+        unbound_tags=list_unbound_tags(root),
         started_in=root.binary.started_in,
         data=DataSources(partial(_read_data_source, plan)),
     )
-    return {address: hasher.hash([address, text]) for address, text in texts.items()}, values
+    hashed = {address: hasher.hash([address, text]) for address, text in texts.items()}
+    return SourceHashes(hashed, replace(values, seen_no=seen_no))
 
 
 def _read_data_source(plan: Plan, block: Node) -> Iterator[tuple[str, dict[str, Any]]]:
@@ -175,12 +208,15 @@ def hash_values(
     variables: Variables,
     hasher: Hasher,
     *,
-    written: Iterable[str],
+    written: Sequence[str],
     removed: Iterable[str] = (),
+    retagged: Iterable[str] = (),
+    new_blocks: Container[Node] = (),
+    unbound_tags: Container[str] = (),
     started_in: Path | None = None,
     data: DataSources | None = None,
 ) -> SharedValues:
-    """Return the hashes for the addresses of the instances that a plan writes and removes.
+    """Return the hashes for the addresses of the instances that a plan changes.
 
     `started_in` is the value of `path.cwd`, if that is not the root module's directory.
     """
@@ -190,17 +226,27 @@ def hash_values(
     trace = _Trace(configuration, variables, started_in or configuration.directory, data)
     try:
         for address in written:
-            trace.add(address, is_removed=False)
+            trace.add(address, is_new=node_of(address) in new_blocks)
         for address in removed:
             trace.add(address, is_removed=True)
+        tags = trace.add_default_tags(map(node_of, [*written, *retagged]), unbound_tags)
         if configuration.unreadable:
             trace.reads.add(everything)
-        values = _hash_sources(_condense(unbundle(trace.reads)), everything, hasher)
-        return SharedValues(key_id, values, _hash_loops(trace.loops, hasher))
+        is_live = cache(partial(_is_live, FileReads(configuration, variables)))
+        values = _hash_sources(_condense(unbundle(trace.reads)), everything, hasher, is_live)
+        return SharedValues(key_id, values, _hash_loops(trace.loops, hasher), tags)
     except Exception as exc:  # noqa: BLE001 - Terraform has accepted the source, so its plan goes on
         _LOG.warning("cannot trace %s: %s", trace.block, _describe(exc))
     everything.label += f" ({trace.block})"
-    return SharedValues(key_id, _hash_sources({everything}, everything, hasher), {})
+    value = HashedValue(hasher.content(everything), everything.label, is_read=True)
+    return SharedValues(key_id, {hasher.name(everything): value}, {})
+
+
+def _is_live(files: FileReads, block: Node | None) -> bool:
+    """Return whether a block is a data source that reads no file of the checkout."""
+    if block is None or runs_code(block) or writes_files(block):
+        return False
+    return not any(files.of_provider(block))
 
 
 def _describe(error: Exception) -> str:
@@ -211,12 +257,19 @@ def _describe(error: Exception) -> str:
     return f"{type(error).__name__} at {Path(place.filename).name}:{place.lineno}, a bug in kl"
 
 
-def _hash_sources(reads: set[Source], everything: Source, hasher: Hasher) -> dict[str, HashedValue]:
+def _hash_sources(
+    reads: set[Source], everything: Source, hasher: Hasher, is_live: Callable[[Node | None], bool]
+) -> dict[str, HashedValue]:
     # Another plan may read nothing but the key of an element that this one lacks.
     reads = reads | {each.presence for each in reads if each.parent and each.content == ABSENT}
     values = {}
     for source in _with_surroundings(reads) | {everything}:
-        value = HashedValue(hasher.content(source), source.describe(), source in reads)
+        value = HashedValue(
+            hasher.content(source),
+            source.describe(),
+            source in reads,
+            is_live(data_source_of(source)),
+        )
         name = hasher.name(source)
         if value.is_read or name not in values:  # two calls of a module share its names
             values[name] = value
@@ -234,25 +287,29 @@ class _Trace:
         data: DataSources | None,
     ) -> None:
         self._configuration = configuration
-        definitions = Definitions(configuration, variables)
-        self._root = Scope(configuration, definitions, Files(configuration, started_in), data)
+        self._definitions = Definitions(configuration, variables)
+        files = Files(configuration, started_in)
+        self._root = Scope(configuration, self._definitions, files, data)
+        self._root_for_new = ScopeOfNewBlock(configuration, self._definitions, files, data)
         # The block that was traced last.
         self.block = ""
         self.reads: set[Source] = set()
         # The loop of each block and call, by its node and the keys of the calls around it.
         self.loops: dict[tuple[Node, tuple[object, ...]], Collection] = {}
 
-    def add(self, address: str, *, is_removed: bool) -> None:
+    def add(self, address: str, *, is_removed: bool = False, is_new: bool = False) -> None:
         """Add the sources of an instance, and of the instances of the calls around it."""
         node, keys = node_of(address), instance_keys(address)
         self.block = show(node)
         blocks = [*map(parent, enclosing(node.module)), node]
-        scope = self._root
+        scope = self._root_for_new if is_new else self._root
         for depth, (block, key) in enumerate(zip(blocks, keys, strict=True)):
             if block not in self._configuration:
                 return
             self.reads |= scope.reads_of_key(block, key, is_removed=is_removed)
             loop = scope.loop(block)
+            if loop and is_new:
+                self.reads |= loop.reads | collection_of(loop, "map").shape
             if loop and isinstance(loop.content, Collection):
                 self.loops[block, keys[:depth]] = loop.content
                 if is_removed and key not in loop.content.by_key:
@@ -261,8 +318,25 @@ class _Trace:
                 self.reads |= scope.reads_of_body(block, key)
             if block.kind == "module":
                 scope = scope.called(block, key)
-            elif not is_removed:
-                self.reads |= self._root.reads_of_provider(block.key.partition("_")[0])
+
+    def add_default_tags(
+        self, blocks: Iterable[Node], unbound: Container[str]
+    ) -> dict[str, list[str]]:
+        """Add the sources of the default tags of some blocks, and return `SharedValues.tags`."""
+        prefixes = tuple({f"provider.{block.key.partition('_')[0]}" for block in blocks})
+        tags = defaultdict(set)
+        for provider in self._configuration.root("provider"):
+            if not provider.key.startswith(prefixes):
+                continue
+            self.block = show(provider)
+            found = trace_default_tags(provider, self._definitions, self._root.evaluator)
+            self.reads |= found[None]
+            for tag, sources in found.items():
+                if tag and tag not in unbound:
+                    self.reads |= sources
+                    for source in sources - found[None]:
+                        tags[source.describe()].add(tag)
+        return {label: sorted(names) for label, names in tags.items()}
 
 
 def _condense(reads: set[Source]) -> set[Source]:

@@ -1,0 +1,49 @@
+"""Stop a plan that relies on other source code than a run whose changes it leaves out.
+
+Leaving out Bob's change of all buckets does not make Ann's new bucket private. No plan of her
+checkout can, so she waits for his merge. The rules are in sql/functions/plans/changed_source.sql.
+"""
+
+import msgspec
+
+from pyengine._workflows.configuration.addresses import addresses
+from pyengine._workflows.planning.guards.verdict import Guard, Objection
+from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.reverts.shared_values import SourceHashes
+from pyengine._workflows.planning.reverts.ways_out import name_work
+from pyengine._workflows.planning.skip_reverts.objections import Stop
+from pyengine._workflows.planning.skip_reverts.selection import SkippedReverts
+from pyengine._workflows.terraform.plan import Plan
+from pyengine.wording import listed
+
+
+def find_difference(
+    root: RootModule, skipped: SkippedReverts, plan: Plan, hashes: SourceHashes
+) -> Stop | None:
+    """Object to the final plan if its hashes differ from those of a run that it leaves out."""
+    if hashes.shared_values is None:
+        return None
+    reverts = [*skipped.reverts, *skipped.earlier]
+    rows = root.state.call(
+        "differing_sources",
+        runs=sorted({revert.run.run_id for revert in reverts}),
+        blocks=addresses({change.node for change in plan.managed}),
+        block_texts=hashes.block_texts,
+        shared_values=msgspec.to_builtins(hashes.shared_values),
+    )
+    if not rows:
+        return None
+
+    run_ids = {row["run_id"] for row in rows}
+    causes = [revert for revert in reverts if revert.run.run_id in run_ids]
+    names = {
+        f"the inputs of the loop of {row['name']}" if row["cause"] == "loop" else row["name"]
+        for row in rows
+    }
+    works = listed(sorted({name_work(revert.run) for revert in causes}))
+    reason = (
+        f"this plan and {works} rely on different versions of {listed(sorted(names))}, so an object"
+        f" could lack one of the edits; wait for the merge of {works}, update this branch, and plan"
+        " again. If that work waits for yours, merge its branch into this one instead"
+    )
+    return Stop(Objection(Guard.NOT_SKIPPED, reason), causes, hashes.shared_values.find_tags(names))
