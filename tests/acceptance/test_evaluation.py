@@ -16,6 +16,13 @@ from pyengine.quoting import quoted
 from tests.support.console import agrees, caught, decoded, evaluate
 from tests.support.expressions import Expressions
 
+# An empty collection converts the others, which few random expressions show.
+HIDDEN_TYPES = (
+    'concat(tolist([1]), compact([""]))',
+    'setunion([1], compact([""]))',
+    'true ? [1] : compact([""])',
+)
+
 
 def _variables(terraform, expressions, names):
     """Declare variables, and give them values in each possible way. Return the flags."""
@@ -70,6 +77,7 @@ def test_each_known_value_is_terraforms(folder):
         flags = _variables(terraform, expressions, names)
         texts = [name for of_kind in names.values() for name in of_kind]
         texts += [expressions.of("SSLMB"[number % 5], number % 4, names) for number in range(1000)]
+        texts += HIDDEN_TYPES
         results = zip(texts, _console(terraform, texts, flags), strict=True)
         checkout = Checkout(terraform.folder, flags)
         definitions = Definitions(checkout, checkout.variables)

@@ -130,9 +130,8 @@ def edits_that_the_tracer_misses(batch):
     prefix = "module.m." if batch.form == "module" else ""
     for number, version, keys in batch.changes:
         for key in keys:
-            if not is_noticed(
-                batch.checkout(0), batch.checkout(version), f"{prefix}t.r{number}{key}"
-            ):
+            address = f"{prefix}t.r{number}{key}".replace("${", "$${").replace("%{", "%%{")
+            if not is_noticed(batch.checkout(0), batch.checkout(version), address):
                 yield f"no hash of the instance {key} changes in {batch.describe(number, version)}"
 
 

@@ -762,6 +762,12 @@ def test_duplicates_do_not_multiply_a_loop(hashes, monkeypatch, teams, name):
     assert not differences(found, hashes(text, (), "T.gone"))
 
 
+def test_an_object_that_becomes_a_map_converts_a_default(compare):
+    text = loop(f"true ? {BUCKETS} : {{}}", 'lookup(each.value, "port", 80)')
+    assert compare(text, (), 'T.x["a"]', ("#more", "d: {tier: hot}"), 'T.x["a"]')
+    assert not compare(text, ADD_C, 'T.x["c"]', ADD_D, 'T.x["d"]')
+
+
 def test_a_conversion_lets_two_new_keys_apply(compare):
     rules = f"{{ for k, v in {BUCKETS} : k => {{ port = 80, tier = v.size }} }}"
     text = loop(f"true ? {rules} : {{}}", "each.value")

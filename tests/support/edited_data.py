@@ -7,7 +7,6 @@ version as a checkout of its own.
 import json
 from dataclasses import dataclass
 from functools import cache
-from random import Random
 
 import yaml
 
@@ -197,7 +196,7 @@ class Block:
 
 def random_block(expressions):
     """Return a block, most often without instance keys."""
-    chance: Random = expressions.random
+    chance = expressions.random
     names, repetition, rules = dict(NAMES), None, None
 
     def also(kind, name):

@@ -45,29 +45,3 @@ def concatenate(pieces: Sequence[Value]) -> Value:
     if all(isinstance(text, str) for text in texts):
         return unicodedata.normalize("NFC", "".join(texts))
     return UNKNOWN
-
-
-def call(function: str, values: Sequence[Value]) -> Value:
-    """Return the result of `join` or `format`."""
-    match function, values:
-        case "join", [str(separator), list() | frozenset() as items]:
-            texts = sorted(items) if isinstance(items, frozenset) else items
-            return concatenate([piece for text in texts for piece in (separator, text)][1:])
-        case "format", [str(template), *rest]:
-            return _format(template, rest)
-    return UNKNOWN
-
-
-def _format(template: str, values: Sequence[Value]) -> Value:
-    """Return the result of `format`. Any verb but a plain %s, %d or %v makes it UNKNOWN."""
-    pieces, remaining = [], list(values)
-    for piece in re.findall(r"(?s)%.?|[^%]+", template):
-        if piece == "%%" or piece[0] != "%":
-            pieces.append(piece.replace("%%", "%"))
-        elif piece not in ("%s", "%d", "%v") or not remaining:
-            return UNKNOWN
-        elif piece == "%v" and isinstance(remaining[0], int) and abs(remaining[0]) >= 1_000_000:
-            return UNKNOWN  # it gets an exponent
-        else:
-            pieces.append(convert(remaining.pop(0), "number" if piece == "%d" else "string"))
-    return UNKNOWN if remaining else concatenate(pieces)

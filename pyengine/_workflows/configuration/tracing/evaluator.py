@@ -173,11 +173,9 @@ class Evaluator:
             return opaque(*map(guarded.value, term.arguments))
         if term.function == "can":
             value = guarded.value(term.arguments[0])
-            return (
-                value
-                if value.content is UNKNOWN
-                else Traced(value.content is not ERROR, value.reads)
-            )
+            if value.content is UNKNOWN:
+                return value
+            return Traced(value.content is not ERROR, value.reads)
 
         tried: list[Traced] = []
         for number, candidate in enumerate(term.arguments, 1):
@@ -196,10 +194,10 @@ class Evaluator:
             return opaque(result) if result.content is ERROR else result
 
         contents = [argument.content for argument in arguments]
+        if ERROR in contents and term.function in _LAZY:
+            return opaque(*arguments)
         if ERROR in contents:
-            return (
-                opaque(*arguments) if term.function in _LAZY else Traced(ERROR, reads_of(arguments))
-            )
+            return Traced(ERROR, reads_of(arguments))
         result = self._apply(term, arguments)
         if UNKNOWN in contents or not _is_surely_valid(term.function, contents, result.content):
             return opaque(result, *arguments)
@@ -214,13 +212,10 @@ class Evaluator:
                 path = ANY if term.expands else self._pattern(term.arguments[0])
             return self.files.call(function, path, arguments)
         if term.expands:
-            *leading, last = arguments
-            given = (
-                Traced(joins.chain(tuple_of([tuple_of(leading), last]).content))
-                if leading
-                else last
-            )
-            given = given.reading(last.reads)
+            *leading, given = arguments
+            if leading:
+                joined = joins.chain(tuple_of([tuple_of(leading), given]).content)
+                given = Traced(joined, given.reads)
             return self.budget.spend(functions.call_expanded(function, given, digest_of(term)))
         match function, arguments:
             case "abspath", [Traced(str(path)) as given]:
@@ -250,17 +245,15 @@ class Evaluator:
         over = self.names.look_up_elements(address) if address else self.value(term.collection)
         collection = collection_of(self.budget.spend(over), "list")
         keeps_keys = _keeps_keys(term, collection) and collection.shape_at is not None
-        place = None if keeps_keys or term.groups else term.key and digest_of(term.key)
+        # A group reads the whole shape, so it needs no origin.
+        place = digest_of(term.key) if term.key and not (keeps_keys or term.groups) else None
         entries, dropped = [], set[Source]()
-        # The sources of the condition, for each name in the collection.
+        # The sources of the condition, for each key or name in the collection.
         conditions: dict[object, Reads] = defaultdict(frozenset)
         for entry, inner in self.iterations(term, collection):
             condition = inner.value(term.condition) if term.condition else Traced(content=True)
-            if term.condition:
-                name = (
-                    as_key(entry.value) if keeps_keys and collection.kind == "list" else entry.key
-                )
-                conditions[name.content if keeps_keys else entry.key.content] |= condition.whole()
+            name = as_key(entry.value) if keeps_keys and collection.kind == "list" else entry.key
+            conditions[name.content] |= condition.whole()
             if condition.content is False:
                 dropped |= condition.reads
                 continue
@@ -268,9 +261,8 @@ class Evaluator:
             reads = entry.reads | condition.whole() | key.reads
             if place and key.content is not UNKNOWN:
                 reads |= origin(place, key.content, entry.reads)
-            is_certain = entry.is_certain and condition.content is True
-            if term.groups and collection.unnamed:  # the order in each group is unknown
-                is_certain = False
+            has_unknown_order = term.groups and collection.unnamed is not None
+            is_certain = entry.is_certain and condition.content is True and not has_unknown_order
             compute = partial(inner.value, term.value)
             entries.append(Entry(key.reading(reads), compute, reads, is_certain))
 

@@ -29,7 +29,11 @@ from pyengine._workflows.configuration.tracing.traced import (
     select,
     tuple_of,
 )
-from pyengine._workflows.configuration.tracing.unification import unify, unify_elements
+from pyengine._workflows.configuration.tracing.unification import (
+    unify,
+    unify_elements,
+    unify_joined,
+)
 
 _NUMBER_OR_BOOL: Final = re.compile(r"(?i)[-+]?(?:[.0-9][-+.0-9ep]*|inf)|true|false")
 
@@ -64,7 +68,7 @@ def call_expanded(function: str, arguments: Traced, place: object = None) -> Tra
         case "concat", Collection() as outer:
             return Traced(joins.concatenate(outer), arguments.reads)
         case "setunion", Collection() as outer:
-            return Traced(to_set(unify_elements(joins.chain(outer))), arguments.reads)
+            return Traced(to_set(unify_joined(joins.chain(outer), outer)), arguments.reads)
     return opaque(arguments)
 
 
@@ -237,8 +241,9 @@ def _lookup(table: Traced, key: Traced, default: Traced) -> Traced:
         return found
     # A map converts the default to the type of its elements. An object does not.
     is_text = isinstance(default.content, str) and not _NUMBER_OR_BOOL.fullmatch(default.content)
-    if not (table.content.is_uniform is False or is_text or default.content is None):
-        default = opaque(table, default)
+    if not is_text and default.content is not None:
+        is_object = table.content.is_uniform is False
+        default = (default if is_object else opaque(table, default)).reading(table.content.typing)
     return default.reading(found.reads) if found.content is ERROR else opaque(found, default)
 
 

@@ -25,7 +25,7 @@ from pyengine._workflows.configuration.tracing.traced import (
     reads_of,
     tuple_of,
 )
-from pyengine._workflows.configuration.tracing.unification import unify_elements
+from pyengine._workflows.configuration.tracing.unification import unify_elements, unify_joined
 
 _MAX_PRODUCT: Final = 100_000
 
@@ -70,7 +70,7 @@ def merge(outer: Collection, place: object) -> Collection:
 def concatenate(outer: Collection) -> Collection:
     """Return the result of `concat`. It converts the elements unless an argument is a tuple."""
     joined = chain(outer)
-    return joined if joined.is_uniform is False else unify_elements(joined)
+    return joined if joined.is_uniform is False else unify_joined(joined, outer)
 
 
 def flatten(outer: Collection) -> Collection:

@@ -6,11 +6,11 @@ A missing function makes its result opaque. That can only make more plans stale.
 import hashlib
 import operator
 import posixpath
+import re
 import string
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from pyengine._workflows.configuration import conversion
 from pyengine._workflows.configuration.conversion import UNKNOWN, Value, concatenate, convert
 
 # Terraform rounds the sum of larger numbers, by the precision that their origin has.
@@ -45,10 +45,20 @@ def compute(function: str, values: Sequence[Value]) -> Value:
             return concatenate(values)
         case _, [value] if function in _CONVERSIONS:
             return convert(value, _CONVERSIONS[function])
-        case "format" | "join", _:
-            return conversion.call(function, values)
+        case "format", [str(template), *rest]:
+            return _format(template, rest)
+        case "join", [str(separator), list() | frozenset() as items]:
+            texts = sorted(items) if isinstance(items, frozenset) else items
+            return concatenate([piece for text in texts for piece in (separator, text)][1:])
         case "contains", [list() | frozenset() as members, str(wanted)]:
             return wanted in members or (UNKNOWN if UNKNOWN in members else False)
+    if all(isinstance(value, str) and value.isascii() for value in values) and function.isalnum():
+        return _on_strings(function, values)
+    return _operate(function, values)
+
+
+def _operate(function: str, values: Sequence[Value]) -> Value:
+    match function, values:
         case "!", [bool(value)]:
             return not value
         case "&&" | "||", [bool(left), bool(right)]:
@@ -57,13 +67,26 @@ def compute(function: str, values: Sequence[Value]) -> Value:
             return (type(left) is type(right) and left == right) == (function == "==")
         case _, [left, right] if function in _ON_NUMBERS and all(map(_is_small_number, values)):
             return _ON_NUMBERS[function](left, right)
-    if all(isinstance(value, str) and value.isascii() for value in values):
-        return _on_strings(function, values)
     return UNKNOWN
 
 
 def _is_small_number(value: Value) -> bool:
     return type(value) is int and abs(value) < _MAX_OPERAND
+
+
+def _format(template: str, values: Sequence[Value]) -> Value:
+    """Return the result of `format`. Any verb but a plain %s, %d or %v makes it UNKNOWN."""
+    pieces, remaining = [], list(values)
+    for piece in re.findall(r"(?s)%.?|[^%]+", template):
+        if piece == "%%" or piece[0] != "%":
+            pieces.append(piece.replace("%%", "%"))
+        elif piece not in ("%s", "%d", "%v") or not remaining:
+            return UNKNOWN
+        elif piece == "%v" and isinstance(remaining[0], int) and abs(remaining[0]) >= 1_000_000:
+            return UNKNOWN  # it gets an exponent
+        else:
+            pieces.append(convert(remaining.pop(0), "number" if piece == "%d" else "string"))
+    return UNKNOWN if remaining else concatenate(pieces)
 
 
 def _on_strings(function: str, texts: Sequence[str]) -> Value:

@@ -120,6 +120,8 @@ class Collection:
     is_data: bool = False
     # True if its elements have one type, False for a tuple or an object, None if kl cannot tell.
     is_uniform: bool | None = None
+    # After a conversion, the sources that decide whether it is an object or a map.
+    typing: Reads = NOTHING
     # The shape of each nested loop or filter that has made its elements (loop_inputs.py).
     combinations: tuple[Reads, ...] = ()
     # Returns the further sources that a plan reads if it removes the instance of a key.

@@ -40,6 +40,12 @@ def unify_elements(collection: Collection) -> Collection:
     return replace(converted, is_uniform=True)
 
 
+def unify_joined(joined: Collection, outer: Collection) -> Collection:
+    """Return the elements of the collections in a list in one type, which an empty one also has."""
+    peers = _Peers([entry.value for entry in outer.entries], outer.shape, by_field=False)
+    return replace(peers.convert_elements(joined), is_uniform=True)
+
+
 class _Peers:
     """At least the values that Terraform converts to one type."""
 
@@ -61,7 +67,10 @@ class _Peers:
             content = replace(content, kind="set")
         if not self._keeps_elements(content):
             return opaque(value).reading(self._sources, self._around)
-        return Traced(self.convert_elements(content), value.reads)
+        converted = self.convert_elements(content)
+        if content.kind == "map":
+            converted.typing = self._typing
+        return Traced(converted, value.reads)
 
     def convert_elements(self, collection: Collection) -> Collection:
         """Return one of the collections, with each element converted on first use."""
@@ -139,6 +148,11 @@ class _Peers:
     def _around_elements(self) -> Reads:
         collections = (value for value in self._values if isinstance(value.content, Collection))
         return self._around.union(*(value.reads | value.content.shape for value in collections))
+
+    @cached_property
+    def _typing(self) -> Reads:
+        around = self._around_elements
+        return bundle(without_keys(around) if self._are_like_objects else around)
 
     @cached_property
     def _sources(self) -> Reads:
