@@ -2,8 +2,8 @@
 # After a merge, write the outputs of the default branch. Nobody reviews this job's plan, so it never
 # changes a resource: it lists such changes, and exits with status 2.
 #
-# Run it in an initialized root module of a full clone. Its arguments, such as -var-file, go to kl.
-# It needs jq. For OpenTofu, set KL_IAC_BIN=tofu.
+# Run it in a root module of a full clone, as after-merge.sh does. Its arguments, such as -var-file,
+# go to kl. It needs jq. For OpenTofu, set KL_IAC_BIN=tofu.
 set -euo pipefail
 
 if [ "$(git rev-parse --is-shallow-repository)" != false ]; then

@@ -1,4 +1,4 @@
-"""Run examples/ci/github.yml as GitHub would, except for the installation of the tools."""
+"""Run an example's github.yml as GitHub would, except for the installation of the tools."""
 
 import re
 import shutil
@@ -18,6 +18,8 @@ class GitHub(Repository):
     def run(self, event, commit, ref="refs/heads/main", **inputs):
         """Run the jobs that need no approval. The result can approve the apply."""
         run = _Run(self, event, commit, ref, inputs)
+        if len(run.jobs) == 1:
+            return run.job(*run.jobs)
         done = run.job("plan")
         has_failed = bool(done.exit_code)
         if run.starts(run.jobs["comment"], has_failed=has_failed):
@@ -88,6 +90,7 @@ class _Run:
     def _variables(self, job, temp):
         variables = self._expand(self._workflow["env"] | job.get("env", {}))
         claims = self._claims | {"actor": "ann", "run_id": temp.name}
+        claims["workflow"] = self._workflow["name"]
         if "environment" in job:
             claims["environment"] = job["environment"]
         if "id-token" in job.get("permissions", self._workflow["permissions"]):

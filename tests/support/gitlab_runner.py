@@ -1,4 +1,4 @@
-"""Run examples/ci/gitlab.yml as GitLab would, in an image without bash, root or a home."""
+"""Run an example's gitlab.yml as GitLab would, in an image without bash, root or a home."""
 
 import re
 import shutil
@@ -34,7 +34,8 @@ class _Pipeline:
     def __init__(self, repository, commit, ref, inputs):
         self._repository, self._commit, self._ref = repository, commit, ref
         self.jobs, self._directories = repository.workflow("gitlab"), {}
-        self._globals = {name: each["value"] for name, each in self.jobs.pop("variables").items()}
+        declared = self.jobs.pop("variables", {})
+        self._globals = {name: each["value"] for name, each in declared.items()}
         for name, value in inputs.items():
             self._globals[f"KILOLOCK_{name.upper()}"] = "true" if value is True else value
 

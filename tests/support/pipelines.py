@@ -1,4 +1,4 @@
-"""What the runners of the workflows in examples/ci share: a repository, and a shell."""
+"""What the runners of the workflows in examples share: a repository, and a shell."""
 
 import os
 import subprocess
@@ -24,6 +24,9 @@ class Job:
 
 class Repository:
     """A git repository whose jobs get identity tokens from `issuer`, and comment through `api`."""
+
+    # The directory of the workflows.
+    examples = ROOT / "examples/ci"
 
     def __init__(self, parent, server_url, issuer, state, api):
         self._parent, self._url, self._runs = parent, server_url, count(1)
@@ -52,7 +55,7 @@ class Repository:
         (self.stubs / name).chmod(0o755)
 
     def workflow(self, name):
-        text = (ROOT / f"examples/ci/{name}.yml").read_text()
+        text = (self.examples / f"{name}.yml").read_text()
         return yaml.safe_load(text.replace("https://kilolock.example.com", self._url))
 
     def new_directory(self):
