@@ -30,8 +30,9 @@ permissions:
   contents: read
   id-token: write
 
-# A merge or a manual run is planned only after the previous one has ended.
-concurrency: terraform-${{ github.event_name == 'schedule' && 'nightly' || github.ref }}
+# A merge is planned only after the previous one has ended. GitHub keeps only the newest pending run
+# of a group, so each event has its own group: a manual run must not cancel a merge's run.
+concurrency: terraform-${{ github.event_name }}-${{ github.ref }}
 
 env:
   KL_STATE_URL: https://kilolock.example.com
@@ -203,8 +204,6 @@ jobs:
     runs-on: ubuntu-24.04
     env:
       RULE: ${{ github.event_name == 'push' && 'github-apply' || 'github-manual-apply' }}
-    outputs:
-      waiting: ${{ steps.waiting.outputs.any }}
     steps:
       - *checkout
       - *terraform
@@ -234,10 +233,15 @@ jobs:
           for name in "${policies[@]}"; do overrides+=("-ignore-policy=$name"); done
           exec kl apply -recursive -lock-timeout=10m "${overrides[@]}" "$RUNNER_TEMP/review.json"
 
-      - name: Find the root modules that need another review
-        id: waiting
+      # A person must start that run. If a bot did, "Prevent self-review" would bar nobody.
+      - name: Name the next step for waiting root modules
         if: failure()
-        run: echo "any=$(jq 'any(.roots[]; .waiting)' "$RUNNER_TEMP/review.json")" >>"$GITHUB_OUTPUT"
+        run: |
+          if jq --exit-status 'any(.roots[]; .waiting)' "$RUNNER_TEMP/review.json" >/dev/null; then
+            workflow=$(basename "${GITHUB_WORKFLOW_REF%@*}")
+            echo "Some root modules were waiting for this apply. Start their second review:" \
+              "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/actions/workflows/$workflow" | tee -a "$GITHUB_STEP_SUMMARY"
+          fi
 
       # A state that Terraform could not save would be deleted with the runner.
       - name: Recover
@@ -261,20 +265,3 @@ jobs:
             echo "::error::The recovery failed. Before the next apply, release the locks, and import the created objects that the state lacks."
             exit 1
           fi
-
-  # A root module that was waiting for an upstream one can be planned now. This starts its review,
-  # whose apply needs another approval. Start any further stage by hand.
-  second-review:
-    needs: apply
-    if: failure() && github.event_name == 'push' && needs.apply.outputs.waiting == 'true'
-    runs-on: ubuntu-24.04
-    permissions:
-      actions: write
-    steps:
-      - name: Start the second review
-        env:
-          TOKEN: ${{ github.token }}
-        run: |
-          workflow=$(basename "${GITHUB_WORKFLOW_REF%@*}")
-          curl --fail --silent --show-error --max-time 60 --header "Authorization: Bearer $TOKEN" --json '{"ref": "main"}' \
-            "$GITHUB_API_URL/repos/$GITHUB_REPOSITORY/actions/workflows/$workflow/dispatches"

@@ -177,10 +177,7 @@ def test_a_custom_resource_gets_a_second_review(repository, state, kubernetes, t
     assert first.exit_code == 1, first.log
     assert "needs another review" in first.log
     assert kubernetes.api.get(f"/apis/{group}/v1/widgets").json()["items"] == []
-    if isinstance(repository, GitHub):
-        assert repository.api.started_runs == ["main"]
-    else:
-        assert "Start their second review" in first.log
+    assert "Start their second review" in first.log
 
     review = repository.run("workflow_dispatch", commit)
     assert "kubernetes_manifest.widget" in review.summary, review.log

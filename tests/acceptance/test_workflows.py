@@ -125,6 +125,16 @@ def test_a_commit_after_the_plan(repository, file, is_harmless):
     assert ("This approval is outdated" in job.log) != is_harmless
 
 
+@only_github
+def test_a_person_starts_the_second_review(repository):
+    waits = """-out) echo '{"roots": [{"waiting": true}]}' >"$2" ;;\napply) status=1 ;;"""
+    repository.stub("kl", KL.replace('-out) touch "$2" ;;', waits))
+    job = repository.run("push", repository.commit("a plan")).approve()
+    assert job.exit_code == 1
+    assert "Start their second review" in job.summary
+    assert "/actions/workflows/terraform.yml" in job.summary
+
+
 def test_a_manual_run_passes_on_its_overrides(repository):
     review = repository.run(
         "workflow_dispatch",

@@ -19,7 +19,6 @@ class CommentApi(HTTPServer):
         self.comments = []
         self.head = ""  # the newest commit of the pull request
         self.allowed_methods = {"GET", "POST", "PUT", "PATCH"}
-        self.started_runs = []  # the branch of each run that a job has started on GitHub
         self.credentials = set()  # the Authorization headers that it has received
 
     def add(self, body, author=_BOT):
@@ -41,9 +40,6 @@ class CommentApi(HTTPServer):
             query = dict(parse_qsl(url.query))
             size, page = int(query["per_page"]), int(query["page"])
             return self.comments[size * (page - 1) : size * page]
-        if url.path == f"{_GITHUB}/actions/workflows/terraform.yml/dispatches":
-            self.started_runs.append(json.loads(body)["ref"])
-            return {}
         parent, _, number = url.path.rpartition("/")
         updates = {"PATCH": f"{_GITHUB}/issues/comments", "PUT": f"{_GITLAB}/notes"}
         if parent == updates.get(method):

@@ -3,6 +3,7 @@
 import re
 import shutil
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from tests.support.comment_api import REPOSITORY, TOKEN
@@ -26,7 +27,7 @@ class GitHub(Repository):
             comment = run.job("comment")
             done = Job(done.exit_code or comment.exit_code, done.log + comment.log, done.summary)
         if run.starts(run.jobs["apply"], has_failed=has_failed):
-            return replace(done, approve=run.apply)
+            return replace(done, approve=partial(run.job, "apply"))
         return done
 
 
@@ -56,12 +57,6 @@ class _Run:
             return False
         self._context["failure()"] = has_failed
         return self._evaluate(condition)
-
-    def apply(self):
-        done = self.job("apply")
-        if self.starts(self.jobs["second-review"], has_failed=bool(done.exit_code)):
-            return replace(done, log=done.log + self.job("second-review").log)
-        return done
 
     def job(self, name):
         job, repository = self.jobs[name], self._repository
@@ -102,6 +97,7 @@ class _Run:
             "GITHUB_OUTPUT": str(temp / "output"),
             "GITHUB_STEP_SUMMARY": str(temp / "step-summary"),
             "GITHUB_API_URL": self._repository.api.url,
+            "GITHUB_SERVER_URL": "https://github.example.com",
             "GITHUB_REPOSITORY": REPOSITORY,
             "GITHUB_WORKFLOW_REF": f"{REPOSITORY}/.github/workflows/terraform.yml@refs/heads/main",
         }
