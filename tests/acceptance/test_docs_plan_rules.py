@@ -43,10 +43,15 @@ def reader(tmp_path: Path, newest_cluster: Cluster) -> Iterator[Reader]:
 
 
 @pytest.mark.costly
-@pytest.mark.parametrize("page", ["scoped-plans.md", "changed-plans.md"])
-def test_plans(reader: Reader, page) -> None:
+def test_scoped_plans(reader: Reader) -> None:
     reader.write("backend.tf", BACKEND.replace("NAME", "prod"))
-    reader.read(f"docs/plan-and-apply/{page}")
+    reader.read("docs/plan-and-apply/scoped-plans.md")
+
+
+@pytest.mark.costly
+def test_changed_plans(reader: Reader) -> None:
+    reader.write("backend.tf", BACKEND.replace("NAME", "prod"))
+    reader.read("docs/plan-and-apply/changed-plans.md")
 
 
 def _add_roots(reader: Reader) -> None:
