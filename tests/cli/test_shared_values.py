@@ -732,6 +732,7 @@ locals {
             'T.x["1"]',
         ),
         ("merge([for u in local.users : { (u.id) = u.name }]...)", ('"2"', '"1"'), 'T.x["1"]'),
+        ('merge({ (strrev("1")) = "old" }, local.extra)', ("/**/", '"1" = "new"'), 'T.x["1"]'),
         ("merge(local.base, local.extra)", ("/**/", '"1" = "new"'), 'T.x["1"]'),
         ("toset([for u in local.users : u.id if u.on])", ("true }, ", "false }, "), '-T.x["1"]'),
     ],

@@ -11,7 +11,7 @@ from math import prod
 from typing import Final
 
 from pyengine._workflows.configuration.conversion import UNKNOWN
-from pyengine._workflows.configuration.tracing.sources import NOTHING, Reads, origin
+from pyengine._workflows.configuration.tracing.sources import NOTHING, Reads, bundle, origin
 from pyengine._workflows.configuration.tracing.traced import (
     Collection,
     Entry,
@@ -50,7 +50,7 @@ def merge(outer: Collection, place: object) -> Collection:
     for _, entries in parts:
         for entry in entries:
             rivals[entry.key.content].append(entry)
-    unnamed = rivals.pop(UNKNOWN, [])
+    has_unnamed = bool(rivals.pop(UNKNOWN, None))
     for key, (*earlier, entry) in rivals.items():
         if outer.shape:  # with all arguments as its sources, two new keys would always conflict
             deciding = origin(place, key, entry.reads, *(each.reads for each in earlier))
@@ -59,10 +59,10 @@ def merge(outer: Collection, place: object) -> Collection:
         winner = replace(entry, reads=entry.reads | deciding)
         if earlier and (not entry.is_certain or outer.unnamed):
             winner.compute = known(opaque(*(each.value for each in (*earlier, entry))))
-        if unnamed:
+        if has_unnamed:
             winner.is_certain = False
         merged.entries.append(winner)
-    merged.entries += unnamed
+    merged.entries += _overridable(outer, parts) if has_unnamed else []
     merged.shape_at = None if outer.shape else shape_at
     return merged
 
@@ -106,6 +106,17 @@ def multiply(factors: Sequence[Traced]) -> Traced:
     result = listed(entries, like, is_ordered=is_list)
     result = replace(result, kind="list" if is_list else "set", is_uniform=True)
     return Traced(result, reads_of(factors))
+
+
+def _overridable(outer: Collection, parts: Sequence[tuple[Collection, list[Entry]]]) -> list[Entry]:
+    """Return the entries of `merge` whose key is unknown. Any key of a later map may be theirs."""
+    found: list[Entry] = []
+    later = bundle(outer.shape | reads_of([entry.value for entry in outer.entries]))
+    for part, entries in reversed(parts):
+        unnamed = (entry for entry in entries if entry.key.content is UNKNOWN)
+        found += (replace(entry, reads=entry.reads | later) for entry in unnamed)
+        later = bundle(later | part.shape)
+    return found
 
 
 def _as_flat_list(entry: Entry) -> Entry:
