@@ -8,7 +8,7 @@ import click
 
 from cli.options import TEXT, F, settings_of
 from pyengine._workflows.migration.batch import Batch
-from pyengine._workflows.migration.sources.store import Source
+from pyengine._workflows.migration.sources.store import StateSource
 from pyengine._workflows.migration.transfer import TransferResult
 from pyengine._workflows.reporter import Reporter
 from pyengine._workflows.text import escaped
@@ -81,7 +81,7 @@ def import_options(function: F) -> F:
     return no_history(delete_missing(store_options(function)))
 
 
-def batch_of(reporter: Reporter, store: Source, options: dict[str, Any]) -> Batch:
+def batch_of(reporter: Reporter, store: StateSource, options: dict[str, Any]) -> Batch:
     """Combine the store and the options of a run, which prints a line for each finished state."""
     dry_run = options["dry_run"]
     progress = partial(_print_progress, dry_run=dry_run)

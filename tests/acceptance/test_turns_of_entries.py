@@ -5,7 +5,7 @@ from contextlib import ExitStack
 import pytest
 
 from pyengine._workflows.applying.saved_plan import read_manifest
-from pyengine._workflows.applying.turn_facts import Origin
+from pyengine._workflows.applying.turn_facts import UnknownAttribute
 from tests.support.branches import APPLY, PAUSE, Engineer, Team
 from tests.support.disk import REQUIRED, install_disk
 from tests.support.parents import GROUP_WRITE
@@ -222,5 +222,5 @@ R "entry" { input = var.parent.id }
     facts = read_manifest(terraform.folder / "plan.log").turn_facts
     provider = 'provider["terraform.io/builtin/terraform"]'
     assert facts.origins == {
-        "module.m.terraform_data.entry": {"input": [Origin(provider, True, "id")]}
+        "module.m.terraform_data.entry": {"input": [UnknownAttribute(provider, True, "id")]}
     }

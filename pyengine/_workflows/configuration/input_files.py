@@ -10,7 +10,13 @@ from pyengine._workflows import git
 from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.configuration.data_files import expression_of, is_vague
 from pyengine._workflows.configuration.expressions import CONFIGURATION, LOADED_BY_NAME, NO_DATA
-from pyengine._workflows.configuration.file_reads import File, FileReads, Pattern, Read, Unknown
+from pyengine._workflows.configuration.file_reads import (
+    File,
+    FileInput,
+    FileReads,
+    Pattern,
+    Unknown,
+)
 from pyengine._workflows.configuration.file_sets import Listing
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.unknown_files import find_unknown_files
@@ -67,7 +73,9 @@ def find_inputs(
     return found
 
 
-def _find_read(configuration: Configuration, reads: list[Read], paths: list[Path]) -> set[Path]:
+def _find_read(
+    configuration: Configuration, reads: list[FileInput], paths: list[Path]
+) -> set[Path]:
     """Return the files that count as read.
 
     This is stricter than `users_of_file`. A log or a plan file is never merged, so a run with such
@@ -84,15 +92,15 @@ def _find_read(configuration: Configuration, reads: list[Read], paths: list[Path
     return found
 
 
-def _may_be_any_file(read: Read) -> bool:
+def _may_be_any_file(read: FileInput) -> bool:
     return isinstance(read, Unknown) and not read.has_pattern
 
 
-def _patterns(reads: Iterable[Read]) -> set[Pattern]:
+def _patterns(reads: Iterable[FileInput]) -> set[Pattern]:
     return {read for read in reads if isinstance(read, Pattern)}
 
 
-def _find_listed(reads: Iterable[Read], paths: Collection[Path]) -> set[Path]:
+def _find_listed(reads: Iterable[FileInput], paths: Collection[Path]) -> set[Path]:
     """Return the paths that are among the evaluated files. Either may be a link to the other."""
     files, found = set[Path](), set[Path]()
     for read in reads:

@@ -51,7 +51,7 @@ from pyengine._workflows.planning.reverts.search import (
 )
 from pyengine._workflows.planning.reverts.shared_values import SourceHashes, hash_source
 from pyengine._workflows.planning.reverts.source import (
-    Source,
+    RunSource,
     describe_source,
     describe_work,
 )
@@ -97,7 +97,7 @@ class Planned:
     reverts: list[Revert]
     reverted_moves: list[StateMove]
     # The edits that an apply of the plan records.
-    source: Source | None
+    source: RunSource | None
     # Returns the hashes that it records, too. They are computed once, and only on demand.
     hash_source: Callable[[], SourceHashes]
     # With -skip-reverts: the IDs of the runs whose changes it has left alone.

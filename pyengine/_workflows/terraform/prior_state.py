@@ -21,8 +21,8 @@ from pyengine._workflows.configuration.provider_graph import ProviderAddress
 from pyengine._workflows.terraform.refresh_results import (
     RAW_ATTRIBUTES,
     VALUES,
-    Read,
-    Reads,
+    Reading,
+    Readings,
     RefreshResult,
     changed_attributes,
     empty_as_null,
@@ -160,10 +160,10 @@ class PriorState:
         found = {read.provider for read in reads if read.live is not None}
         return {read.provider for read in reads} - found
 
-    def reads(self, ignored: AbstractSet[Node] = frozenset()) -> Reads:
+    def reads(self, ignored: AbstractSet[Node] = frozenset()) -> Readings:
         """Return the objects that the refresh has looked for, except those of some blocks."""
         return {
-            (node, key): Read(
+            (node, key): Reading(
                 instance.provider, instance.attributes, found.attributes if found else None
             )
             for node, key, instance, found in self._results

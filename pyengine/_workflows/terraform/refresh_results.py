@@ -24,7 +24,7 @@ class RefreshResult(NamedTuple):
     found: Instance | None
 
 
-class Read(NamedTuple):
+class Reading(NamedTuple):
     """The attributes of an object before and after the refresh."""
 
     provider: str
@@ -41,7 +41,7 @@ class Read(NamedTuple):
 
 
 # By block and `object_key`.
-Reads = dict[tuple[Node, str], Read]
+Readings = dict[tuple[Node, str], Reading]
 
 
 def changed_attributes(fresh: Instance, stored: Instance) -> set[str]:

@@ -26,7 +26,7 @@ from azure.storage.blob import BlobProperties, ContainerClient
 
 from pyengine._workflows.migration.sources.store import (
     START_BYTES,
-    Entry,
+    ListedFile,
     Revision,
     UnusableError,
     gone,
@@ -98,7 +98,7 @@ class _BlobRevision(Revision):
 
 
 class AzureContainer:
-    """A `Source` at https://ACCOUNT.blob.core.windows.net/CONTAINER/PREFIX."""
+    """A `StateSource` at https://ACCOUNT.blob.core.windows.net/CONTAINER/PREFIX."""
 
     @_as_migration_error()
     def __init__(self, url: str) -> None:
@@ -135,7 +135,7 @@ class AzureContainer:
         self._locks: dict[str, str | None] = {}
 
     @_as_migration_error()
-    def find(self, origins: Collection[str]) -> Iterator[Entry]:
+    def find(self, origins: Collection[str]) -> Iterator[ListedFile]:
         sizes = {}
         for blob in self._client.list_blobs(self._prefix or None):
             self._listed[blob.name] = _revision_id(blob)

@@ -27,7 +27,7 @@ from pyengine._workflows.migration.sources.bucket_listing import Item, Listing
 from pyengine._workflows.migration.sources.store import (
     FORBIDDEN_HISTORY,
     START_BYTES,
-    Entry,
+    ListedFile,
     Presence,
     Revision,
     UnusableError,
@@ -98,7 +98,7 @@ class Bucket:
                 session, "dynamodb", endpoint_url=endpoint, region_name=self._region()
             )
 
-    def find(self, origins: Collection[str]) -> Iterator[Entry]:
+    def find(self, origins: Collection[str]) -> Iterator[ListedFile]:
         sizes: dict[str, int | None] = {}
         refused = []
         # Terraform puts the workspace before the whole key, so it is outside our prefix.
@@ -115,7 +115,7 @@ class Bucket:
 
         problem = "the credentials may not list this prefix of Terraform workspaces"
         for prefix in refused:
-            yield Entry(prefix, "*@*", problem=problem, presence=Presence.REFUSED)
+            yield ListedFile(prefix, "*@*", problem=problem, presence=Presence.REFUSED)
         imported = keys_below(self.location(""), "", origins)
         for entry in object_entries(
             dict(self._layout.names(sizes.keys() | imported)), sizes, imported
@@ -154,7 +154,7 @@ class Bucket:
         return self.revisions(key) if self._is_mirror else self._listed[key]
 
     def keys_for(
-        self, name: str, siblings: Sequence[Entry], origins: Mapping[str, str]
+        self, name: str, siblings: Sequence[ListedFile], origins: Mapping[str, str]
     ) -> list[str]:
         return self._layout.keys_for(name, siblings, origins)
 

@@ -9,7 +9,12 @@ from collections import defaultdict
 from collections.abc import Collection, Container, Iterator, Mapping, Sequence
 from typing import Final
 
-from pyengine._workflows.migration.sources.store import Entry, split_name, state_name, workspace_key
+from pyengine._workflows.migration.sources.store import (
+    ListedFile,
+    split_name,
+    state_name,
+    workspace_key,
+)
 from pyengine._workflows.terraform.backend import STATE_FILE
 
 _UNNAMED: Final = frozenset({"", "env:/"})  # workspace prefixes that say nothing about a state
@@ -44,7 +49,7 @@ class KeyLayout:
             yield key, state_name(prefix + path if name_needs_prefix else path, workspace)
 
     def keys_for(
-        self, name: str, siblings: Sequence[Entry], origins: Mapping[str, str]
+        self, name: str, siblings: Sequence[ListedFile], origins: Mapping[str, str]
     ) -> list[str]:
         """Return the key for a state that has no object yet; several if it is ambiguous."""
         directory, workspace = split_name(name)
@@ -80,7 +85,7 @@ class KeyLayout:
                 return prefix, workspace, rest.removeprefix(self._clean_prefix)
         return ("", "", key.removeprefix(self.prefix)) if is_inside else None
 
-    def _backend_arguments_of(self, entries: Sequence[Entry]) -> tuple[set[str], set[str]]:
+    def _backend_arguments_of(self, entries: Sequence[ListedFile]) -> tuple[set[str], set[str]]:
         """Return the values of `workspace_key_prefix` and of `key` that lead to some objects."""
         prefixes = set()
         keys = set()

@@ -22,7 +22,7 @@ from pyengine._workflows.migration.sources.kinds import GITLAB, S3, TFE, kind_at
 from pyengine._workflows.migration.sources.store import (
     CACHES,
     START_BYTES,
-    Entry,
+    ListedFile,
     Presence,
     Revision,
     UnusableError,
@@ -51,13 +51,15 @@ class Directory:
         self._root = root.resolve()
         self.url = str(self._root)
 
-    def find(self, origins: Collection[str]) -> Iterator[Entry]:
+    def find(self, origins: Collection[str]) -> Iterator[ListedFile]:
         if self._root.exists():
             yield from self._walk(self._root, set())
         for path in map(Path, origins):
             if path.is_relative_to(self._root) and not os.path.lexists(path):
                 key = path.relative_to(self._root).as_posix()
-                yield Entry(key, state_name(key), is_known_state=True, presence=Presence.UNLISTED)
+                yield ListedFile(
+                    key, state_name(key), is_known_state=True, presence=Presence.UNLISTED
+                )
 
     def read_start(self, key: str) -> bytes:
         path = self._root / key
@@ -78,7 +80,7 @@ class Directory:
     def keys_for(
         self,
         name: str,
-        siblings: Sequence[Entry],  # noqa: ARG002
+        siblings: Sequence[ListedFile],  # noqa: ARG002
         origins: Mapping[str, str],
     ) -> list[str]:
         if key := _imported_key(name, origins):
@@ -150,7 +152,7 @@ class Directory:
         """Return whether a file other than default.tfstate gets a directory's name as a state."""
         return (directory / STATE_FILE).exists() or Path(f"{directory}.tfstate").exists()
 
-    def _walk(self, directory: Path, linked: set[Path], problem: str = "") -> Iterator[Entry]:
+    def _walk(self, directory: Path, linked: set[Path], problem: str = "") -> Iterator[ListedFile]:
         """Yield the entries below a directory. An unreadable one fails, since it may have states.
 
         A link that leaves the tree is followed only to report the states behind it, with `problem`
@@ -163,11 +165,11 @@ class Directory:
             key = path.relative_to(self._root).as_posix()
             name = state_name(key)
             if file in CACHES or (file.startswith(".terraform") and self._is_data_directory(key)):
-                yield Entry(key, name, ignored_as="cache")
+                yield ListedFile(key, name, ignored_as="cache")
             elif path.is_dir() and not path.is_symlink():
                 yield from self._walk(path, linked, problem)
             elif path.is_dir():
-                yield Entry(key, name, ignored_as="link")
+                yield ListedFile(key, name, ignored_as="link")
                 target = path.resolve()
                 if not any(map(target.is_relative_to, (self._root, *linked))):
                     linked.add(target)
@@ -176,14 +178,16 @@ class Directory:
             elif problem and path.resolve().is_relative_to(self._root):
                 continue  # the link leads above the source, where this file has its own entry
             elif _STATE_BACKUP.fullmatch(file) or is_backup(file, present):
-                yield Entry(key, name, ignored_as="backup")
+                yield ListedFile(key, name, ignored_as="backup")
             elif file == "errored.tfstate":
-                yield Entry(key, name, problem=_ERRORED)
+                yield ListedFile(key, name, problem=_ERRORED)
             elif file == _GCS_DEFAULT and not self._has_namesake(directory):
                 short = state_name(key.removesuffix(file) + STATE_FILE)
-                yield Entry(key, short, is_known_state=True, problem=problem)
+                yield ListedFile(key, short, is_known_state=True, problem=problem)
             else:
-                yield Entry(key, name, is_known_state=file.endswith(".tfstate"), problem=problem)
+                yield ListedFile(
+                    key, name, is_known_state=file.endswith(".tfstate"), problem=problem
+                )
 
 
 def _imported_key(name: str, origins: Mapping[str, str]) -> str | None:

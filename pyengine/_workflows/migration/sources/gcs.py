@@ -23,7 +23,7 @@ from google.oauth2.credentials import Credentials
 
 from pyengine._workflows.migration.sources.store import (
     START_BYTES,
-    Entry,
+    ListedFile,
     Revision,
     UnusableError,
     gcs_state_name,
@@ -65,7 +65,7 @@ def _describe_rejection(error: Exception) -> str:
 
 
 class GcsBucket:
-    """A `Source` at gs://BUCKET/PREFIX. A revision's ID is its generation."""
+    """A `StateSource` at gs://BUCKET/PREFIX. A revision's ID is its generation."""
 
     @_as_migration_error()
     def __init__(self, url: str, endpoint: str | None) -> None:
@@ -79,7 +79,7 @@ class GcsBucket:
         self._listed: dict[str, str] = {}
 
     @_as_migration_error()
-    def find(self, origins: Collection[str]) -> Iterator[Entry]:
+    def find(self, origins: Collection[str]) -> Iterator[ListedFile]:
         sizes = {}
         for blob in self._bucket.list_blobs(prefix=self._prefix):
             self._listed[blob.name] = str(blob.generation)

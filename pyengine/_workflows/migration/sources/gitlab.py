@@ -26,7 +26,7 @@ from pyengine._workflows.migration.sources.service import (
 from pyengine._workflows.migration.sources.service_locations import normal_host
 from pyengine._workflows.migration.sources.store import (
     NO_HISTORY,
-    Entry,
+    ListedFile,
     Presence,
     Revision,
     gone,
@@ -103,7 +103,7 @@ class _Response(Struct):
 
 
 class GitLabProject:
-    """A `Source` at gitlab://HOST/PROJECT. A revision's ID is that of its version."""
+    """A `StateSource` at gitlab://HOST/PROJECT. A revision's ID is that of its version."""
 
     def __init__(self, location: str, *, is_named_by_user: bool) -> None:
         """GITLAB_TOKEN belongs to no host, so a host from the database must be in GITLAB_HOST."""
@@ -125,7 +125,7 @@ class GitLabProject:
         # The serial of each version that `revisions` has returned, by its ID.
         self._serials: dict[str, int] = {}
 
-    def find(self, origins: Collection[str]) -> Iterator[Entry]:
+    def find(self, origins: Collection[str]) -> Iterator[ListedFile]:
         self._listed = {state.name: state for state in self._states()}
         if not self._listed:  # with a lower role, the list is empty, and there is no error
             raise service_error(f"the token sees no state in {self.url}; {_ACCESS}")
@@ -133,13 +133,13 @@ class GitLabProject:
         for key in sorted(self._listed.keys() | imported):
             state, name = self._listed.get(key), state_name(key)
             if state and state.current:
-                yield Entry(key, name, is_known_state=True)
+                yield ListedFile(key, name, is_known_state=True)
             elif state and state.deleted_at:
-                yield Entry(key, name, is_known_state=True, presence=Presence.DELETED)
+                yield ListedFile(key, name, is_known_state=True, presence=Presence.DELETED)
             elif key in imported:
-                yield Entry(key, name, is_known_state=True, presence=Presence.UNLISTED)
+                yield ListedFile(key, name, is_known_state=True, presence=Presence.UNLISTED)
             else:
-                yield Entry(key, name, ignored_as="unused")
+                yield ListedFile(key, name, ignored_as="unused")
 
     def read_start(self, key: str) -> bytes:  # noqa: ARG002
         return b""  # every entry is a known state

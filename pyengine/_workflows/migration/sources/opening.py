@@ -21,7 +21,7 @@ from pyengine._workflows.migration.sources.kinds import (
     Kind,
     kind_at,
 )
-from pyengine._workflows.migration.sources.store import Source, Store
+from pyengine._workflows.migration.sources.store import StateSource, Store
 from pyengine._workflows.reporter import Reporter
 from pyengine.errors import KilolockError
 from pyengine.settings.values import invalid
@@ -34,7 +34,7 @@ def open_source(
     *,
     is_mirror: bool = False,
     is_named_by_user: bool = True,
-) -> Source:
+) -> StateSource:
     """Return the source to import from. The user has not named a location from the database."""
     kind = kind_at(location)
     if kind is None or kind is S3:

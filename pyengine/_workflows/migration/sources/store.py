@@ -1,6 +1,6 @@
 """The interface to another backend's files, and the mapping of those files to state names.
 
-kl can import from any `Source`, and export to a `Store`. A *key* is a file's path in the store, and
+kl can import from any `StateSource`, and export to a `Store`. A *key* is a file's path in the store, and
 a *location* is its full URL or absolute path.
 
 Each Terraform workspace is a separate state in Kilolock, with the name ROOT@WORKSPACE.
@@ -61,7 +61,7 @@ class Presence(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class ListedFile:
     """A file in a store, and the name that its state would have without -prefix."""
 
     key: str
@@ -89,13 +89,13 @@ class Revision:
     size: int | None = None
 
 
-class Source(Protocol):
+class StateSource(Protocol):
     """A bucket, a service or a directory. Methods block, and raise KilolockError or OSError."""
 
     # Its own location, with any prefix, and without credentials.
     url: str
 
-    def find(self, origins: Collection[str]) -> Iterator[Entry]:
+    def find(self, origins: Collection[str]) -> Iterator[ListedFile]:
         """Yield every file, and an entry for each of the `origins` here whose file is gone."""
         ...
 
@@ -140,11 +140,11 @@ class Source(Protocol):
         ...
 
 
-class Store(Source, Protocol):
+class Store(StateSource, Protocol):
     """A source that kl can also write to."""
 
     def keys_for(
-        self, name: str, siblings: Sequence[Entry], origins: Mapping[str, str]
+        self, name: str, siblings: Sequence[ListedFile], origins: Mapping[str, str]
     ) -> list[str]:
         """Return the key for a state that has no file yet; several if it is ambiguous.
 
@@ -174,7 +174,7 @@ def keys_below(root: str, prefix: str, origins: Collection[str]) -> set[str]:
 
 def object_entries(
     names: Mapping[str, str], sizes: Mapping[str, int | None], imported: Container[str]
-) -> Iterator[Entry]:
+) -> Iterator[ListedFile]:
     """Yield the entries of a bucket.
 
     `names` has the state name of each listed or imported key. `sizes` has the listed keys, with
@@ -189,15 +189,15 @@ def object_entries(
             presence = Presence.PRESENT
             if size is None:
                 presence = Presence.DELETED if key in sizes else Presence.UNLISTED
-            yield Entry(key, name, is_known_state=True, presence=presence)
+            yield ListedFile(key, name, is_known_state=True, presence=presence)
         elif size is None:
             continue
         elif is_backup(key, state_keys):
-            yield Entry(key, name, ignored_as="backup")
+            yield ListedFile(key, name, ignored_as="backup")
         elif size == 0 or key.endswith(".tflock"):
-            yield Entry(key, name, ignored_as="other")
+            yield ListedFile(key, name, ignored_as="other")
         else:
-            yield Entry(key, name)
+            yield ListedFile(key, name)
 
 
 def has_state_content(start: bytes) -> bool:

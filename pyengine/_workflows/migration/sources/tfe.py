@@ -18,7 +18,7 @@ from pyengine._workflows.migration.sources.service import (
 )
 from pyengine._workflows.migration.sources.store import (
     NO_HISTORY,
-    Entry,
+    ListedFile,
     Presence,
     Revision,
     UnusableError,
@@ -35,7 +35,7 @@ _UNSEEN: Final = "the token no longer sees this workspace; if it is gone, run kl
 
 
 class TfeOrganization:
-    """A `Source` at tfe://HOST/ORGANIZATION. A revision's ID is that of its state version."""
+    """A `StateSource` at tfe://HOST/ORGANIZATION. A revision's ID is that of its state version."""
 
     def __init__(self, location: str) -> None:
         host, name = split_location(location, TFE)
@@ -49,7 +49,7 @@ class TfeOrganization:
         # The versions that `revisions` has returned, by their IDs.
         self._versions: dict[str, StateVersion] = {}
 
-    def find(self, origins: Collection[str]) -> Iterator[Entry]:
+    def find(self, origins: Collection[str]) -> Iterator[ListedFile]:
         self._listed = {workspace.name: workspace for workspace in self._api.workspaces()}
         if not self._listed:
             raise service_error(f"the token sees no workspace in {self.url}")
@@ -62,9 +62,11 @@ class TfeOrganization:
         are_gone = bool(unlisted) and self._api.shows_all_workspaces()
         for key in unlisted:
             if are_gone:
-                yield Entry(key, state_name(key), is_known_state=True, presence=Presence.UNLISTED)
+                yield ListedFile(
+                    key, state_name(key), is_known_state=True, presence=Presence.UNLISTED
+                )
             else:
-                yield Entry(key, state_name(key), is_known_state=True, problem=_UNSEEN)
+                yield ListedFile(key, state_name(key), is_known_state=True, problem=_UNSEEN)
 
     def read_start(self, key: str) -> bytes:  # noqa: ARG002
         return b""  # every entry is a known state
@@ -131,17 +133,17 @@ class TfeOrganization:
             raise UnusableError("its upload is unfinished, or the token may not download it")
         return self._api.service.download(version.hosted_state_download_url)
 
-    def _entry(self, key: str, *, is_imported: bool) -> Entry:
+    def _entry(self, key: str, *, is_imported: bool) -> ListedFile:
         name = state_name(key)
         try:
             self._current[key] = self._api.current_id(self._listed[key])
         except HiddenError as exc:
-            return Entry(key, name, is_known_state=True, problem=exc.message)
+            return ListedFile(key, name, is_known_state=True, problem=exc.message)
         if self._current[key]:
-            return Entry(key, name, is_known_state=True)
+            return ListedFile(key, name, is_known_state=True)
         if is_imported:  # a new workspace has its name
-            return Entry(key, name, is_known_state=True, presence=Presence.UNLISTED)
-        return Entry(key, name, ignored_as="unused")
+            return ListedFile(key, name, is_known_state=True, presence=Presence.UNLISTED)
+        return ListedFile(key, name, ignored_as="unused")
 
 
 def _revision(version: StateVersion, hidden_history: str = "") -> Revision:

@@ -20,7 +20,7 @@ from pyengine._workflows.planning.records.run_inputs import hash_digests
 from pyengine._workflows.planning.reverts.base.edits import Edits
 from pyengine._workflows.planning.reverts.last_runs import LastRun
 from pyengine._workflows.planning.reverts.merges import find_merged_runs
-from pyengine._workflows.planning.reverts.source import Source, Work, name_checkout
+from pyengine._workflows.planning.reverts.source import RunSource, Work, name_checkout
 from pyengine.wording import listed
 
 
@@ -30,7 +30,7 @@ class _Running(Struct, frozen=True):
     run_id: str
     actor: str
     git_commit: str
-    source: Source
+    source: RunSource
     blocks: list[str]
 
     @property

@@ -29,7 +29,7 @@ from pyengine._workflows.planning.reverts.last_runs import (
     read_last_runs,
 )
 from pyengine._workflows.planning.reverts.merges import find_merged_runs
-from pyengine._workflows.planning.reverts.source import Source, name_repository
+from pyengine._workflows.planning.reverts.source import RunSource, name_repository
 from pyengine._workflows.planning.reverts.stale_submodules import find_outdated_objects
 from pyengine._workflows.terraform.plan import Plan, PlannedChange
 
@@ -169,7 +169,7 @@ def _without_unrelated(tree: WorkTree, runs: list[LastRun]) -> list[LastRun]:
         return []
     first_commits, repository = set(history.first_commits(tree)), name_repository(tree)
 
-    def is_unrelated(source: Source) -> bool:
+    def is_unrelated(source: RunSource) -> bool:
         if source.first_commits and first_commits:
             return first_commits.isdisjoint(source.first_commits)
         return bool(source.repository and repository) and source.repository != repository

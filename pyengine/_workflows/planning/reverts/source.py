@@ -44,7 +44,7 @@ class Work(Struct, frozen=True):
         return self.job == "default"
 
 
-class Source(Struct, frozen=True):
+class RunSource(Struct, frozen=True):
     """What a run records beside its commit. The field names are stored, also in saved plans."""
 
     # The name of the branch. In a pull request, the local name does not count.
@@ -97,7 +97,7 @@ def name_branch(root: RootModule) -> str | None:
 
 def describe_source(
     root: RootModule, variables: Variables, last: Round, coverage: Coverage
-) -> Source | None:
+) -> RunSource | None:
     """Return the source of a plan, or None if it has no commit or no changes.
 
     The empty plan of a pull request has one, because it stands for that request's earlier runs.
@@ -116,7 +116,7 @@ def describe_source(
     committed = _find_committed(root, variables, tree, base, nodes) if base else None
     is_recorded = committed is not None and uncommitted is not None
     files = edited.union(committed or ()) if is_recorded else set()
-    return Source(
+    return RunSource(
         branch=name_branch(root),
         base=None if committed is None else base,
         committed=sorted(edit for path, edit in (committed or {}).items() if path not in edited),
@@ -140,7 +140,7 @@ def name_checkout(root: RootModule, tree: WorkTree) -> str | None:
 
 
 def hash_name(tree: WorkTree, path: Path) -> str:
-    """Return what stands for a file in `Source.files`."""
+    """Return what stands for a file in `RunSource.files`."""
     return hash_edit(b"", os.fsencode(path.relative_to(tree.top)))
 
 

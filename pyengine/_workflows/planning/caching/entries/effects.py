@@ -8,7 +8,7 @@ from pyengine._workflows.configuration.graph import ALL
 from pyengine._workflows.configuration.loops import Loops
 from pyengine._workflows.configuration.units import unit_instance
 from pyengine._workflows.planning.caching.drift import find_drift
-from pyengine._workflows.planning.caching.entries.inputs import Entry, Loop, Read
+from pyengine._workflows.planning.caching.entries.inputs import AttributeRead, InstanceInputs, Loop
 from pyengine._workflows.planning.keys.cells import has_unknown
 from pyengine._workflows.planning.rounds.one_round import Round
 
@@ -67,12 +67,14 @@ class Effects:
         self._attributes[block, instance].update(attributes)
         self._attributes[block, None].update(attributes)
 
-    def _changes(self, read: Read) -> bool:
+    def _changes(self, read: AttributeRead) -> bool:
         names = self._attributes.get((read.block, read.instance))
         return names is not None and (ALL in names or read.attribute in (ALL, *names))
 
 
-def find_likely_affected(loops: Loops, cached: Mapping[str, Entry], edited: set[str]) -> set[str]:
+def find_likely_affected(
+    loops: Loops, cached: Mapping[str, InstanceInputs], edited: set[str]
+) -> set[str]:
     """Return the entries that a change of some instances may well reach. This needs no plan.
 
     They read such an instance by key, or all attributes of its whole block. A reader of one

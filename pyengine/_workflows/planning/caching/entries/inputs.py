@@ -27,7 +27,7 @@ from pyengine._workflows.planning.rounds.scratch_checks import strings_in
 from pyengine.errors import KilolockError
 
 
-class Read(NamedTuple):
+class AttributeRead(NamedTuple):
     """An attribute of a resource that an entry reads."""
 
     block: Node
@@ -36,11 +36,11 @@ class Read(NamedTuple):
     instance: str | None
 
 
-class Entry(NamedTuple):
+class InstanceInputs(NamedTuple):
     """The inputs of one instance of a unit."""
 
     digest: bytes
-    reads: list[Read]
+    reads: list[AttributeRead]
 
 
 @dataclass(frozen=True)
@@ -51,7 +51,7 @@ class Loop:
     # The addresses of all its instances in the configuration.
     instances: set[str]
     # Those that can have a receipt.
-    entries: dict[str, Entry]
+    entries: dict[str, InstanceInputs]
     # The attributes of data sources that they read, whose values are known only after a plan.
     data_reads: list[Edge]
 
@@ -117,7 +117,7 @@ class EntryInputs:
             if address in named or own is None:
                 continue
             reads = list(self._reads_of(address, resource_reads, keys))
-            entries[address] = Entry(with_values(shared, [address.encode(), own]), reads)
+            entries[address] = InstanceInputs(with_values(shared, [address.encode(), own]), reads)
         instances = {instance_address(unit, key) for key in cells}
         return Loop(unit, instances, entries, [edge for edge in edges if edge[0].kind == "data"])
 
@@ -156,13 +156,15 @@ class EntryInputs:
 
     def _reads_of(
         self, address: str, edges: list[Edge], keys: dict[Node, dict[str, set[str]]]
-    ) -> Iterator[Read]:
+    ) -> Iterator[AttributeRead]:
         for block, attribute in edges:
             other = self._loops.reader_of(block)
             if other in keys and show(other) not in keys[other][address]:
-                yield from (Read(block, attribute, each) for each in sorted(keys[other][address]))
+                yield from (
+                    AttributeRead(block, attribute, each) for each in sorted(keys[other][address])
+                )
             else:
-                yield Read(block, attribute, None)
+                yield AttributeRead(block, attribute, None)
 
     def _files_of_entry(
         self, unit: Node, key: str, cell: Cell, by_stem: dict[str, list[Path]]

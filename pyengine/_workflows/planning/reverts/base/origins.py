@@ -38,7 +38,7 @@ from pyengine._workflows.planning.reverts.source import hash_name
 from pyengine._workflows.terraform.plan import PlannedChange
 
 
-class Origin(Enum):
+class Authorship(Enum):
     """Whose change it is. See the table above."""
 
     OWN = auto()
@@ -51,7 +51,7 @@ class Origin(Enum):
 class Judgement:
     """What the base says about one change of the checkout."""
 
-    origin: Origin
+    origin: Authorship
     # With UNKNOWN: why the base could not be planned.
     obstacle: str | None = None
     # The base's change, if it was planned.
@@ -85,11 +85,11 @@ class Origins:
     def of(self, address: str) -> Judgement:
         """Return the latest judgement of an object."""
         reason = self._obstacle or "git cannot tell where this branch starts"
-        return self._judgements.get(address, Judgement(Origin.UNKNOWN, reason))
+        return self._judgements.get(address, Judgement(Authorship.UNKNOWN, reason))
 
     def without_own(self, reverts: Sequence[Revert]) -> list[Revert]:
         """Leave out the objects whose change was found to be the branch's own."""
-        kept = {each for each in objects_of(reverts) if self.of(each).origin is not Origin.OWN}
+        kept = {each for each in objects_of(reverts) if self.of(each).origin is not Authorship.OWN}
         return only_for(kept, reverts)
 
     def judge(
@@ -103,7 +103,7 @@ class Origins:
         for address in objects_of(reverts):
             self._judgements.pop(address, None)
         for address in objects_of(each for each in reverts if each.has_stale_submodule):
-            self._judgements[address] = Judgement(Origin.MIXED)
+            self._judgements[address] = Judgement(Authorship.MIXED)
         if tree is None or self._obstacle or not (reverts or others):
             return
         start = choice.find_start(tree, is_branch=self.is_on_branch)
@@ -125,10 +125,10 @@ class Origins:
         bases = choice.choose_bases(self._root, tree, start, runs, suspect_changes)
         self._judge_all(changes, bases | dict.fromkeys(others, choice.Base(start)))
         for run in runs:
-            unknown = [each for each in run.addresses if self.of(each).origin is Origin.UNKNOWN]
+            unknown = [each for each in run.addresses if self.of(each).origin is Authorship.UNKNOWN]
             if unknown and _may_roll_back(tree, run, start):
                 for address in unknown:
-                    self._judgements[address] = replace(self.of(address), origin=Origin.MIXED)
+                    self._judgements[address] = replace(self.of(address), origin=Authorship.MIXED)
 
     def _judge_all(self, changes: Sequence[PlannedChange], bases: dict[str, choice.Base]) -> None:
         by_commit = defaultdict(list)
@@ -140,8 +140,8 @@ class Origins:
             self._judge_by(commit, changes_of_commit)
 
         for address, base in bases.items():
-            if not base.can_confirm and self.of(address).origin is not Origin.OWN:
-                self._judgements[address] = replace(self.of(address), origin=Origin.MIXED)
+            if not base.can_confirm and self.of(address).origin is not Authorship.OWN:
+                self._judgements[address] = replace(self.of(address), origin=Authorship.MIXED)
 
     def find_superseded(self, changes: Iterable[PlannedChange]) -> set[str]:
         """Return the objects in which the checkout edits every value that the base sets back."""
@@ -166,7 +166,7 @@ class Origins:
         if edits is None:
             return
         if root.declared_flags and edits.has_project_file:
-            unknown = Judgement(Origin.UNKNOWN, "its .kl.toml may declare other variables")
+            unknown = Judgement(Authorship.UNKNOWN, "its .kl.toml may declare other variables")
             self._judgements.update({change.address: unknown for change in changes})
             return
 
@@ -176,7 +176,7 @@ class Origins:
             blocks |= plan_base(root, self._variables, self._flags, base, affected)
         for change in changes:
             block = blocks.get(node_of(change.stored_address))
-            judgement = _compare(root, change, block) if block else Judgement(Origin.INHERITED)
+            judgement = _compare(root, change, block) if block else Judgement(Authorship.INHERITED)
             self._judgements[change.address] = judgement
 
 
@@ -193,7 +193,7 @@ def _may_roll_back(tree: WorkTree, run: LastRun, start: str) -> bool:
 
 def _compare(root: RootModule, own: PlannedChange, block: BaseBlock) -> Judgement:
     if block.obstacle:
-        origin = Origin.MIXED if block.is_deleted else Origin.UNKNOWN
+        origin = Authorship.MIXED if block.is_deleted else Authorship.UNKNOWN
         return Judgement(origin, block.obstacle, is_edited=block.is_edited)
 
     base = block.changes.get(own.stored_address)
@@ -201,9 +201,9 @@ def _compare(root: RootModule, own: PlannedChange, block: BaseBlock) -> Judgemen
     if block.is_absent and is_stored:
         base = replace(own, actions=("delete",))
     if base is None or is_unbound_retag(root, base):
-        return Judgement(Origin.OWN)
+        return Judgement(Authorship.OWN)
     if COPY_PREFIX in repr(base.after):
-        return Judgement(Origin.UNKNOWN, "its values contain the path of the checkout")
+        return Judgement(Authorship.UNKNOWN, "its values contain the path of the checkout")
     is_same = is_same_change(without_unbound_values(root, own), base)
-    origin = Origin.INHERITED if is_same else Origin.MIXED
+    origin = Authorship.INHERITED if is_same else Authorship.MIXED
     return Judgement(origin, base_change=base, is_edited=block.is_edited)
