@@ -9,6 +9,7 @@ Each line imports only those below it, and `make lint` checks that:
     entry.py          the steps of one plan; its caller then runs the guards
     destroyed.py      tells the server what a plan destroys
     moves.py          lets an empty plan settle a move between states
+    undoing.py        concludes what a plan would undo of other runs
     planner.py        runs the rounds, and falls back to the real directory
     changed/          the strategy of -changed
     named/            the strategy of -f and -target

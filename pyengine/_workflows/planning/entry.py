@@ -7,7 +7,7 @@
 """
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import cache, partial
 
@@ -15,8 +15,6 @@ from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.conflicts.links import Link, warnings
 from pyengine._workflows.planning.changed.seen_drift import require_refresh_of_drift
 from pyengine._workflows.planning.changed.strategy import ChangedScope
-from pyengine._workflows.planning.concurrency.changes import loses_sensitive
-from pyengine._workflows.planning.concurrency.retags import advise_unbinding, find_changed_tags
 from pyengine._workflows.planning.destroyed import record_destroyed
 from pyengine._workflows.planning.guards import policies
 from pyengine._workflows.planning.guards.judging import Case
@@ -36,41 +34,30 @@ from pyengine._workflows.planning.reporting.unfinished_runs import (
     read_unfinished,
     warn_of_unfinished,
 )
-from pyengine._workflows.planning.request import ALLOW_REVERTS, Request
+from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.reverts.base.origins import Origins
 from pyengine._workflows.planning.reverts.clean_plans import record_clean_plan
 from pyengine._workflows.planning.reverts.messages import (
     warn_of_refusal,
-    warn_of_reverts,
 )
 from pyengine._workflows.planning.reverts.search import (
     Revert,
-    find_reverts,
-    objects_of,
-    with_superseded,
 )
 from pyengine._workflows.planning.reverts.shared_values import SourceHashes, hash_source
 from pyengine._workflows.planning.reverts.source import (
     RunSource,
     describe_source,
-    describe_work,
 )
 from pyengine._workflows.planning.reverts.state_moves import (
     StateMove,
     find_reverted_moves,
     warn_of_reverted_moves,
 )
-from pyengine._workflows.planning.reverts.ways_out import (
-    name_ways_out,
-    needs_way_out,
-    repeat_variables,
-)
 from pyengine._workflows.planning.rounds.one_round import PlanFailedError, Round, Workplace
 from pyengine._workflows.planning.scoping.hints import names
 from pyengine._workflows.planning.skip_reverts import report as skip_report
-from pyengine._workflows.planning.skip_reverts.comparison import find_difference
-from pyengine._workflows.planning.skip_reverts.objections import find_remaining, find_stop
 from pyengine._workflows.planning.skip_reverts.selection import SkippedReverts
+from pyengine._workflows.planning.undoing import conclude_skipping, judge_reverts, name_default_tags
 from pyengine._workflows.policies.report import Report
 from pyengine._workflows.terraform import flags as terraform_flags
 
@@ -151,13 +138,13 @@ def plan_request(planner: Planner, request: Request) -> Planned:
     compared_no = seen_no if skipped and seen_no else None
     hashes = cache(partial(hash_source, root, last.plan, strategy.flags, compared_no))
     if skipped:
-        reverts, objection, notices = _conclude_skipping(
+        reverts, objection, notices = conclude_skipping(
             root, variables, request, skipped, last, hashes
         )
     else:
-        reverts, notices = _judge_reverts(root, variables, request, origins, last)
+        reverts, notices = judge_reverts(root, variables, request, origins, last)
         objection = None
-    notices += _name_default_tags(
+    notices += name_default_tags(
         root, last, [each for each in reverts if each.stops_apply or objection]
     )
     left_out = last.options.hidden if last.options.skips_reverts else ()
@@ -218,56 +205,6 @@ def _report_failure(
     left_out = skip_report.after_failure(root, request, skipped, exc.output) if skipped else []
     for notice in strategy.failure_notices() + left_out:
         root.reporter.notice(notice)
-
-
-def _judge_reverts(
-    root: RootModule, variables: Variables, request: Request, origins: Origins, last: Round
-) -> tuple[list[Revert], list[str]]:
-    """Return the reverts of a plan with their notices. Only a stop is worth a plan of the base."""
-    changes = last.plan.changes
-    reverts = find_reverts(root, variables, last.plan, with_doubts=request.names_doubts)
-    is_allowed = ALLOW_REVERTS in root.invocation.overrides
-    if is_allowed or request.is_destroy or not request.stops_at_reverts:
-        return reverts, warn_of_reverts(reverts)
-
-    stopping = [revert for revert in reverts if revert.stops_apply]
-    if stopping and request.is_plain:  # the base is planned on a cut, although this plan has none
-        origins = Origins(root, variables, request.flags, Planner(root).fallback)
-    origins.judge(stopping, changes)
-    reverts = origins.without_own(reverts)
-    if reverts and describe_work(root).is_default_job:
-        harmless = [each for each in changes if not loses_sensitive(root, last.plan, each)]
-        reverts = with_superseded(origins.find_superseded(harmless), reverts)
-    named = [revert for revert in reverts if needs_way_out(root, revert)]
-    ways_out = name_ways_out(root, repeat_variables(root, request.flags), named, changes)
-    return reverts, warn_of_reverts(reverts) + ways_out
-
-
-def _conclude_skipping(
-    root: RootModule,
-    variables: Variables,
-    request: Request,
-    skipped: SkippedReverts,
-    last: Round,
-    hashes: Callable[[], SourceHashes],
-) -> tuple[list[Revert], Objection | None, list[str]]:
-    """Return the reverts that remain despite -skip-reverts, its objection, and its notices."""
-    reverts = find_remaining(root, variables, skipped, last.plan)
-    stop = find_stop(root, variables, request.flags, skipped, last, reverts)
-    if stop is None and skipped.reverts:
-        stop = find_difference(root, skipped, last.plan, hashes())
-    notices = skip_report.notices(root, skipped) + warn_of_reverts(reverts)
-    notices += advise_unbinding(root, stop.tags if stop else ())
-    causes = stop.causes if stop else skip_report.find_unconfirmed(skipped)
-    notices += skip_report.ways_out(root, request, skipped, causes, last.plan.changes)
-    return reverts, stop.objection if stop else None, notices
-
-
-def _name_default_tags(root: RootModule, last: Round, stopping: Sequence[Revert]) -> list[str]:
-    """Name the default tags that make changes look like reverts, as a deployer's name does."""
-    objects = objects_of(stopping)
-    changes = [change for change in last.plan.managed if change.address in objects]
-    return advise_unbinding(root, (tag for change in changes for tag in find_changed_tags(change)))
 
 
 def _report_plan(root: RootModule, request: Request, planned: Planned) -> None:

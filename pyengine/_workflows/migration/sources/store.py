@@ -1,7 +1,7 @@
 """The interface to another backend's files, and the mapping of those files to state names.
 
-kl can import from any `StateSource`, and export to a `Store`. A *key* is a file's path in the store, and
-a *location* is its full URL or absolute path.
+kl can import from any `StateSource`, and export to a `Store`. A *key* is a file's path in the
+store, and a *location* is its full URL or absolute path.
 
 Each Terraform workspace is a separate state in Kilolock, with the name ROOT@WORKSPACE.
 """
