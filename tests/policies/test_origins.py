@@ -13,6 +13,7 @@ variable "given" {}
 locals {
   arn   = aws_key.new.arn
   admin = "admin"
+  both  = { new = aws_key.new.arn, old = "admin" }
 }
 resource "aws_key" "new" {}
 resource "aws_key" "many" { count = 2 }
@@ -65,6 +66,16 @@ def origins(tmp_path):
         ('timestamp() != "" ? "admin" : local.arn', False),
         ('one([for key in aws_key.many : "arn:${key.id}:admin"])', False),
         ("uuid()", False),
+        ('"%{ if true }arn:${aws_key.new.id}:admin%{ endif }"', False),
+        # These functions are unknown even if the selected element is known.
+        ("lookup(local.both, var.given)", False),
+        ('lookup(local.both, "new", null)', True),
+        ("distinct([local.arn, local.admin])[count.index]", False),
+        ("element(compact([local.arn, var.given]), count.index)", False),
+        ("sort(aws_key.many[*].arn)[0]", True),
+        ("local.both[var.given]", True),
+        ('aws_key.many[each.key].arn\nfor_each = toset(["0", "1"])', True),
+        ("each.value\nfor_each = merge(local.both, var.given)", True),
     ],
 )
 def test_a_single_value(origins, expression, is_new):
@@ -87,6 +98,13 @@ def test_a_single_value(origins, expression, is_new):
 def test_a_list_that_is_unknown_as_a_whole(origins, expression, is_new):
     found = origins(f'rule {{\nprotocol = "tcp"\nkey_arns = {expression}\n}}')
     assert found.is_new_id(USER, ("rule", 0, "key_arns")) == is_new
+
+
+@pytest.mark.parametrize(("other", "is_new"), [("local.arn", True), ('"admin"', False)])
+def test_a_list_from_the_loop_of_its_block(origins, other, is_new):
+    loop = f'for_each = {{ a = {{ name = "a", arns = [aws_key.new.arn, {other}] }} }}'
+    found = origins(f"{loop}\nkey_arns = each.value.arns")
+    assert found.is_new_id(USER, ("key_arns",)) == is_new
 
 
 @pytest.mark.parametrize(

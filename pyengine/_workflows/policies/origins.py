@@ -2,13 +2,13 @@
 
 The ID or ARN of an object that the same plan creates cannot be one that a policy forbids. A value
 is such a *new ID* only if it is nothing else: it may pass through local values and modules, but
-nothing is computed from it. Providers make a whole list unknown if one element is, so a list must
-also have no known element.
+nothing is computed from it. Providers and some functions make a whole collection unknown if one
+element is, so such a collection must also have no known element.
 
     aws_iam_policy.new.arn                          a new ID
     var.create ? aws_vpc.new[0].id : var.vpc_id     a new ID, since the value is unknown
     "arn:aws:iam::${account.new.id}:role/admin"     no new ID
-    [aws_iam_policy.new.arn, "arn:aws:iam::..."]    no new ID
+    [aws_iam_policy.new.arn, "arn:aws:iam::..."]    no new ID, and neither is sort(...)[0] of that
 
 Any other unknown value stops a mandatory policy, and its origin decides the advice.
 """
@@ -20,7 +20,6 @@ from typing import Final
 
 from pyengine._workflows.configuration import terms
 from pyengine._workflows.configuration.addresses import Node, node_of, parent, show
-from pyengine._workflows.configuration.bodies import is_dynamic, nested_blocks, read_body
 from pyengine._workflows.configuration.demands import WHOLE, Demand, Part, demands
 from pyengine._workflows.configuration.graph import ALL, Configuration
 from pyengine._workflows.configuration.value_flow import INSTANCES, Read, Reads, Untraced, ValueFlow
@@ -33,6 +32,8 @@ _PASSING: Final = frozenset(
 )
 # The functions that do so too, with the position of the argument that selects the part.
 _SELECTING: Final = {"?": 0, "element": 1, "lookup": 1}
+# Those of both kinds whose whole result is unknown if any element of their argument is.
+_BLURRING: Final = ("compact", "distinct", "sort", "tolist", "toset", "lookup")
 _UNKNOWN_FUNCTIONS: Final = ("timestamp", "uuid", "bcrypt")
 # Any other name that reads nothing is the variable of a loop, which kl does not trace by itself.
 _SCOPES: Final = ("local", "module", "each", "count", "path", "terraform")
@@ -64,15 +65,20 @@ class Origins:
         if any(isinstance(read, Untraced) for read in reads):
             return False
 
-        steps = list(self._flow.steps(block, _part_of(path)))
-        for item, term, part in steps:
-            calls = (each for each in demands(term, part) if isinstance(each, terms.Call))
-            if any(self._computes_unknown(item, call) for call in calls):
-                return False
+        may_hide_known = str(path[-1]).endswith("s")  # a list
+        written: list[terms.Term] = []
+        for item, term, part in self._flow.steps(block, _part_of(path)):
+            written += _leaves(term, part)
+            for call in (each for each in demands(term, part) if isinstance(each, terms.Call)):
+                if self._computes_unknown(item, call):
+                    return False
+                if call.function in _BLURRING:
+                    may_hide_known |= self._reads_unknown(item, terms.Tuple(call.arguments))
 
-        is_list = str(path[-1]).endswith("s")
-        written = [term for item, term, _ in steps if item != block] + self._written_at(block, path)
-        return not is_list or not (any(map(_has_text, written)) or any(map(self._is_known, reads)))
+        if any(isinstance(leaf, terms.Unparsed) and leaf.parts for leaf in written):  # a template
+            return False
+        has_known = any(map(_is_text, written)) or any(map(self._is_known, reads))
+        return not (may_hide_known and has_known)
 
     def _advise(self, block: Node, path: Path) -> str:
         """Return how to make a value known."""
@@ -118,8 +124,10 @@ class Origins:
         inputs = call.arguments
         if call.function in _SELECTING and not call.expands:
             inputs = [inputs[_SELECTING[call.function]]]
-        needed = demands(call if call.function == "length" else terms.Tuple(inputs), WHOLE)
-        for demand in (each for each in needed if isinstance(each, Demand)):
+        return self._reads_unknown(item, call if call.function == "length" else terms.Tuple(inputs))
+
+    def _reads_unknown(self, item: Node, term: terms.Term) -> bool:
+        for demand in (each for each in demands(term, WHOLE) if isinstance(each, Demand)):
             reads = self._flow.reads_of(item, demand)
             if any(self._unknown_among(reads)) or not (reads or demand.name in _SCOPES):
                 return True
@@ -138,28 +146,32 @@ class Origins:
         is_new = all("create" in actions for actions in self._actions.get(read.node, ()))
         return not (is_new and any(self._unknown_among({read})))
 
-    def _written_at(self, block: Node, path: Path) -> list[terms.Term]:
-        """Return the innermost terms of a block that contain a path."""
-        members: list[terms.Term] = [read_body(self._configuration, block).whole]
-        for name in (step for step in path if isinstance(step, str)):
-            blocks = (inner for member in members for inner in nested_blocks(member))
-            found = [inner.fields[name] for inner in blocks if name in inner.fields]
-            if not found or any(map(is_dynamic, members)):
-                break
-            members = found
-        return members
-
 
 def _part_of(path: Path) -> Part:
     """The order of a set is not the file's, so an index stands for each element."""
     return Part(tuple(step if isinstance(step, str) else ALL for step in path))
 
 
-def _has_text(term: terms.Term) -> bool:
-    """Return whether a term has a literal string that is no key."""
+def _leaves(term: terms.Term, part: Part) -> Iterator[terms.Term]:
+    """Yield the innermost terms that may supply a part of a term. A key supplies none."""
     match term:
-        case terms.Literal(value):
-            return isinstance(value, str) and value != ""
+        case terms.Literal() | terms.Unparsed():
+            yield term
+        case terms.Object(fields):
+            for name, field in fields.items():
+                if inner := part.below(name):
+                    yield from _leaves(field, inner)
+        case terms.Tuple(items):
+            for item in items:
+                yield from _leaves(item, part.in_list())
         case terms.Step(base):
-            return _has_text(base)
-    return any(map(_has_text, terms.parts_of(term)))
+            yield from _leaves(base, WHOLE)
+        case terms.Call("lookup", [table, _, *default]):
+            yield from _leaves(terms.Tuple([table, *default]), WHOLE)
+        case _:
+            for each in terms.parts_of(term):
+                yield from _leaves(each, WHOLE)
+
+
+def _is_text(term: terms.Term) -> bool:
+    return isinstance(term, terms.Literal) and isinstance(term.value, str) and term.value != ""
