@@ -8,7 +8,9 @@ from pyengine.errors import KilolockError
 
 # These match the warnings of sql/functions/notices: unknown_names, list_mistakes and unknown_words.
 _UNKNOWN_NAME: Final = re.compile(r"no object.* has the (?:type|attribute) ")
-_WRONG_USE: Final = re.compile(r"the column \w+ is never |.*, so \S+ finds nothing; ")
+_WRONG_USE: Final = re.compile(
+    r"the column \w+ is never |.*, so \S+ finds nothing; |\S+ is a data source, "
+)
 
 
 def refuse_unknown_names(warnings: Iterable[str]) -> None:

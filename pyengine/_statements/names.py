@@ -31,6 +31,7 @@ from pyengine._statements.paths import (
     Step,
     find_aliased_paths,
     find_element_paths,
+    find_listed_paths,
     find_paths,
 )
 from pyengine._statements.tree import (
@@ -41,6 +42,8 @@ from pyengine._statements.tree import (
 )
 
 DOCUMENTS: Final = ("attributes", "properties", "previous_attributes")
+# The columns of a policy's views that list dotted paths.
+_PATH_LISTS: Final = ("changed_attributes", "unknown_paths")
 # The views and functions in which those columns hold the attributes of an object.
 WITH_DOCUMENTS: Final = (
     *("inventory", "inventory_at", "inventory_history", "planned_resources", "planned_changes"),
@@ -143,7 +146,7 @@ def find_named_paths(
     named: list[NamedPath] = []
     for node, parents in nodes:
         name = column_name(node)
-        if name not in DOCUMENTS or (item := _find_item(node, parents)) is None:
+        if name not in DOCUMENTS + _PATH_LISTS or (item := _find_item(node, parents)) is None:
             continue
         beside = list(_enclosing_conjunctions(parents))
         types, states = item.required("type", beside), item.required("state_name", beside)
@@ -155,10 +158,7 @@ def find_named_paths(
                 origins = [Scan(suppliers[0].source, types, suppliers[0].states)]
         else:
             continue
-        paths = find_paths(node, parents) + find_aliased_paths(node, parents, nodes)
-        if id(node) not in decides:
-            paths = _uncompared(paths)
-        for path in paths + find_element_paths(node, parents):
+        for path in _paths_from(node, parents, nodes, decides):
             types = union([origin.types for origin in origins])
             is_needed_in_each = (
                 len(origins) == 1 and path.is_compared and not path.is_optional
@@ -175,6 +175,17 @@ def find_named_paths(
                 if found not in named:
                     named.append(found)
     return named
+
+
+def _paths_from(
+    column: ast.Node, parents: tuple[Any, ...], nodes: Sequence[Placed], decides: set[int]
+) -> list[Path]:
+    if column_name(column) in _PATH_LISTS:
+        return find_listed_paths(column, parents[-1])
+    paths = find_paths(column, parents) + find_aliased_paths(column, parents, nodes)
+    if id(column) not in decides:
+        paths = _uncompared(paths)
+    return paths + find_element_paths(column, parents)
 
 
 def find_tag_paths(

@@ -8,6 +8,7 @@ import msgspec
 from pglast import ast
 from pglast.enums import A_Expr_Kind
 
+from pyengine._statements.items import constant_strings
 from pyengine._statements.tree import (
     Placed,
     array_elements,
@@ -76,6 +77,16 @@ def find_paths(
             )
         ]
     return [path for path in paths if 0 < len(path.steps) <= _MOST_STEPS]
+
+
+def find_listed_paths(column: ast.Node, user: Any) -> list[Path]:  # noqa: ANN401
+    """Return the attributes that an operator looks for in an array of dotted paths."""
+    if not isinstance(user, ast.A_Expr):
+        return []
+    other = user.lexpr if user.rexpr is column else user.rexpr
+    texts = array_elements(other) or constant_strings([other]) or []
+    names = [text.partition(".")[0] for text in texts]
+    return [Path((name,), is_compared=False) for name in names if name.isidentifier()]
 
 
 def find_aliased_paths(

@@ -61,12 +61,24 @@ def test_a_policy_with_an_action_that_no_plan_has_is_not_stored(kld, condition):
         ("type = 'corp_widget_rule'", "import its provider's schema"),
         ("type = 'aws_db_instance' and properties ->> 'is_public' = 'true'", "attribute is_public"),
         ("properties ->> 'is_open_to_all' = 'true'", "attribute is_open_to_all"),
+        ("type = 'aws_db_instance' and 'is_public.0' = any (unknown_paths)", "attribute is_public"),
+        ("type = 'aws_iam_policy_document'", "is a data source"),
         ("type = 'aws_instance' and properties #>> '{root_block_device,iops}' = '1'", "is a list"),
     ],
 )
 def test_a_name_without_a_near_one_is_not_stored(kld, condition, problem):
     assert problem in kld("policy", "add", "rules", "-", sql=POLICY.format(condition))
     assert "rules" not in kld("policy", "list")
+
+
+@pytest.mark.variant
+@pytest.mark.parametrize(
+    ("name", "outcome"), [("engine", "Added"), ("is_public", "has the attribute is_public")]
+)
+def test_a_changed_attribute_must_exist(kld, name, outcome):
+    condition = f"type = 'aws_db_instance' and changed_attributes && '{{port,{name}}}'"
+    policy = POLICY.format(condition).replace("planned_resources", "planned_changes")
+    assert outcome in kld("policy", "add", "fixed", "-", sql=policy)
 
 
 @pytest.mark.variant
