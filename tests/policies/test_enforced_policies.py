@@ -116,6 +116,17 @@ def test_an_override_needs_its_permission(shop, permission):
     assert events(shop, "override_policy") == [{"policies": ["names"], "apply_id": approved.id}]
 
 
+@variant
+def test_a_token_for_a_slice_can_override_in_that_slice(shop):
+    shop.slice("net", "module.net")
+    guarded, run = Guarded(shop.server), {"state": shop.name, "apply_id": str(uuid.uuid4())}
+    token = guarded.token("state:read", "state:write", "policy:override", slice="net")
+    for name, status in (("net", 200), ("rest", 403)):
+        body = run | {"slice": name, "passed": [], "ignored": ["names"]}
+        response = guarded.request(token, "POST", "/v1/call/admit_apply", json=body)
+        assert response.status_code == status, response.text
+
+
 def test_an_unfinished_run_without_a_lock_covers_only_its_own_writes(shop):
     apply = Apply(shop, who=None)
     apply.admit(passed=["names"]).raise_for_status()

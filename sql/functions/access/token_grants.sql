@@ -78,8 +78,10 @@ begin
                 ' state, such as "shop/prod"; it has no wildcards'
         when p_grant ->> 'slice' = '' then 'the name of the slice is empty'
         when p_grant ->> 'slice' is not null
-            and not v_permissions <@ '["state:read", "state:write", "outputs:read"]'
-            then 'a token for a slice can have only state:read, state:write and outputs:read'
+            and not v_permissions
+                <@ '["state:read", "state:write", "outputs:read", "policy:override"]'
+            then 'a token for a slice can have only state:read, state:write, outputs:read and'
+                ' policy:override'
     end;
     if v_problem is not null then
         raise exception using
