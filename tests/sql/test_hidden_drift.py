@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.support.findings import Team, aws
+from tests.support.findings import AWS, Team, aws
 
 THING = "x_thing.a"
 UNKNOWN = {"(unknown)": True}
@@ -174,6 +174,31 @@ def test_an_apply_that_stores_a_repair_opens_no_finding(team):
     team.apply(thing(size=2))
     team.refresh()
     assert team.findings() == []
+
+
+@pytest.mark.variant
+@pytest.mark.parametrize("stored_by", ["refresh", "apply"])
+def test_a_repair_that_a_refresh_has_not_stored_opens_no_finding_later(team, stored_by):
+    team.refresh(thing(access="open"))
+    team.refresh(thing(), without_server=[AWS])
+    assert team.findings() == []
+    getattr(team, stored_by)(thing())
+    team.refresh()
+    assert team.findings() == []
+
+    team.refresh(thing(access="open"))
+    assert team.findings() == ['access "closed" -> "open"']
+
+
+@pytest.mark.variant
+@pytest.mark.parametrize(
+    ("live", "findings"), [("closed", []), ("wide", ['access "closed" -> "wide"'])]
+)
+def test_a_finding_that_started_from_stored_drift_gets_the_applied_value(team, live, findings):
+    team.apply(thing(access="open"))
+    team.refresh(thing(access=live), in_root=False)
+    team.refresh()
+    assert team.findings() == findings
 
 
 def test_an_update_hides_no_drift_of_an_unset_argument(team):

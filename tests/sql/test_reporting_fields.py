@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.support.findings import Team, aws
+from tests.support.findings import AWS, Team, aws
 
 RELEASE = "helm_release.app"
 UPGRADED = 'metadata.values.tag "v1" -> "debug"'
@@ -83,6 +83,24 @@ def test_a_stored_return_to_the_applied_value_opens_no_finding(team, writes, fin
         team.apply(written)
     team.refresh()
     assert team.findings() == findings
+
+
+@pytest.mark.variant
+def test_a_rollback_that_a_refresh_has_not_stored_is_no_drift(team):
+    team.refresh(release(revision=3), without_server=[AWS])
+    team.refresh(release(revision=3))
+    assert team.findings() == []
+
+
+@pytest.mark.variant
+def test_the_rollback_of_an_upgrade_that_only_terraform_has_seen_is_no_drift(team):
+    team.blocks[RELEASE] = ["values"]
+    team.refresh(release(revision=3))
+    team.refresh()
+    team.apply(release(live="debug", revision=4))
+    team.refresh(release(revision=5), in_root=False)
+    team.refresh()
+    assert team.findings() == []
 
 
 @pytest.mark.variant

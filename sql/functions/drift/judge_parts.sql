@@ -86,6 +86,8 @@ begin
             p_origin, p_reading, v_last, p_part, v_schema, p_values, p_ignored
         );
         return true;
+    elsif kl_internal.repeats_repair(p_reading, p_object, p_part, v_schema, p_ignored) then
+        return true;
     end if;
 
     perform kl_internal.open_finding(
@@ -104,6 +106,50 @@ begin
         )
     );
     return true;
+end;
+$$;
+
+-- Whether a part only shows a repair that an earlier refresh has found, but not stored. That
+-- refresh has ended the finding, but left the drifted value in the state.
+create or replace function kl_internal.repeats_repair(
+    p_reading kl_internal.reading,
+    p_object  kl_internal.objects,
+    p_part    kl_internal.part,
+    p_schema  jsonb,
+    p_ignored text
+)
+returns boolean
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- the table grows
+set plan_cache_mode = force_generic_plan  -- plan once
+as $$
+declare
+    v_state_id constant uuid := p_object.state_id;
+    v_ended    kl_internal.drift;
+    v_values   jsonb;
+begin
+    select ended.* into v_ended
+    from kl_internal.object_of(v_state_id, p_reading.stored_id) as stored
+    join kl_internal.drift as ended on ended.settled_no >= stored.opened_no
+    where ended.state_id = v_state_id and ended.path = p_object.path
+        and ended.settled_at is not null  -- as in drift_settled_idx
+        and ended.argument = p_part.argument and ended.field = p_part.field
+        and ended.element is not distinct from p_part.element
+    order by ended.id desc
+    limit 1;
+    if v_ended.settled_by is distinct from 'refresh' then
+        return false;
+    end if;
+    v_values := kl_internal.watched_values(
+        v_state_id, p_object.path,
+        kl_internal.shared_arguments_of(kl_internal.type_of(v_state_id, p_object.id)),
+        array[v_ended.before_id, v_ended.after_id]
+    ) || jsonb_build_object('ignored', p_ignored);
+    return kl_internal.finding_value(v_ended, v_ended.after_id, v_values) = p_part.stored
+        and kl_internal.part_change(
+            kl_internal.intended_value(v_ended, v_values), p_part.live, p_schema, p_ignored
+        ) is null;
 end;
 $$;
 

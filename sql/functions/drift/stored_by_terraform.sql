@@ -10,7 +10,8 @@
 -- sort_findings.sql show that, and end the finding as adopted.
 --
 -- The write is compared with the applied value, and not with the last stored one, which may be
--- drift itself. So a write that stores a repair opens no finding.
+-- drift itself. So a write that stores a repair opens no finding. A finding that has started from
+-- such a value meanwhile, as in kl apply, gets the applied one, and ends if it was a repair.
 --
 -- An update can also change an unset argument as a side effect. The state cannot tell that from
 -- drift, so it is a finding, too, unless kl_internal.is_side_effect knows the argument.
@@ -40,6 +41,7 @@ declare
     v_since_no constant bigint := kl_internal.examined_up_to(p_run);
     v_write    record;
     v_name     text;
+    v_applied  bigint;
 begin
     for v_write in
         select written.id, written.opened_no, written.path, link.previous_id,
@@ -72,13 +74,20 @@ begin
         foreach v_name in array kl_internal.only_read_arguments(
             p_run, v_write.previous_id, v_write.id, v_write.set_names
         ) loop
+            v_applied := coalesce(kl_internal.object_as_applied(
+                v_state_id, v_write.id, v_name, v_since_no, v_write.earlier_ids, v_write.set_names
+            ), v_write.previous_id);
+            update kl_internal.drift as finding
+            set before_id = v_applied, plan_inputs = null
+            where finding.open_state = v_state_id and finding.path = v_write.path
+                and finding.argument = v_name and finding.kind <> 'computed'
+                and finding.found_no >= v_write.opened_no
+                and kl_internal.real_attributes(v_state_id, finding.before_id) -> v_name
+                    = kl_internal.real_attributes(v_state_id, v_write.id) -> v_name;
+            continue when not kl_internal.is_unreported(p_run, v_write.id, v_write.path, v_name);
+
             perform kl_internal.judge_readings(p_origin, array[kl_internal.new_reading(
-                p_stored_id => coalesce(kl_internal.object_as_applied(
-                    v_state_id, v_write.id, v_name, v_since_no, v_write.earlier_ids,
-                    v_write.set_names
-                ), v_write.previous_id),
-                p_live_id => v_write.id,
-                p_arguments => array[v_name]
+                p_stored_id => v_applied, p_live_id => v_write.id, p_arguments => array[v_name]
             )]);
             update kl_internal.drift as finding
             set left_no = v_write.opened_no, is_inherited = p_origin.is_first
@@ -159,8 +168,8 @@ as $$
     );
 $$;
 
--- The arguments whose values a write has only read from the cloud, that the state still has, and
--- that have no finding. p_set_names: the arguments that the object's block sets, or has set.
+-- The arguments whose values a write has only read from the cloud. p_set_names: the arguments that
+-- the object's block sets, or has set.
 create or replace function kl_internal.only_read_arguments(
     p_run         kl_internal.refresh_runs,
     p_previous_id bigint,
@@ -214,16 +223,31 @@ begin
             -- These follow the provider block, and shared arguments have their own rule.
             and name not in ('tags', 'tags_all', 'effective_labels', 'effective_annotations')
             and (v_with.shared ? name) is not true
-            and v_written -> name = kl_internal.real_attributes(
-                v_state_id, (kl_internal.object_to_refresh(p_run, v_object.path)).id
-            ) -> name
-            and not exists (
-                select
-                from kl_internal.watched_findings(v_state_id, v_object.path) as finding
-                where finding.argument = name and finding.kind <> 'computed'
-            )
     );
 end;
+$$;
+
+-- Whether the state still has the written value of the argument p_name, without a finding.
+create or replace function kl_internal.is_unreported(
+    p_run        kl_internal.refresh_runs,
+    p_written_id bigint,
+    p_path       text,
+    p_name       text
+)
+returns boolean
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select (
+        kl_internal.real_attributes(p_run.state_id, p_written_id) -> p_name
+            = kl_internal.real_attributes(
+                p_run.state_id, (kl_internal.object_to_refresh(p_run, p_path)).id
+            ) -> p_name
+    ) is true and not exists (
+        select
+        from kl_internal.watched_findings(p_run.state_id, p_path) as finding
+        where finding.argument = p_name and finding.kind <> 'computed'
+    );
 $$;
 
 -- Whether an unset argument of this name is known to follow the arguments that an update changes.
