@@ -3,7 +3,7 @@
 Start with `strategy`, which runs the rounds. `selection` fills the `current_scope` (`causes`). It
 reads the `cached_results` (../caching) and the state's `outline`, adds cheap dependents from
 `downstream` and the `affected` ones, and follows the drift that a refresh finds, except
-`unused_drift`. `locked` leaves out the blocks of a colleague's running apply.
+unused drift. `locked` leaves out the blocks of a colleague's running apply.
 
 In large blocks, the rounds pass through the phases of `probing`. `instances` chooses what to
 refresh from a probe and from earlier `readings`, and `surprises` checks the result. In huge loops,

@@ -6,11 +6,11 @@ from pyengine._workflows.planning.caching.entries.probe import Entries
 from pyengine._workflows.planning.caching.provider_settings import ProviderSettings
 from pyengine._workflows.planning.caching.reasons import PlanCause
 from pyengine._workflows.planning.caching.receipts import Receipts
+from pyengine._workflows.planning.caching.unused_drift import UnusedDrift
 from pyengine._workflows.planning.changed.current_scope import CurrentScope
 from pyengine._workflows.planning.changed.outline import Outline
 from pyengine._workflows.planning.changed.readings import Readings
 from pyengine._workflows.planning.changed.recording import Recorder
-from pyengine._workflows.planning.changed.unused_drift import UnusedDrift
 from pyengine._workflows.planning.keys.closure import KeyClosure
 from pyengine._workflows.planning.keys.table import Table
 from pyengine._workflows.planning.preparing.root_module import RootModule

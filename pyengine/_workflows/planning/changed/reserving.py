@@ -54,7 +54,7 @@ class Reserving:
         if last.options.is_probe or not self._request.refreshes:
             found = find_reservation(self.root, self.scope.orphans, last)
         else:
-            shown = self._cache.unused_drift.hide(last, self.scope.probing.choice)
+            shown = self._without_unused_drift(last)
             drifted, whole = find_refreshed_to_store(
                 self._cache.receipts, shown, self.drift_to_store(last)
             )
@@ -75,5 +75,9 @@ class Reserving:
         """Return the blocks that an apply stores although a cut's plan does not change them."""
         if not self._request.refreshes:
             return set()
-        shown = self._cache.unused_drift.hide(last, self.scope.probing.choice)
+        shown = self._without_unused_drift(last)
         return find_drift_to_store(self.root, shown, self.scope.edited)
+
+    def _without_unused_drift(self, last: Round) -> Round:
+        choice = self.scope.probing.choice
+        return self._cache.unused_drift.hide(last, choice.probe if choice else None)

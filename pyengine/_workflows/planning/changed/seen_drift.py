@@ -5,8 +5,7 @@ edit is reverted, the block matches its earlier receipt again, although the real
 """
 
 from pyengine._workflows.configuration.addresses import addresses, node_of
-from pyengine._workflows.planning.caching.drift import find_drift
-from pyengine._workflows.planning.changed.unused_drift import UnusedDrift
+from pyengine._workflows.planning.caching.unused_drift import find_drifted
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.preparing.state_client import bookkeeping
 from pyengine._workflows.planning.reverts.last_runs import is_encrypted
@@ -23,14 +22,3 @@ def require_refresh_of_drift(root: RootModule, last: Round) -> None:
             drifted = set(addresses(map(node_of, drifted)))
         if drifted:
             root.state.call("forget_readings", blocks=sorted(drifted))
-
-
-def find_drifted(root: RootModule, last: Round) -> set[str]:
-    """Return the addresses of a plan's objects that are gone, or have drift that may matter."""
-    state = UnusedDrift(root, is_ignored=True).hide(last, None).plan.state
-    drifted: set[str] = set()
-    for node in find_drift(state):
-        # `show -json` lists the drifted objects only in the plan.
-        candidates = state.stored_addresses(node) or last.plan.instances
-        drifted.update(filter(state.has_drifted, candidates))
-    return drifted

@@ -10,8 +10,7 @@ Otherwise one edit would refresh and lock every object of such a provider.
 from dataclasses import replace
 
 from pyengine._workflows.configuration.attribute_reads import AttributeReads
-from pyengine._workflows.planning.caching.drift import Drift, find_refreshed
-from pyengine._workflows.planning.changed.instances import InstanceChoice
+from pyengine._workflows.planning.caching.drift import Drift, find_drift, find_refreshed
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.rounds.one_round import Round
 
@@ -30,13 +29,13 @@ class UnusedDrift:
         used = {node: names - unused.get(node, set()) for node, names in refreshed.items()}
         return {node: names for node, names in used.items() if names}
 
-    def hide(self, last: Round, choice: InstanceChoice | None) -> Round:
+    def hide(self, last: Round, probe: Round | None) -> Round:
         """Return a round in which the unchanged objects with only unused drift have none."""
         unused = self._select_unused(find_refreshed(last.plan.state))
         if not unused:
             return last
         # If only the probe changes an object, its drift has made the difference.
-        changes = [*last.plan.managed, *(choice.probe.plan.managed if choice else ())]
+        changes = [*last.plan.managed, *(probe.plan.managed if probe else ())]
         state = last.plan.state.without_drift(unused, {change.address for change in changes})
         return replace(last, plan=replace(last.plan, state=state))
 
@@ -46,3 +45,14 @@ class UnusedDrift:
         # Sorted, the blocks of one directory follow each other, so that it is parsed only once.
         unused = {node: self._reads.unused(node, drift[node]) for node in sorted(drift)}
         return {node: names for node, names in unused.items() if names}
+
+
+def find_drifted(root: RootModule, last: Round) -> set[str]:
+    """Return the addresses of a plan's objects that are gone, or have drift that may matter."""
+    state = UnusedDrift(root, is_ignored=True).hide(last, None).plan.state
+    drifted: set[str] = set()
+    for node in find_drift(state):
+        # `show -json` lists the drifted objects only in the plan.
+        candidates = state.stored_addresses(node) or last.plan.instances
+        drifted.update(filter(state.has_drifted, candidates))
+    return drifted
