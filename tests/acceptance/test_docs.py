@@ -241,8 +241,9 @@ def test_security(reader: Reader, server: Server) -> None:
     _expect_a_public_server(reader)
     reader.here["database kilolock"] = f"database {server.database.name}"
     reader.administrate()
-    for page in ("security", "tokens", "masking"):
-        reader.read(f"docs/operate/{page}.md")
+    reader.read("docs/operate/security.md")
+    reader.read("docs/operate/tokens.md")
+    reader.read("docs/operate/masking.md")
 
 
 @pytest.mark.slow

@@ -23,18 +23,23 @@ def decoded(printed):
 
 
 def evaluate(terraform, expression, flags=()):
-    """Return the value of one expression."""
+    """Return the strings of a list of `caught` expressions.
+
+    Older releases make some errors unknown values, even inside `try`. Those count as errors.
+    """
+    encoded = "nonsensitive(sensitive(base64encode(text)))"
     done = subprocess.run(
         [*terraform.program, "console", "-no-color", *flags],
-        input=f"nonsensitive(sensitive(base64encode(jsonencode({expression}))))",
+        input=f"[for text in {expression} : {encoded}]",
         capture_output=True,
         text=True,
         cwd=terraform.folder,
         env=terraform.environment(),
         check=False,
     )
-    assert done.stdout.rstrip().endswith('"'), done.stdout + done.stderr
-    return json.loads(base64.b64decode(done.stdout.split()[-1]))
+    assert done.stdout.rstrip().endswith("]"), done.stdout + done.stderr
+    lines = re.findall(r'(?m)^  (?:"(.*)"|\(known after apply\)),$', done.stdout)
+    return [base64.b64decode(line).decode() or "[]" for line in lines]
 
 
 def agrees(ours, theirs):

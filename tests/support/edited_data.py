@@ -261,10 +261,11 @@ module "version" {{
 }}
 """)
     terraform("get")
-    return [
-        [next(iter(decoded(each)), None) for each in printed]
-        for printed in evaluate(terraform, "module.version[*].all")
-    ]
+    printed = evaluate(terraform, "concat(module.version[*].all...)")
+    values = [next(iter(decoded(each)), None) for each in printed]
+    length = len(blocks) + 1
+    assert len(values) == length * (len(EDITS) + 1)
+    return [values[start : start + length] for start in range(0, len(values), length)]
 
 
 def checkouts(directory, form, blocks):
