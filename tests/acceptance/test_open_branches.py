@@ -51,6 +51,15 @@ variable "size" {}
 R "dns" { input = var.dns }
 R "vm" { input = var.size }
 """
+EMPTY = """
+R "user" { for_each = toset(concat(yamldecode(file("a.yml")), yamldecode(file("b.yml")))) }
+-- a.yml --
+[]
+-- b.yml --
+[]
+-- other.tf --
+R "other" {}
+"""
 NEW_BUCKET = ("cfg.yml", "", "  c: small")
 PRIVATE = ("cfg.yml", "public", "private")
 SAVE = "plan -changed -skip-reverts -out=plan.log"
@@ -157,8 +166,9 @@ def test_an_earlier_run_of_the_other_branch_counts(folder, backend):
     [
         (CALL, ("main.tf", "old-dns", "new-dns"), ("main.tf", "old-size", "new-size")),
         pytest.param(BUCKETS, ("cfg.yml", "9", "8"), NEW_BUCKET, marks=pytest.mark.costly),
+        (EMPTY, ("a.yml", "[]", "[ann]"), ("b.yml", "[]", "[bob]")),
     ],
-    ids=["two arguments of a call", "another row"],
+    ids=["two arguments of a call", "another row", "first keys"],
 )
 def test_other_edits_go_side_by_side(folder, backend, text, anns, bobs):
     team, ann, bob = open_both(folder, backend, anns, bobs, text)

@@ -14,6 +14,7 @@ lacks. SQL finds that run, and git looks for its edits. If git does not find the
 - `values` decides which reverts -skip-reverts may leave out.
 - `deletions` finds the destroyed objects whose block this checkout has deleted.
 - `shared_values` hashes the source code that a plan relies on, to compare it with other runs'.
+  `new_blocks` finds the blocks that rely on all keys of their loops.
 - `state_moves` finds the plans that would undo a `state mv`, which needs no git.
 - `messages` has the warnings and the objection, and `ways_out` the commands that end a stop.
 """

@@ -61,6 +61,7 @@ from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.concurrency.retags import find_retags, list_unbound_tags
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.reverts.last_runs import is_encrypted
+from pyengine._workflows.planning.reverts.new_blocks import find_new_blocks
 from pyengine._workflows.terraform.plan import Plan
 
 _LOG: Final = logging.getLogger("kilolock.tracing")
@@ -172,7 +173,7 @@ def hash_source(
         written=[change.address for change in current if not change.is_removal],
         removed=[change.address for change in current if change.is_removal],
         retagged=retags,
-        new_blocks={block for block in blocks if not plan.state.has(block)},
+        new_blocks=find_new_blocks(root, plan, blocks),
         unbound_tags=list_unbound_tags(root),
         started_in=root.binary.started_in,
         data=DataSources(partial(_read_data_source, plan)),
