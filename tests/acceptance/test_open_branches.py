@@ -132,6 +132,27 @@ def test_edits_that_interact_wait_for_the_merge(folder, backend, text, anns, bob
     wait_for_the_merge(team, ann, bob)
 
 
+@pytest.mark.parametrize(
+    "edit",
+    [
+        ("org/block.tf", "", 'R "access_block" {}'),
+        pytest.param(("org/main.tf", 'R "vm" { input = var.size }', ""), marks=pytest.mark.costly),
+    ],
+    ids=["new block", "deleted block"],
+)
+def test_a_new_call_waits_for_the_blocks_of_its_module(folder, backend, edit):
+    call = ("new.tf", "", 'module "new" {\n source = "./org"\n dns = 1\n size = 2\n}')
+    team, ann, bob = open_both(folder, backend, edit, call, CALL)
+    ann.kl(f"{SKIP} -allow-removed")
+    assert f"{STOP} the inputs of the loop of the calls of org" in bob.kl(SKIP, 1)
+    team.merge(ann)
+    bob.shell("git pull -q --rebase origin main")
+    bob.kl(SKIP)
+    team.merge(bob)
+    team.main.terraform("init")
+    team.assert_applied()
+
+
 def test_the_printed_command_takes_back_an_abandoned_pull_request(folder, backend):
     team, ann, bob = open_both(folder, backend, NEW_BUCKET, PRIVATE)
     ann.kl(SKIP)

@@ -554,6 +554,19 @@ def test_a_new_block_reads_the_keys_of_the_calls_around_it(hashes):
     assert differences(new, hashes(text, ADD_D, 'module.site["d"].T.x')) == {"cfg.yml: buckets"}
 
 
+def test_a_module_combines_its_calls_with_its_blocks(hashes):
+    def adding(call, block):
+        text = 'module "a" { source = "./m" }\n#call\n-- m/main.tf --\nR "x" {}\n#block\n'
+        edits = ("#call", f'module "{call}" {{ source = "./m" }}') if call != "a" else ()
+        edits += ("#block", f'R "{block}" {{}}') if block != "x" else ()
+        address = f"module.{call}.terraform_data.{block}"
+        return hashes(text, edits, address, new_blocks=[node_of(address)])
+
+    assert differences(adding("b", "x"), adding("a", "y")) == {"loop the calls of m"}
+    assert not differences(adding("b", "x"), adding("c", "x"))
+    assert not differences(adding("a", "y"), adding("a", "z"))
+
+
 def test_a_new_block_that_selects_one_key_reads_no_other(hashes):
     text = loop(BUCKETS, "1", 'R "new" { input = T.x["a"].id }')
     new = hashes(text, (), "T.new", new_blocks=[node_of("terraform_data.new")])

@@ -5,8 +5,9 @@ through different paths: one takes `acl`, and the other the whole file. So a pla
 sources around those that it reads. They count only if the other plan reads them.
 
 A plan that adds a block reads all keys of its loops, since the merged code would have an instance
-for a colleague's key, too. A retag (concurrency/retags.py) reads only the default tags, and the
-value of an unbound tag is never read.
+for a colleague's key, too. Likewise, a module is a loop that combines its calls with its blocks. A
+retag (concurrency/retags.py) reads only the default tags, and the value of an unbound tag is never
+read.
 
 Names and contents may be secret, so both are HMACs. Only a caller who may read the root module's
 state gets the key, so no other token can test a guess against a colleague's run.
@@ -235,7 +236,8 @@ def hash_values(
             trace.reads.add(everything)
         is_live = cache(partial(_is_live, FileReads(configuration, variables)))
         values = _hash_sources(_condense(unbundle(trace.reads)), everything, hasher, is_live)
-        return SharedValues(key_id, values, _hash_loops(trace.loops, hasher), tags)
+        modules = _hash_modules(configuration, trace.modules, hasher)
+        return SharedValues(key_id, values, _hash_loops(trace.loops, hasher) | modules, tags)
     except Exception as exc:  # noqa: BLE001 - Terraform has accepted the source, so its plan goes on
         _LOG.warning("cannot trace %s: %s", trace.block, _describe(exc))
     everything.label += f" ({trace.block})"
@@ -297,6 +299,8 @@ class _Trace:
         self.reads: set[Source] = set()
         # The loop of each block and call, by its node and the keys of the calls around it.
         self.loops: dict[tuple[Node, tuple[object, ...]], Collection] = {}
+        # The modules around each new or deleted block.
+        self.modules: set[str] = set()
 
     def add(self, address: str, *, is_removed: bool = False, is_new: bool = False) -> None:
         """Add the sources of an instance, and of the instances of the calls around it."""
@@ -319,6 +323,8 @@ class _Trace:
                 self.reads |= scope.reads_of_body(block, key)
             if block.kind == "module":
                 scope = scope.called(block, key)
+                if is_new or node not in self._configuration:
+                    self.modules.add(block.called_module)
 
     def add_default_tags(
         self, blocks: Iterable[Node], unbound: Container[str]
@@ -384,4 +390,19 @@ def _hash_loops(
                     for source, files in inputs.items()
                 }
                 hashed[name] = HashedLoop(show(block), hashes)
+    return hashed
+
+
+def _hash_modules(
+    configuration: Configuration, modules: Iterable[str], hasher: Hasher
+) -> dict[str, HashedLoop]:
+    """Return the calls and the blocks of each module's directory, as the two inputs of a loop."""
+    calls = defaultdict(list)
+    for module in sorted(configuration.modules):
+        calls[configuration.module_path(module)].append(module)
+    hashed = {}
+    for path in set(map(configuration.module_path, modules)):
+        blocks = sorted(configuration.module(calls[path][0]).keys("resource", "module"))
+        inputs = {"calls": hasher.hash(calls[path]), "blocks": hasher.hash(blocks)}
+        hashed[hasher.hash(["module", path])] = HashedLoop(f"the calls of {path}", inputs)
     return hashed
