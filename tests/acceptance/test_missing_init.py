@@ -6,6 +6,7 @@ import uuid
 
 import pytest
 
+from tests.support.branches import shell
 from tests.support.scoped_plans import install_providers, run
 from tests.support.service import running_server
 from tests.support.terraform import Terraform, programs
@@ -67,6 +68,30 @@ def test_a_pull_brings_a_module_and_a_provider(checkout):
 
     shutil.rmtree(checkout.folder / ".terraform/providers")
     assert RUNNING in run(checkout, "plan -detailed-exitcode").err
+
+
+def test_a_pull_changes_the_source_of_a_module(checkout, tmp_path_factory):
+    library = tmp_path_factory.mktemp("library")
+    shell(library, "git init -q; touch main.tf; commit empty; git tag v1.0.2")
+    shell(library, "echo 'resource terraform_data b {}' >main.tf; commit b; git tag v1.2.0")
+    for tag in ("v1.0.2", "v1.2.0"):
+        checkout.write(f'module "m" {{ source = "git::file://{library}?ref={tag}" }}', "call.tf")
+        done = run(checkout, "apply -changed -auto-approve")
+        assert RUNNING in done.err
+        assert "1 added" in done.out
+    assert RUNNING not in run(checkout, "plan -detailed-exitcode").err
+
+
+def test_an_upgrade_is_left_to_the_user_with_the_variables_for_the_token(checkout):
+    install_providers(checkout, "null")
+    checkout.write('resource "null_resource" "a" {}')
+    run(checkout, "plan")
+    lock_file = checkout.folder / ".terraform.lock.hcl"
+    locked = lock_file.read_text()
+    checkout.write('terraform {\nrequired_providers { null = "< 1.0" }\n}', "versions.tf")
+    for line in ("plan", "plan -changed"):
+        assert "init, set TF_HTTP_PASSWORD to that token" in run(checkout, line, 1).err
+    assert lock_file.read_text() == locked
 
 
 def test_a_local_state_is_not_migrated(checkout):

@@ -24,6 +24,7 @@ from pyengine._workflows.planning.moves import settle_followed
 from pyengine._workflows.planning.named.strategy import NamedScope
 from pyengine._workflows.planning.plain import PlainScope
 from pyengine._workflows.planning.planner import Planner, Strategy
+from pyengine._workflows.planning.preparing.missing_init import advise_token
 from pyengine._workflows.planning.preparing.program import require_same_program
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.records import state_reads
@@ -201,6 +202,8 @@ def _report_failure(
     root.reporter.output(exc.output)
     root.report_locks()
     if advice := name_blocking_lock(root.state, exc.output or exc.printed):
+        root.reporter.notice(advice)
+    if advice := advise_token(root.binary, exc.output or exc.printed):
         root.reporter.notice(advice)
     left_out = skip_report.after_failure(root, request, skipped, exc.output) if skipped else []
     for notice in strategy.failure_notices() + left_out:

@@ -6,16 +6,23 @@ Terraform migrates no local state.
 """
 
 import os
+import re
 import subprocess
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from urllib.parse import unquote
 
+from pyengine._workflows.configuration.conversion import Value
+from pyengine._workflows.configuration.evaluation import Values
+from pyengine._workflows.configuration.installed import InstalledModule
 from pyengine._workflows.configuration.items import FallbackError
+from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.request import Request
 from pyengine._workflows.reporter import Reporter
 from pyengine._workflows.terraform.backend import RECORD
 from pyengine._workflows.terraform.binary import TerraformBinary, find_binary
+from pyengine._workflows.terraform.relay.plugins import satisfies
 from pyengine.backend_block import written_backend
 from pyengine.errors import KilolockError
 from pyengine.module_directory import data_directory
@@ -43,12 +50,22 @@ def initialize_checkout(
 
 
 def install_missing(root: RootModule, request: Request) -> None:
-    """Run `init` if a module call or a provider is new, as after a pull."""
+    """Run `init` if a module call or a provider is new or has another version, as after a pull."""
     # A named scope does not need the providers of other blocks.
     needs_all_providers = request.is_plain or request.changed
-    if _lacks_module(root) or (needs_all_providers and _lacks_provider(root)):
+    if _lacks_module(root, request.flags) or (needs_all_providers and _lacks_provider(root)):
         _initialize(root.reporter, root.binary, request.flags)
         vars(root).pop("configuration", None)  # it has the earlier list of modules
+
+
+def advise_token(binary: TerraformBinary, output: bytes) -> str | None:
+    """Say what the `init` needs that a failed plan has advised, such as one with -upgrade."""
+    if "TF_HTTP_PASSWORD" in binary.variables and re.search(rb"(terraform|tofu)\s+init", output):
+        return (
+            f"only kl has your token, so for {binary.name} init, set TF_HTTP_PASSWORD to that"
+            " token, and TF_HTTP_USERNAME to your name"
+        )
+    return None
 
 
 def run_init(
@@ -79,11 +96,30 @@ def _initialize(reporter: Reporter, binary: TerraformBinary, flags: Sequence[str
         raise KilolockError("terraform_failed", f"{binary.name} init failed")
 
 
-def _lacks_module(root: RootModule) -> bool:
+def _lacks_module(root: RootModule, flags: Sequence[str]) -> bool:
     try:
-        return not root.configuration.modules
+        configuration = root.configuration
+        values = Values(configuration, Variables(root.directory, flags))
+        return not all(
+            _is_installed(configuration.installed[module], *values.source_of(module))
+            for module in configuration.modules[1:]
+        )
     except (KilolockError, OSError):
         return True
+
+
+def _is_installed(installed: InstalledModule, source: Value, version: Value) -> bool:
+    """Return whether a module seems to be the one that its call names. If not, Terraform fails."""
+    is_constrained = isinstance(version, str) and version not in ("", installed.version)
+    if is_constrained and not satisfies(installed.version, str(version)):
+        return False
+    return not isinstance(source, str) or _words(source) <= _words(installed.source)
+
+
+def _words(source: str) -> set[str]:
+    """Return the words that remain if Terraform expands a source, which may get another host."""
+    words = re.findall(r"[\w-]+(?:\.[\w-]+)*", os.path.normpath(unquote(source)).lower())
+    return {word.removesuffix(".git") for word in words if not word.endswith(".com")}
 
 
 def _lacks_provider(root: RootModule) -> bool:
