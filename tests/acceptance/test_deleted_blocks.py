@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.branches import APPLY, SKIP, Team
+from tests.support.branches import APPLY, SKIP, Team, shell
 
 pytestmark = pytest.mark.slow
 
@@ -91,6 +91,22 @@ def test_a_block_that_no_commit_here_has_had_stays(team, before, is_plain, after
 
     ann.kl(f"{APPLY} -allow-removed")
     assert "No changes" in ann.terraform("plan")
+
+
+def test_a_block_of_a_newer_download_of_a_module_stays(team, tmp_path_factory):
+    library = tmp_path_factory.mktemp("library")
+    shell(library, "git init -q; touch main.tf; commit empty")
+    team.main.commit("call.tf", "", f'module "unpinned" {{ source = "git::file://{library}" }}')
+    team.main.commit("call.tf", "", 'module "site" { source = "./site" }')
+    bob = team.clone("bob")
+    shell(library, "echo 'resource terraform_data extra {}' >main.tf; commit extra")
+    team.main.kl(APPLY)
+    assert REFUSAL in bob.kl(APPLY, 1)
+
+    bob.terraform("init", "-upgrade")
+    bob.commit("site/main.tf", 'R "page" { input = "page" }', "")
+    assert "1 destroyed" in bob.kl(APPLY)
+    team.assert_applied(bob)
 
 
 def test_a_copied_backend_address_destroys_nothing(team):
