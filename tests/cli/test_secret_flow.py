@@ -59,6 +59,8 @@ def safe_attributes(directory, text):
         (CALL, "a = module.m.a\nb = module.m.b\nc = module.m", "b"),
         (CALLS.replace("for_each", "count").replace("each.value", "1"), "a = module.m[0].a", None),
         (CALLS, 'a = module.m["k"].a\nb = module.m["k"].b', "b"),
+        (CALLS, "a = keys(module.m)\nb = 1", "b"),
+        (CALLS, "for_each = module.m\na = each.key\nb = 1", "b"),
         (CALL.replace("./m", "acme/m/t"), "a = module.m.auth\nb = module.m.role_arn", "b"),
         (CALLS.replace("./m", "acme/m/t"), 'a = module.m.id\nb = module.m["k"].ids', "b"),
         (CALL.replace("./m", "acme/m/t").replace("pin", "host"), "a = module.m.auth", None),
