@@ -62,6 +62,14 @@ def test_every_hashed_file_is_an_input(tmp_path, module, expression):
         assert needs & users_of_file(checkout, variables, path)
 
 
+def test_an_override_hides_no_expanded_path(tmp_path):
+    (tmp_path / "main.tf").write_text('resource "t" "r" { a = file(["a"]...) }')
+    (tmp_path / "override.tf").write_text('resource "t" "r" { b = file(lower("B")) }')
+    checkout, surroundings = Checkout(tmp_path), Surroundings(None, None, {}, [])
+    fingerprints = Fingerprints(checkout, Statements(checkout), checkout.variables, surroundings)
+    assert fingerprints.of(*checkout.objects).gap
+
+
 @pytest.mark.variant
 @pytest.mark.parametrize(
     "expression", ["file(data.x.y.z)", 'templatefile("${path.module}/outer.tftpl", {})']
