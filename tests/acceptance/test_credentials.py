@@ -129,9 +129,17 @@ def test_a_reader_with_its_own_password_gets_no_token(root, other):
     assert set(received) == {"Basic YTpi"}
 
 
-def test_a_password_that_may_be_empty_stops_the_plan(root, other):
+@pytest.mark.parametrize(
+    "config",
+    [
+        'config = { address = "URL", password = trim(" ", " ") }',
+        pytest.param('_ { config = { address = "URL" } }', marks=pytest.mark.slow),
+    ],
+)
+def test_a_password_that_may_be_empty_stops_the_plan(root, other, config):
     url, received = other
-    root.write(reader(f'{{ address = "{url}", password = trim(" ", " ") }}'))
+    body = config.replace("URL", url)
+    root.write(f'data "terraform_remote_state" "dns" {{\nbackend = "http"\n{body}\n}}\n')
     done = root.attempt("plan")
     assert UNSURE in " ".join(done.err.split())
     assert (done.exit_code, received) == (1, [])

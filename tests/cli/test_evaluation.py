@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from pyengine._workflows.configuration import terms
 from pyengine._workflows.configuration.addresses import Node
 from pyengine._workflows.configuration.checkout import Checkout
 from pyengine._workflows.configuration.evaluation import UNKNOWN, Values
@@ -52,6 +53,54 @@ def values_in(top, files, flags=()):
 )
 def test_expressions(tmp_path, text, expected):
     assert repr(values_in(tmp_path, {}).of(text)) == repr(expected)
+
+
+@pytest.mark.parametrize(
+    ("text", "data"),
+    [
+        ('yamldecode(file("data"))', "a: *misspelled"),
+        ('jsondecode(file("data"))', '["\\ud800"]'),
+        ('fileset(".", ["*"])', ""),
+    ],
+)
+def test_a_mistake_is_left_to_terraform(tmp_path, text, data):
+    assert values_in(tmp_path, {"data": data}).of(text) is UNKNOWN
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ('"a"', "a"),
+        ('""', None),
+        ("var.x", None),
+        ('"${var.x}a"', None),
+        ('"a${1}${local.url}b"', "a1http://h/"),
+        ("local.alias", "http://h/"),
+        ("merge({ b = 1 }, { a = local.url }).a", "http://h/"),
+        ("module.m.url", "http://h/"),
+        ('var.x ? local.url : "http://i"', "http://"),
+        ('var.x ? local.url : ""', None),
+        ("coalesce(var.x, local.url)", ""),
+        ("merge({ a = local.url }, var.x).a", None),
+        ('try(local.url, "b")', None),
+        ("can(local.url)", None),
+        ("upper(local.url)", None),
+    ],
+)
+def test_the_beginning_of_a_string(tmp_path, text, expected):
+    files = {
+        "main.tf": """variable "x" {}
+            locals {
+              url   = "http://h/${var.x}"
+              alias = local.url
+            }
+            module "m" {
+              source = "./m"
+              url    = local.url
+            }""",
+        "m/main.tf": 'variable "url" { type = string }\noutput "url" { value = var.url }',
+    }
+    assert values_in(tmp_path, files).beginning_of(terms.parse(text)) == expected
 
 
 @pytest.mark.parametrize(

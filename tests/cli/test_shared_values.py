@@ -591,12 +591,14 @@ locals {{ file = "cfg.yml" }}{DATA}"""
     assert live == ({f"data.{kind}.d.id"} if is_live else set())
 
 
-def test_an_error_of_the_tracer_is_logged_and_differs_from_every_run(hashes, caplog):
+def test_an_error_of_the_tracer_is_logged_and_differs_from_every_run(hashes, caplog, monkeypatch):
+    # With this bug, the error quotes the text of the file.
+    monkeypatch.setattr("pyengine._workflows.configuration.tracing.files.decode", getattr)
     text = loop(BUCKETS, "local.cfg.acl")
-    own = hashes(text, ("acl: public", "acl: &treetop [*treetop]"), 'T.x["a"]')
+    own = hashes(text, ("acl: public", "acl: treetop"), 'T.x["a"]')
     found = differences(own, hashes(text, (), "T.gone"))
     assert found == {"source code that kl cannot trace (terraform_data.x)"}
-    assert "cannot trace terraform_data.x: KeyError at documents.py" in caplog.text
+    assert "cannot trace terraform_data.x: AttributeError at files.py" in caplog.text
     assert "treetop" not in caplog.text
 
 
@@ -764,6 +766,8 @@ def test_a_key_that_comes_from_another_element_counts(compare, for_each, edit, b
         ("distinct([for person in local.people : { name = person.teams[0] }])", "team.name"),
         ("toset([for person in local.people : { name = person.teams[0] }])", "team.name"),
         ('distinct([for p in local.people : p.teams[0] if strrev(p.name) != ""])', "team"),
+        ('distinct([for p in local.people : trim(p.teams[0], " ")])', "team"),
+        ('toset([for p in local.people : trim(p.teams[0], " ")])', "team"),
     ],
 )
 def test_duplicates_do_not_multiply_a_loop(hashes, monkeypatch, teams, name):

@@ -25,6 +25,7 @@ from pyengine._workflows.configuration.tracing.scopes import ModuleInstance, Sco
 from pyengine._workflows.configuration.tracing.traced import (
     Entry,
     Traced,
+    beginning_of,
     collection_of,
     constant,
     in_order,
@@ -72,6 +73,12 @@ class Values:
         with suppress(*_GIVES_UP):
             return plain(self.evaluator.value(term))
         return UNKNOWN
+
+    def beginning_of(self, term: terms.Term) -> str | None:
+        """Return the text with which a string certainly begins, or None if it may be empty."""
+        with suppress(*_GIVES_UP):
+            return beginning_of(self.evaluator.value(term))
+        return None
 
     def of_body(self, body: hcl.Body) -> dict[str, Value]:
         """Return the arguments of a block that `pyengine.hcl` has read."""

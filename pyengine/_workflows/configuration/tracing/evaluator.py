@@ -174,7 +174,7 @@ class Evaluator:
         if term.function == "can":
             value = guarded.value(term.arguments[0])
             if value.content is UNKNOWN:
-                return value
+                return opaque(value)
             return Traced(value.content is not ERROR, value.reads)
 
         tried: list[Traced] = []
@@ -230,6 +230,8 @@ class Evaluator:
                 trimmed = given.text._replace(trims=(*given.text.trims, function))
                 return functions.call(function, arguments)._replace(text=trimmed)
         result = functions.call(function, arguments)
+        if result.content is UNKNOWN and function in ("template", "?", "coalesce"):
+            return result._replace(beginning=functions.beginning(function, arguments))
         return self.budget.spend(result) if function in _JOINS else result
 
     def _pattern(self, term: Term) -> str:

@@ -32,7 +32,7 @@ from pyengine._workflows.configuration.tracing.sources import (
     Source,
     bundle,
 )
-from pyengine._workflows.configuration.tracing.traced import ERROR, Text, Traced, opaque
+from pyengine._workflows.configuration.tracing.traced import ERROR, Text, Traced, as_key, opaque
 
 DECODERS: Final = ("yamldecode", "jsondecode", "csvdecode", "split")
 _CHART_FILE: Final = "Chart.yaml"
@@ -57,7 +57,7 @@ class Files:
         """Return the result of a file function. `pattern` is its path, with ANY where unknown."""
         given = opaque(*arguments)
         if function == "fileset":
-            return self._list(pattern, arguments[-1].content).reading(given.reads)
+            return self._list(pattern, as_key(arguments[-1]).content).reading(given.reads)
         if function == "templatefile" and self._reads_further(pattern):
             given = given.reading(self._matching(ANY))
         if ANY in pattern:

@@ -7,6 +7,8 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
+from itertools import takewhile
+from os.path import commonprefix
 from typing import Final
 
 from pyengine._workflows.configuration.conversion import UNKNOWN, Value
@@ -18,6 +20,8 @@ from pyengine._workflows.configuration.tracing.traced import (
     Entry,
     Traced,
     as_key,
+    beginning_of,
+    collection_of,
     constant,
     in_order,
     is_complete,
@@ -70,6 +74,17 @@ def call_expanded(function: str, arguments: Traced, place: object = None) -> Tra
         case "setunion", Collection() as outer:
             return Traced(to_set(unify_joined(joins.chain(outer), outer)), arguments.reads)
     return opaque(arguments)
+
+
+def beginning(function: str, arguments: Sequence[Traced]) -> str | None:
+    """Return `Traced.beginning` for an unknown result of "template", "?" or `coalesce`."""
+    texts = [beginning_of(argument) or "" for argument in arguments]
+    if function == "coalesce":  # it fails instead of returning null or ""
+        return ""
+    if function == "?":
+        return commonprefix(texts[1:]) or None  # noqa: RUF071 - they are not paths
+    known_pieces = takewhile(lambda piece: piece.content is not UNKNOWN, arguments)
+    return "".join(texts[: len(list(known_pieces)) + 1]) or None
 
 
 def grouped(collection: Collection, *, as_lists: bool) -> Collection:
@@ -184,11 +199,15 @@ def _decided_by_values(collection: Collection) -> Collection:
 
 
 def _without_duplicates(entries: Iterable[Entry]) -> list[Entry]:
-    """Return the first entry of each known value, and all others."""
+    """Return the first entry of each known value, one for all opaque values, and all others."""
     groups: dict[object, list[Entry]] = defaultdict(list)
+    unknown = []
     for entry in entries:
         value = plain(entry.value)
-        groups[_hashable(value) if is_complete(value) else object()].append(entry)
+        if entry.value.content is UNKNOWN:
+            unknown.append(entry.value)
+        else:
+            groups[_hashable(value) if is_complete(value) else object()].append(entry)
     kept = []
     for first, *others in groups.values():
         if first.is_certain or not others:
@@ -196,6 +215,8 @@ def _without_duplicates(entries: Iterable[Entry]) -> list[Entry]:
         else:  # any of them may be the one
             reads = NOTHING.union(*(entry.value.whole() for entry in others))
             kept.append(replace(first, reads=first.reads | bundle(reads)))
+    if unknown:
+        kept += collection_of(Traced(UNKNOWN, bundle(opaque(*unknown).reads)), "list").entries
     return kept
 
 

@@ -68,10 +68,12 @@ class Traced(NamedTuple):
     reads: Reads = NOTHING
     # For the result of `file`, that file.
     text: Text | None = None
+    # For an unknown string that cannot be empty, the text with which it certainly begins.
+    beginning: str | None = None
 
     def reading(self, *more: Reads) -> "Traced":
         """Return the same value with further sources."""
-        return Traced(self.content, self.reads.union(*more), self.text)
+        return Traced(self.content, self.reads.union(*more), self.text, self.beginning)
 
     def whole(self) -> Reads:
         """Return the sources of the value with all its parts."""
@@ -187,6 +189,12 @@ class Collection:
 def plain(value: Traced) -> Value:
     """Return exactly Terraform's value, in which any part may be UNKNOWN (conversion.py)."""
     return value.content.plain if isinstance(value.content, Collection) else value.content
+
+
+def beginning_of(value: Traced) -> str | None:
+    """Return the text with which a string certainly begins, or None if it may be empty."""
+    text = convert(value.content, "string")
+    return (text or None) if isinstance(text, str) else value.beginning
 
 
 def is_complete(value: Value) -> bool:

@@ -12,8 +12,6 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from itertools import takewhile
-from os.path import commonprefix
 from pathlib import Path
 from typing import Final, NamedTuple, Protocol
 
@@ -37,7 +35,6 @@ from pyengine.settings.trust import is_vouched_for, same_server
 from pyengine.state_url import names_state
 from pyengine.wording import listed
 
-_MAX_DEPTH: Final = 8  # ends the search in a cycle of local values
 _MAY_READ: Final = re.compile(rb"terraform_remote_state|\bmodule\b(?!\.)")
 
 
@@ -192,52 +189,21 @@ def _token_receivers(configuration: Configuration, variables: Variables) -> Iter
         given = _arguments(configuration, node)
         for values in root_values.instances_of(node):
             backend, config = (values.of(given.get(name)) for name in ("backend", "config"))
+            if "_" in given:  # a block named _ has further arguments
+                config = UNKNOWN
             if config is None or (isinstance(backend, str) and backend != "http"):
                 continue
             if not isinstance(config, dict):
                 yield _Receiver(node, UNKNOWN, "", is_password_known=False)
                 continue
-            written = _written(values, node, given["config"])
-            fields = written.fields if isinstance(written, terms.Object) else {}
-            address, password = config.get("address"), config.get("password")
-            has_password = password and password is not UNKNOWN
+            beginning, of_password = (
+                values.beginning_of(terms.Step(given["config"], terms.Literal(name)))
+                for name in ("address", "password")
+            )
             # Without an address, Terraform uses the user's own TF_HTTP_ADDRESS.
-            if (
-                address
-                and not has_password
-                and not _is_filled(values, node, fields.get("password"))
-            ):
-                beginning = _beginning(values, node, fields.get("address"))
-                yield _Receiver(node, address, beginning, password is not UNKNOWN)
-
-
-def _written(values: Values, node: Node, term: terms.Term | None) -> terms.Term | None:
-    """Return a term, or the definition of the local value that it names."""
-    match term:
-        case terms.Step(terms.Name("local"), terms.Literal(name)):
-            return read_body(values.configuration, Node(node.module, f"local.{name}")).get("value")
-    return term
-
-
-def _is_filled(values: Values, node: Node, password: terms.Term | None) -> bool:
-    """Return whether a password cannot be empty. `coalesce` fails instead of being so."""
-    written = _written(values, node, password)
-    is_coalesced = isinstance(written, terms.Call) and written.function == "coalesce"
-    return is_coalesced or bool(_beginning(values, node, password))
-
-
-def _beginning(values: Values, node: Node, term: terms.Term | None, depth: int = 0) -> str:
-    """Return the text with which a string certainly begins, even if its end is unknown."""
-    if isinstance(value := values.of(term), str):
-        return value
-    match _written(values, node, term) if depth < _MAX_DEPTH else None:
-        case terms.Call("template", pieces):
-            known = list(takewhile(lambda text: isinstance(text, str), map(values.of, pieces)))
-            return "".join(known) + _beginning(values, node, pieces[len(known)], depth + 1)
-        case terms.Call("?", [_, *results]):
-            texts = [_beginning(values, node, result, depth + 1) for result in results]
-            return commonprefix(texts)  # noqa: RUF071 - they are not paths
-    return ""
+            if config.get("address") and of_password is None:
+                is_password_known = config.get("password") is not UNKNOWN
+                yield _Receiver(node, config["address"], beginning or "", is_password_known)
 
 
 def _arguments(configuration: Configuration, node: Node) -> Mapping[str, terms.Term]:
