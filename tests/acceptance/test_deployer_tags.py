@@ -48,6 +48,15 @@ cron: old-cron
 
 web: old-web
 """
+POLICY = """
+data "aws_iam_policy_document" "read" {
+  statement {
+    actions   = ["ssm:GetParameter"]
+    resources = [aws_ssm_parameter.banner.arn]
+  }
+}
+resource "aws_iam_policy" "read" { policy = data.aws_iam_policy_document.read.json }
+"""
 SAVE = "plan -changed -skip-reverts -out=plan.log"
 
 
@@ -79,9 +88,9 @@ def account():
 
 @pytest.fixture
 def start(folder, backend, account):
-    def make(settings=UNBOUND, backend=backend):
+    def make(settings=UNBOUND, backend=backend, more=""):
         team = Team(
-            folder, backend, f"{PARAMETERS}-- .kl.toml --\n{settings}\n", ["aws"], [account]
+            folder, backend, f"{more}{PARAMETERS}-- .kl.toml --\n{settings}\n", ["aws"], [account]
         )
         skip_checksums(team.main.terraform)
         return team
@@ -136,6 +145,17 @@ def test_a_saved_plan_outlasts_the_apply_of_another_deployer(start):
     bob.kl(SKIP)
     ann.kl("apply plan.log")
     assert_only_the_deployer_differs(team, ann, bob)
+
+
+@pytest.mark.costly
+def test_a_policy_that_a_retag_has_made_unknown_is_nobodys_work(start):
+    team = start(more=POLICY)
+    ann = deployer(team, "ann", "values.yml", "old-api", "new-api")
+    bob = deployer(team, "bob", "main.tf", "old-banner", "new-banner")
+    assert "will be read during apply" in ann.kl(APPLY)
+    bob.kl(SKIP)
+    assert team.has("new-api")
+    assert team.has("new-banner")
 
 
 @pytest.mark.costly
