@@ -664,6 +664,54 @@ def test_the_read_attributes_of_a_data_source_count(hashes, value, more, address
     assert bool(after({"etag": "2", "text": "acl: public\nsize: 2\n"})) != is_precise
 
 
+COPIES = """
+provider "t" { alias = "west" }
+provider "t" {
+  alias    = "by"
+  for_each = { a = 1, c = 2 }
+}
+module "m" {
+  source   = "./m"
+  for_each = { a = 1, c = 2 }
+  name     = each.key
+  #providers
+}
+module "other" {
+  source = "./m"
+  name   = "other"
+  #other
+}
+-- m/main.tf --
+variable "name" {}
+data "t" "d" { %s }
+R "x" { input = [data.t.d.id, data.t.d.output_path] }
+"""
+
+
+@pytest.mark.parametrize(
+    ("argument", "edit", "bobs", "is_shared"),
+    [
+        ('name = "image"', (), 'module.m["a"]', True),
+        ('name = "image"', (), "module.other", True),
+        ('output_path = "${var.name}.zip"', (), "module.other", True),
+        ("name = var.name", (), 'module.m["a"]', False),
+        ("name = strrev(var.name)", (), 'module.m["a"]', False),
+        ("", ("#other", "providers = { t = t.west }"), "module.other", False),
+        ("", ("#providers", "providers = { t = t.by[each.key] }"), 'module.m["a"]', False),
+    ],
+)
+def test_copies_of_a_data_source_that_ask_the_same_are_compared(
+    hashes, argument, edit, bobs, is_shared
+):
+    def run(module, answer):
+        data = {f"{module}.data.t.d": {"id": answer, "output_path": module, "token": module}}
+        return hashes(COPIES % argument, edit, f"{module}.T.x", data=data)
+
+    own = run('module.m["c"]', "old")
+    assert differences(own, run(bobs, "new")) == ({"module.m.data.t.d.id"} if is_shared else set())
+    assert not differences(own, run(bobs, "old"))
+
+
 def test_a_data_source_of_a_provider_does_not_count(hashes):
     provider = (
         'provider "p" {\n token = data.t.d.id\n default_tags { tags = { by = data.t.d.id } }\n}'

@@ -2,6 +2,10 @@
 
 Each instance is a source, and so is each attribute and each key of a map. The state does not tell
 a list from a set, so such a value is opaque. A data source that only the apply reads has no values.
+
+Each instance of a module reads its own copy of a data source, so a new instance has a copy that no
+colleague's plan has. Its alias is therefore the question that it asks: the name of its block, its
+provider and its arguments.
 """
 
 import re
@@ -10,14 +14,25 @@ from functools import cache
 from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node, enclosing, node_of, parse_target, show
+from pyengine._workflows.configuration.bodies import read_body
 from pyengine._workflows.configuration.conversion import UNKNOWN, Value
+from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.tracing.sources import Source
-from pyengine._workflows.configuration.tracing.traced import Text, Traced, opaque, written_map
+from pyengine._workflows.configuration.tracing.traced import (
+    Text,
+    Traced,
+    is_complete,
+    opaque,
+    plain,
+    written_map,
+)
 
 # Returns the address and the attributes of each instance of a data source.
 ReadInstances = Callable[[Node], Iterable[tuple[str, dict[str, Value]]]]
 
 _STEP: Final = "data source"
+# This argument only says where the answer goes, as an archive does.
+_DESTINATION: Final = "output_path"
 # Such a string may stand for a number.
 _FRACTION: Final = re.compile(r"-?[0-9]+[.eE][-+.0-9eE]+")
 
@@ -27,24 +42,40 @@ class DataSources:
 
     def __init__(self, read: ReadInstances = lambda _: ()) -> None:
         self._read = read
-        self._instances = cache(self._trace_instances)
+        self._sources = cache(self._make_sources)
+        self._traced = cache(lambda source: _trace(source.content, source))
 
-    def value(self, block: Node, keys: tuple[Value, ...]) -> Traced:
+    def value(self, block: Node, keys: tuple[Value, ...], question: object) -> Traced:
         """Return an instance, given its key after those of the module calls around it."""
-        instances = self._instances(block)
-        if keys in instances:
-            return instances[keys]
-        if UNKNOWN not in keys:
+        sources = self._sources(block)
+        if UNKNOWN in keys:
+            return opaque(*(self._traced(sources[own]) for own in sources if _may_be(keys, own)))
+        if keys not in sources:
             return Traced(UNKNOWN)
-        return opaque(*(instances[own] for own in instances if _may_be(keys, own)))
+        sources[keys].alias = sources[keys].alias or question
+        return self._traced(sources[keys])
 
-    def _trace_instances(self, block: Node) -> dict[tuple[Value, ...], Traced]:
-        instances = {}
+    def _make_sources(self, block: Node) -> dict[tuple[Value, ...], Source]:
+        sources = {}
         for address, attributes in self._read(block):
             keys = instance_keys(address)
-            source = Source((_STEP, show(block), keys), attributes, show(block))
-            instances[keys] = _trace(attributes, source)
-        return instances
+            # A tuple is opaque, and the same in every copy.
+            answer = attributes | {_DESTINATION: ()} if _DESTINATION in attributes else attributes
+            sources[keys] = Source((_STEP, show(block), keys), answer, show(block))
+        return sources
+
+
+def question_of(configuration: Configuration, block: Node, body: Traced) -> object:
+    """Return what an instance of a data source asks, or None if kl cannot tell."""
+    arguments = {
+        name: value for name, value in plain(body).items() if name not in ("provider", _DESTINATION)
+    }
+    provider = configuration.providers.of(block)
+    blocks = configuration.providers.blocks_of_state(provider) if provider.alias else ()
+    # OpenTofu can give each copy another instance of the provider.
+    if not is_complete(arguments) or any("for_each" in read_body(configuration, b) for b in blocks):
+        return None
+    return block.key, str(provider), arguments
 
 
 def instance_keys(address: str) -> tuple[int | str | None, ...]:

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from pyengine._workflows.configuration.addresses import Node, parent
 from pyengine._workflows.configuration.conversion import UNKNOWN, Value, convert
 from pyengine._workflows.configuration.graph import Configuration
-from pyengine._workflows.configuration.tracing.data_sources import DataSources
+from pyengine._workflows.configuration.tracing.data_sources import DataSources, question_of
 from pyengine._workflows.configuration.tracing.definitions import Definition, Definitions
 from pyengine._workflows.configuration.tracing.evaluator import Budget, Evaluator
 from pyengine._workflows.configuration.tracing.files import Files
@@ -78,7 +78,7 @@ class Scope:
 
         if block.kind == "module":
             return argument("providers").whole()
-        reads = self._body(block, instance).reads
+        reads = self._body(block, instance).whole()
         if block.type == "helm_release":
             reads |= self._files.of_chart(argument("chart").content, argument("repository").content)
         return reads
@@ -276,13 +276,14 @@ class Scope:
         return Traced(Collection("map", entries))
 
     def _data_source(self, block: Node, entry: Entry | None) -> Traced:
-        arguments = self._body(block, self._instance(block, entry))
-        return self._data.value(block, self._keys_of(entry)).reading(arguments.reads)
+        body = self._body(block, self._instance(block, entry))
+        question = question_of(self._configuration, block, body)
+        return self._data.value(block, self._keys_of(entry), question).reading(body.whole())
 
     def _body(self, block: Node, instance: Evaluator) -> Traced:
         term, source = self._definitions.body(block)
         assert term is not None
-        return opaque(instance.value(term)).reading(frozenset([source]))
+        return instance.value(term).reading(frozenset([source]))
 
 
 class ScopeOfNewBlock(Scope):

@@ -40,13 +40,15 @@ class Bundle(Enum):
 class Source:
     """One part. Each is created once, so that sets can compare them by identity."""
 
-    __slots__ = ("children", "content", "is_spelled", "label", "owner", "parent", "step")
+    __slots__ = ("alias", "children", "content", "is_spelled", "label", "owner", "parent", "step")
 
     def __init__(
         self, step: object, content: object, label: str, parent: Self | None = None
     ) -> None:
         # The name among its siblings, or that of a root. It may contain a secret.
         self.step = step
+        # A second name of a root, which it shares with the roots that must have the same content.
+        self.alias: object = None
         # What is written there: a term, decoded data, or the hash of a file.
         self.content = content
         self.label, self.parent = label, parent

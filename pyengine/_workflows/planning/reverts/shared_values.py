@@ -129,7 +129,7 @@ class Hasher:
 
     def __init__(self, key: bytes) -> None:
         self._key = key
-        self.name = cache(self._hash_name)
+        self.names = cache(self._hash_names)
 
     @classmethod
     def of(cls, root: RootModule) -> "Hasher":
@@ -144,13 +144,20 @@ class Hasher:
         """Return the hash of a content."""
         return hmac.digest(self._key, digest_of(content), "sha256")[:12].hex()
 
+    def name(self, source: Source) -> str:
+        """Return the hash of a source's own path."""
+        return self.names(source)[0]
+
     def content(self, source: Source) -> str:
         """Return the hash of a source's content. It does not show that two sources are equal."""
         return self.hash([self.name(source), source.content])
 
-    def _hash_name(self, source: Source) -> str:
+    def _hash_names(self, source: Source) -> list[str]:
+        """Hash the path of a source, and then its path below the alias of its root."""
+        if source.parent is None:
+            return [self.hash([None, step]) for step in (source.step, source.alias) if step]
         step = [source.step.name] if isinstance(source.step, Aspect) else source.step
-        return self.hash([source.parent and self.name(source.parent), step])
+        return [self.hash([above, step]) for above in self.names(source.parent)]
 
 
 def hash_source(
@@ -267,15 +274,14 @@ def _hash_sources(
     reads = reads | {each.presence for each in reads if each.parent and each.content == ABSENT}
     values = {}
     for source in _with_surroundings(reads) | {everything}:
-        value = HashedValue(
-            hasher.content(source),
-            source.describe(),
-            source in reads,
-            is_live(data_source_of(source)),
-        )
-        name = hasher.name(source)
-        if value.is_read or name not in values:  # two calls of a module share its names
-            values[name] = value
+        for name in hasher.names(source):
+            if source in reads or name not in values:  # two calls of a module share its names
+                values[name] = HashedValue(
+                    hasher.hash([name, source.content]),
+                    source.describe(),
+                    source in reads,
+                    is_live(data_source_of(source)),
+                )
     return values
 
 
