@@ -98,7 +98,7 @@ class Engineer:
 class Team:
     """The clones of a repository. `main` has the default branch, which plain Terraform applied."""
 
-    def __init__(self, folder, backend, text, providers=(), services=()):
+    def __init__(self, folder, backend, text, providers=(), services=(), *, caches_results=True):
         self._folder, self.backend = folder, backend
         self._providers, self._services = providers, services
         self.main = self._engineer("pipeline")
@@ -112,7 +112,8 @@ class Team:
         self.main.terraform("init")
         self.main.terraform.apply()
         self.main.shell("git init -qb main; commit base")
-        self.main.kl("plan -changed -refresh")
+        if caches_results:
+            self.main.kl("plan -changed -refresh")
 
     def clone(self, actor, *, depth=None):
         """Return a new clone, on a branch with the actor's name."""

@@ -37,11 +37,13 @@ class Selection:
         self._restored: set[Node] = set()
 
     def choose(self) -> bool:
-        """Fill the scope for the first round. Return False if no results are cached."""
+        """Fill the scope for the first round. Return False to plan everything without a cut."""
         scope, receipts = self.scope, self._receipts
         missing = self.cache.find_missing(scope.outline) if scope.outline.version_no else None
-        if missing is None or (missing and not scope.outline.has_receipts):
+        if missing is None:
             return False
+        if missing and not (scope.outline.has_receipts or self._request.skip_reverts):
+            return False  # -skip-reverts needs a cut, even one of all blocks
 
         # An edit stays the cause of an incomplete block, because it may be meant to undo drift.
         volatile = {
