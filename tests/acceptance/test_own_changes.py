@@ -310,3 +310,32 @@ def test_a_plan_that_skips_reverts_vouches_only_for_the_other_objects(folder, ba
     assert "only if the work of carol" in team.main.kl(SKIP)
     assert not team.has("guest")
     assert team.has("carol-ann")
+
+
+def test_the_first_scoped_apply_of_a_team_leaves_out_reverts(folder, backend):
+    team = Team(folder, backend, SEATS, caches_results=False)
+    alice, bob = team.clone("alice"), team.clone("bob")
+    alice.commit("seats.yml", "", GUEST)
+    alice.kl("apply -auto-approve")
+    bob.commit("web.tf", "old-web", "bob-web")
+    assert "use -skip-reverts with -changed" in bob.kl("apply -auto-approve", 1)
+    assert 'left out: terraform_data.seat["guest"]' in bob.kl(SKIP)
+    team.assert_applied(alice, bob)
+
+
+def test_a_file_is_compared_with_branches_outside_its_scope(folder, backend):
+    text = 'locals { acl = "public" }\nR "bucket" { input = local.acl }'
+    team = Team(folder, backend, text)
+    alice, bob = team.clone("alice"), team.clone("bob")
+    alice.commit("main.tf", "public", "private")
+    alice.kl(SKIP)
+    bob.commit("web.tf", "", 'R "web" {}')
+    bob.kl("apply -f web.tf -skip-reverts -auto-approve")
+
+    apply_logs = "apply -f logs.tf -skip-reverts -auto-approve"
+    bob.commit("logs.tf", "", 'R "logs" { input = local.acl }')
+    assert "rely on different versions of local.acl" in bob.kl(apply_logs, 1)
+    team.merge(alice, squash=True)
+    bob.shell("git pull -q --rebase origin main")
+    bob.kl(apply_logs)
+    team.assert_applied(bob)

@@ -30,7 +30,7 @@ from pyengine._workflows.planning.reverts.ways_out import (
 )
 from pyengine._workflows.planning.rounds.one_round import Round
 from pyengine._workflows.planning.skip_reverts import report as skip_report
-from pyengine._workflows.planning.skip_reverts.comparison import find_difference
+from pyengine._workflows.planning.skip_reverts.comparison import find_difference, find_open_runs
 from pyengine._workflows.planning.skip_reverts.objections import find_remaining, find_stop
 from pyengine._workflows.planning.skip_reverts.selection import SkippedReverts
 
@@ -69,8 +69,11 @@ def conclude_skipping(
     """Return the reverts that remain despite -skip-reverts, its objection, and its notices."""
     reverts = find_remaining(root, variables, skipped, last.plan)
     stop = find_stop(root, variables, request.flags, skipped, last, reverts)
-    if stop is None and skipped.reverts:
-        stop = find_difference(root, skipped, last.plan, hashes())
+    if stop is None and last.plan.managed:
+        left_out = [*skipped.reverts, *skipped.earlier]
+        if not request.changed:
+            left_out += find_open_runs(root, variables)
+        stop = find_difference(root, left_out, last.plan, hashes()) if left_out else None
     notices = skip_report.notices(root, skipped) + warn_of_reverts(reverts)
     notices += advise_unbinding(root, stop.tags if stop else ())
     causes = stop.causes if stop else skip_report.find_unconfirmed(skipped)

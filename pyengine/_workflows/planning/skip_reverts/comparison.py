@@ -2,28 +2,39 @@
 
 Leaving out Bob's change of all buckets does not make Ann's new bucket private. No plan of her
 checkout can, so she waits for his merge. The rules are in sql/functions/plans/changed_source.sql.
+
+`-changed` meets every such run, because the run has ended the cached results of its blocks. The
+scope of `-f` may have none of those blocks, so the runs are looked up.
 """
+
+from collections.abc import Sequence
 
 import msgspec
 
 from pyengine._workflows.configuration.addresses import addresses
+from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.guards.verdict import Guard, Objection
 from pyengine._workflows.planning.preparing.root_module import RootModule
+from pyengine._workflows.planning.reverts.search import Revert, find_missing_runs, of_other_branches
 from pyengine._workflows.planning.reverts.shared_values import SourceHashes
 from pyengine._workflows.planning.reverts.ways_out import name_work
 from pyengine._workflows.planning.skip_reverts.objections import Stop
-from pyengine._workflows.planning.skip_reverts.selection import SkippedReverts
 from pyengine._workflows.terraform.plan import Plan
 from pyengine.wording import listed
 
 
+def find_open_runs(root: RootModule, variables: Variables) -> list[Revert]:
+    """Return the runs of other branches that last changed any object of the configuration."""
+    found = find_missing_runs(root, variables, blocks=root.configuration.nodes("resource"))
+    return of_other_branches(root, [revert for revert in found if revert.is_missing])
+
+
 def find_difference(
-    root: RootModule, skipped: SkippedReverts, plan: Plan, hashes: SourceHashes
+    root: RootModule, reverts: Sequence[Revert], plan: Plan, hashes: SourceHashes
 ) -> Stop | None:
     """Object to the final plan if its hashes differ from those of a run that it leaves out."""
     if hashes.shared_values is None:
         return None
-    reverts = [*skipped.reverts, *skipped.earlier]
     rows = root.state.call(
         "differing_sources",
         runs=sorted({revert.run.run_id for revert in reverts}),
