@@ -664,6 +664,14 @@ def test_the_read_attributes_of_a_data_source_count(hashes, value, more, address
     assert bool(after({"etag": "2", "text": "acl: public\nsize: 2\n"})) != is_precise
 
 
+def test_a_read_that_waits_for_the_apply_differs_from_an_earlier_answer(hashes):
+    text = loop(BUCKETS, "data.t.d.id", READ_IMAGE)
+    deferred = hashes(text, (), 'T.x["a"]')
+    own = hashes(text, ADD_C, 'T.x["c"]', data={"data.t.d": IMAGE})
+    assert differences(own, deferred) == {"data.t.d"}
+    assert not differences(hashes(text, ADD_C, 'T.x["c"]'), deferred)
+
+
 COPIES = """
 provider "t" { alias = "west" }
 provider "t" {

@@ -1,7 +1,8 @@
 """The attributes of data sources, with the values that a plan has read.
 
 Each instance is a source, and so is each attribute and each key of a map. The state does not tell
-a list from a set, so such a value is opaque. A data source that only the apply reads has no values.
+a list from a set, so such a value is opaque. A data source that only the apply reads has no values,
+and differs from every answer that another plan has.
 
 Each instance of a module reads its own copy of a data source, so a new instance has a copy that no
 colleague's plan has. Its alias is therefore the question that it asks: the name of its block, its
@@ -10,14 +11,14 @@ provider and its arguments.
 
 import re
 from collections.abc import Callable, Iterable
-from functools import cache
+from functools import cache, partial
 from typing import Final
 
 from pyengine._workflows.configuration.addresses import Node, enclosing, node_of, parse_target, show
 from pyengine._workflows.configuration.bodies import read_body
 from pyengine._workflows.configuration.conversion import UNKNOWN, Value
 from pyengine._workflows.configuration.graph import Configuration
-from pyengine._workflows.configuration.tracing.sources import Source
+from pyengine._workflows.configuration.tracing.sources import ABSENT, Source
 from pyengine._workflows.configuration.tracing.traced import (
     Text,
     Traced,
@@ -43,6 +44,7 @@ class DataSources:
     def __init__(self, read: ReadInstances = lambda _: ()) -> None:
         self._read = read
         self._sources = cache(self._make_sources)
+        self._deferred = cache(partial(_make_source, ABSENT))
         self._traced = cache(lambda source: _trace(source.content, source))
 
     def value(self, block: Node, keys: tuple[Value, ...], question: object) -> Traced:
@@ -51,7 +53,7 @@ class DataSources:
         if UNKNOWN in keys:
             return opaque(*(self._traced(sources[own]) for own in sources if _may_be(keys, own)))
         if keys not in sources:
-            return Traced(UNKNOWN)
+            return Traced(UNKNOWN, frozenset([self._deferred(block, keys)]))
         sources[keys].alias = sources[keys].alias or question
         return self._traced(sources[keys])
 
@@ -61,7 +63,7 @@ class DataSources:
             keys = instance_keys(address)
             # A tuple is opaque, and the same in every copy.
             answer = attributes | {_DESTINATION: ()} if _DESTINATION in attributes else attributes
-            sources[keys] = Source((_STEP, show(block), keys), answer, show(block))
+            sources[keys] = _make_source(answer, block, keys)
         return sources
 
 
@@ -98,6 +100,10 @@ def data_source_of(source: Source) -> Node | None:
 def has_type(value: Value) -> bool:
     """Return whether a value has the form in which a state stores one of a dynamic type."""
     return isinstance(value, dict) and value.keys() == {"value", "type"}
+
+
+def _make_source(answer: object, block: Node, keys: tuple[Value, ...]) -> Source:
+    return Source((_STEP, show(block), keys), answer, show(block))
 
 
 def _may_be(keys: tuple[Value, ...], actual: tuple[Value, ...]) -> bool:

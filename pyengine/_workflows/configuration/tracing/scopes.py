@@ -59,7 +59,7 @@ class Scope:
         data: DataSources | None = None,
         call: ModuleInstance | None = None,
     ) -> None:
-        """Without `data`, the attributes of data sources are opaque, and have no sources."""
+        """Without `data`, the attributes of data sources are opaque."""
         self._configuration, self._definitions, self._files = configuration, definitions, files
         self._data = data or DataSources()
         self._module, self._keys, self._caller = ModuleInstance() if call is None else call
