@@ -60,6 +60,10 @@ R "user" { for_each = toset(concat(yamldecode(file("a.yml")), yamldecode(file("b
 -- other.tf --
 R "other" {}
 """
+DOMAIN = """
+R "site" { input = { domain = "old.test", owner = "web-team" } }
+"""
+MONITOR = ("monitor.tf", "", 'R "monitor" { input = "https://${T.site.output.domain}/up" }')
 NEW_BUCKET = ("cfg.yml", "", "  c: small")
 PRIVATE = ("cfg.yml", "public", "private")
 SAVE = "plan -changed -skip-reverts -out=plan.log"
@@ -153,6 +157,13 @@ def test_a_new_call_waits_for_the_blocks_of_its_module(folder, backend, edit):
     team.assert_applied()
 
 
+def test_an_update_waits_for_a_new_object_that_has_its_old_value(folder, backend):
+    team, ann, bob = open_both(folder, backend, MONITOR, ("main.tf", "old.", "new."), DOMAIN)
+    ann.kl(SKIP)
+    assert "may need that of terraform_data.monitor" in bob.kl(SKIP, 1)
+    wait_for_the_merge(team, ann, bob)
+
+
 def test_the_printed_command_takes_back_an_abandoned_pull_request(folder, backend):
     team, ann, bob = open_both(folder, backend, NEW_BUCKET, PRIVATE)
     ann.kl(SKIP)
@@ -188,8 +199,9 @@ def test_an_earlier_run_of_the_other_branch_counts(folder, backend):
         (CALL, ("main.tf", "old-dns", "new-dns"), ("main.tf", "old-size", "new-size")),
         pytest.param(BUCKETS, ("cfg.yml", "9", "8"), NEW_BUCKET, marks=pytest.mark.costly),
         (EMPTY, ("a.yml", "[]", "[ann]"), ("b.yml", "[]", "[bob]")),
+        pytest.param(DOMAIN, MONITOR, ("main.tf", "web-team", "ops"), marks=pytest.mark.costly),
     ],
-    ids=["two arguments of a call", "another row", "first keys"],
+    ids=["two arguments of a call", "another row", "first keys", "a value that a new object lacks"],
 )
 def test_other_edits_go_side_by_side(folder, backend, text, anns, bobs):
     team, ann, bob = open_both(folder, backend, anns, bobs, text)

@@ -97,6 +97,15 @@ def has_unknown(value: Json) -> bool:
     return isinstance(value, msgpack.ExtType)
 
 
+def list_strings(value: object) -> Iterator[str]:
+    """Yield the strings in a planned or stored value, without the keys of maps."""
+    if isinstance(value, str):
+        yield value
+    elif isinstance(value, dict | list):
+        for element in value.values() if isinstance(value, dict) else value:
+            yield from list_strings(element)
+
+
 def without_type(value: Json) -> Json:
     """Return a value of any type without the type, which a plan and a state put beside it."""
     while True:

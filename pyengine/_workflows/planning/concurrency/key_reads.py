@@ -5,7 +5,6 @@ changes the former, so that one is locked too (sql/functions/plans/changed_child
 """
 
 from collections import Counter
-from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
@@ -18,6 +17,7 @@ from pyengine._workflows.planning.concurrency.module_reads import innermost_keye
 from pyengine._workflows.planning.keys.closure import KeyClosure
 from pyengine._workflows.planning.rounds.one_round import Round
 from pyengine._workflows.terraform.plan import Plan
+from pyengine._workflows.terraform.state_changes import list_strings
 
 _IDENTIFIERS: Final = ("id", "arn", "name")
 
@@ -88,16 +88,8 @@ def _find_dropped_strings(plan: Plan) -> set[str]:
     dropped: set[str] = set()
     for change in plan.managed:
         if change.actions != ("create",) and not change.is_removal:
-            dropped |= set(_list_strings(change.before)).difference(_list_strings(change.after))
+            dropped |= set(list_strings(change.before)).difference(list_strings(change.after))
     return dropped - {""}
-
-
-def _list_strings(value: object) -> Iterator[str]:
-    if isinstance(value, str):
-        yield value
-    elif isinstance(value, dict | list):
-        for element in value.values() if isinstance(value, dict) else value:
-            yield from _list_strings(element)
 
 
 def _find_named(plan: Plan, node: Node, strings: set[str]) -> set[str]:
@@ -107,5 +99,5 @@ def _find_named(plan: Plan, node: Node, strings: set[str]) -> set[str]:
     return {
         address
         for address, values in plan.state.stored_objects(node)
-        if not strings.isdisjoint(_list_strings([values.get(name) for name in _IDENTIFIERS]))
+        if not strings.isdisjoint(list_strings([values.get(name) for name in _IDENTIFIERS]))
     }
