@@ -703,7 +703,8 @@ R "x" { input = [data.t.d.id, data.t.d.output_path] }
         ('name = "image"', (), "module.other", True),
         ('output_path = "${var.name}.zip"', (), "module.other", True),
         ("name = var.name", (), 'module.m["a"]', False),
-        ("name = strrev(var.name)", (), 'module.m["a"]', False),
+        ("token = strrev(var.name)", (), 'module.m["a"]', False),
+        ("name = T.other.id", (), 'module.m["a"]', True),
         ("", ("#other", "providers = { t = t.west }"), "module.other", False),
         ("", ("#providers", "providers = { t = t.by[each.key] }"), 'module.m["a"]', False),
     ],
@@ -712,7 +713,8 @@ def test_copies_of_a_data_source_that_ask_the_same_are_compared(
     hashes, argument, edit, bobs, is_shared
 ):
     def run(module, answer):
-        data = {f"{module}.data.t.d": {"id": answer, "output_path": module, "token": module}}
+        attributes = {"id": answer, "name": "image", "output_path": module, "token": module}
+        data = {f"{module}.data.t.d": attributes}
         return hashes(COPIES % argument, edit, f"{module}.T.x", data=data)
 
     own = run('module.m["c"]', "old")

@@ -6,13 +6,13 @@ and differs from every answer that another plan has.
 
 Each instance of a module reads its own copy of a data source, so a new instance has a copy that no
 colleague's plan has. Its alias is therefore the question that it asks: the name of its block, its
-provider and its arguments.
+provider and its arguments. The plan has recorded the arguments that kl cannot compute.
 """
 
 import re
 from collections.abc import Callable, Iterable
 from functools import cache, partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from pyengine._workflows.configuration.addresses import Node, enclosing, node_of, parse_target, show
 from pyengine._workflows.configuration.bodies import read_body
@@ -38,6 +38,23 @@ _DESTINATION: Final = "output_path"
 _FRACTION: Final = re.compile(r"-?[0-9]+[.eE][-+.0-9eE]+")
 
 
+class Question(NamedTuple):
+    """What an instance of a data source asks."""
+
+    block_key: str
+    provider: str
+    # Any part may be UNKNOWN.
+    arguments: dict[str, Value]
+
+    def completed(self, answer: dict[str, Value]) -> "Question":
+        """Return the question with the arguments that the answer repeats, for the unknown ones."""
+        arguments = {
+            name: value if is_complete(value) else answer.get(name)
+            for name, value in self.arguments.items()
+        }
+        return self._replace(arguments=arguments)
+
+
 class DataSources:
     """The data sources of one plan."""
 
@@ -47,15 +64,18 @@ class DataSources:
         self._deferred = cache(partial(_make_source, ABSENT))
         self._traced = cache(lambda source: _trace(source.content, source))
 
-    def value(self, block: Node, keys: tuple[Value, ...], question: object) -> Traced:
+    def value(self, block: Node, keys: tuple[Value, ...], question: Question | None) -> Traced:
         """Return an instance, given its key after those of the module calls around it."""
         sources = self._sources(block)
         if UNKNOWN in keys:
             return opaque(*(self._traced(sources[own]) for own in sources if _may_be(keys, own)))
         if keys not in sources:
             return Traced(UNKNOWN, frozenset([self._deferred(block, keys)]))
-        sources[keys].alias = sources[keys].alias or question
-        return self._traced(sources[keys])
+        source = sources[keys]
+        if question and not source.alias:
+            assert isinstance(source.content, dict)
+            source.alias = question.completed(source.content)
+        return self._traced(source)
 
     def _make_sources(self, block: Node) -> dict[tuple[Value, ...], Source]:
         sources = {}
@@ -67,7 +87,7 @@ class DataSources:
         return sources
 
 
-def question_of(configuration: Configuration, block: Node, body: Traced) -> object:
+def question_of(configuration: Configuration, block: Node, body: Traced) -> Question | None:
     """Return what an instance of a data source asks, or None if kl cannot tell."""
     arguments = {
         name: value for name, value in plain(body).items() if name not in ("provider", _DESTINATION)
@@ -75,9 +95,9 @@ def question_of(configuration: Configuration, block: Node, body: Traced) -> obje
     provider = configuration.providers.of(block)
     blocks = configuration.providers.blocks_of_state(provider) if provider.alias else ()
     # OpenTofu can give each copy another instance of the provider.
-    if not is_complete(arguments) or any("for_each" in read_body(configuration, b) for b in blocks):
+    if any("for_each" in read_body(configuration, b) for b in blocks):
         return None
-    return block.key, str(provider), arguments
+    return Question(block.key, str(provider), arguments)
 
 
 def instance_keys(address: str) -> tuple[int | str | None, ...]:
