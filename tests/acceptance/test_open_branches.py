@@ -183,6 +183,20 @@ def test_a_pull_request_that_waits_for_this_one_can_be_merged_into_it(folder, ba
 
 
 @pytest.mark.costly
+@pytest.mark.parametrize("edit", [PRIVATE, ("main.tf", "tls1", "tls3")], ids=["value", "text"])
+def test_an_edit_that_was_taken_back_does_not_count(folder, backend, edit):
+    path, old, new = edit
+    bobs = ("cfg.yml", "  a: small", "  d: small\n  a: small")
+    team, ann, bob = open_both(folder, backend, NEW_BUCKET, bobs)
+    ann.commit(path, old, new)
+    ann.kl(SKIP)
+    ann.commit(path, new, old)
+    ann.kl(SKIP)
+    bob.kl(SKIP)
+    team.assert_applied(ann, bob)
+
+
+@pytest.mark.costly
 def test_an_earlier_run_of_the_other_branch_counts(folder, backend):
     block = ("backup.tf", "", 'R "backup" {\n for_each = local.cfg.buckets\n input = "daily"\n}')
     team, ann, bob = open_both(folder, backend, block, NEW_BUCKET)

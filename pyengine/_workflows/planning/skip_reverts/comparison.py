@@ -7,6 +7,7 @@ checkout can, so she waits for his merge. The rules are in sql/functions/plans/c
 scope of `-f` may have none of those blocks, so the runs are looked up.
 """
 
+from collections import defaultdict
 from collections.abc import Sequence
 
 import msgspec
@@ -35,13 +36,18 @@ def find_difference(
     """Object to the final plan if its hashes differ from those of a run that it leaves out."""
     if hashes.shared_values is None:
         return None
-    rows = root.state.call(
-        "differing_sources",
-        runs=sorted({revert.run.run_id for revert in reverts}),
-        blocks=addresses({change.node for change in plan.managed}),
-        block_texts=hashes.block_texts,
-        shared_values=msgspec.to_builtins(hashes.shared_values),
-    )
+    runs_by_work = defaultdict(set)
+    for revert in reverts:
+        runs_by_work[name_work(revert.run)].add(revert.run.run_id)
+    rows = []
+    for runs in runs_by_work.values():
+        rows += root.state.call(
+            "differing_sources",
+            runs=sorted(runs),
+            blocks=addresses({change.node for change in plan.managed}),
+            block_texts=hashes.block_texts,
+            shared_values=msgspec.to_builtins(hashes.shared_values),
+        )
     if not rows:
         return None
 
