@@ -121,7 +121,13 @@ def test_a_script_is_known_by_its_name(owner_conn):
     def places(value):
         return {
             "user_data": value,
+            "user_data_raw": value,
+            "user_data_content": value,
+            "userDataBase64": value,
+            "cloud_init_template": value,
             "user_data_replace_on_change": True,
+            "user_data_format": "RAW",
+            "environment": {"USER_DATABASE": "shop", "USER_DATA_BUCKET": "uploads"},
             "os_profile": [{"custom_data": value, "user_data": "", "vendor_data": None}],
             "metadata": {"windows-startup-script-ps1": value, "startup-script-url": "gs://a/b"},
             "items": [{"key": "startup-script", "value": value}],

@@ -67,14 +67,18 @@ returns boolean
 language sql immutable parallel safe
 as $$
     select p_text collate "C" ~* '(?n)^[ \t\uFEFF]*(?:#!|#cloud-config|<powershell>|<script>)'
-        or p_name collate "C" ~* (
-            '(?:' || kl_internal.script_name_pattern() || ')s?(?:.?(?:base64|ps1|cmd|bat))?$'
+        or p_name collate "C" ~* kl_internal.script_name_pattern()
+        -- These name a script's place or a setting, as in startup-script-url, or no script at all.
+        and p_name collate "C" !~* (
+            'database(?!64)|(?:ur[il]|path|dir|location|bucket|arn|id|name|label|version|format'
+            || '|type|behavior|enabled)s?$'
         )
         -- Providers store the SHA-1 of a machine's user data in its place.
         and p_text collate "C" !~ '^[0-9a-f]{40}$';
 $$;
 
--- A regular expression for names such as user_data, customData and startup-script. Inlined.
+-- A regular expression for a part of a name, such as user_data, customData or startup-script.
+-- Inlined.
 create or replace function kl_internal.script_name_pattern()
 returns text
 language sql immutable parallel safe
