@@ -22,6 +22,6 @@ def refuse_unknown_names(warnings: Iterable[str]) -> None:
         if _UNKNOWN_NAME.match(warning):
             raise KilolockError(
                 "query_refused",
-                f"{refusal}. If your name is right, first import its provider's schema with kl"
-                " provider import",
+                f"{refusal}. Correct the name, or remove the type from the policy. If both are"
+                " right, first import its provider's schema with kl provider import",
             )

@@ -72,6 +72,16 @@ def test_a_name_without_a_near_one_is_not_stored(kld, condition, problem):
 
 
 @pytest.mark.variant
+def test_one_type_with_an_attribute_does_not_excuse_another(kld):
+    policy = POLICY.format("type in ({}) and properties ->> 'storage_encrypted' = 'false'")
+    add = ("policy", "add", "encrypted", "-")
+    refusal = kld(*add, sql=policy.format("'aws_db_instance', 'aws_ebs_volume'"))
+    assert "no object of aws_ebs_volume has the attribute storage_encrypted" in refusal
+    assert "remove the type from the policy" in refusal
+    assert kld(*add, sql=policy.format("'aws_db_instance'")).startswith("Added")
+
+
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("name", "outcome"), [("engine", "Added"), ("is_public", "has the attribute is_public")]
 )
