@@ -175,8 +175,8 @@ def _print_problems(found: dict[str, Any]) -> None:
     unreadable = [f"{item['address']}: {item['problem']}" for item in found["unreadable"]]
     print_list("unreadable", unreadable, "kl verify")
     clashes = [
-        f"{clash['output']}: slice {clash['slice']} has its own value; the whole state has the"
-        f" value of slice {clash['owner']}"
+        f"{clash['output']}: slice {clash['slice']} has its own value; while that of slice"
+        f" {clash['owner']} differs, Terraform cannot read the whole state, so rename one"
         for clash in found.get("output_clashes", ())
     ]
     print_list("output clashes", clashes, "-json")

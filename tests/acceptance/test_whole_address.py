@@ -55,7 +55,10 @@ def test_only_an_export_is_served_while_the_values_differ(shop):
 
 
 def test_only_the_lock_of_an_apply_is_refused(shop):
-    assert REFUSAL in shop.lock(lock_info("apply")).json()["ID"]
+    refusal = shop.lock(lock_info("apply")).json()["ID"]
+    assert REFUSAL in refusal
+    # With those blocks, the next apply would create their objects a second time.
+    assert "remove the blocks that belong to other slices" in refusal
     for operation in ("OperationTypePlan", "state-mv", "state-push"):
         lock = lock_info("other", operation)
         assert shop.lock(lock).status_code == 200

@@ -29,7 +29,8 @@ begin
     return format(
         'this state has slices (%s), and an apply of the whole state could destroy their objects;'
             ' append ?slice=rest, or the slice of this root module, to the addresses of the'
-            ' backend, and run: terraform init -reconfigure',
+            ' backend, remove the blocks that belong to other slices, and run:'
+            ' terraform init -reconfigure',
         kl_internal.name_some(v_named)
     );
 end;
