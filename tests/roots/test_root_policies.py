@@ -115,7 +115,8 @@ def test_every_way_to_apply_one_root_is_checked(repository, service):
     repository.settle()
     repository.write("a/copy.tf", ORDERS.replace("queue", "copy"))
     repository.plain("a", "plan", "-out=foreign")
-    repository.kl_in("a", "plan -f copy.tf -ignore-policy=unique -out=saved")
+    planned = repository.kl_in("a", "plan -f copy.tf -ignore-policy=unique -out=saved")
+    assert "apply -ignore-policy=unique saved" in planned.err
     client = replace(repository.client(), program=(KL, f"-chdir={repository.top / 'a'}"))
     for line in ("apply", "apply -changed -auto-approve", "apply foreign", "apply saved"):
         done = client.attempt(*line.split())

@@ -114,5 +114,6 @@ def _save(
     saved_plan.save(root, last, manifest, request.flags, Path(out))
     # A plan of such a copy is bound to a temporary slice of the state, which its apply needs.
     root.runs.end(last.run, keep_slice=True)
-    apply = root.command("apply", f"./{out}" if out.startswith("-") else out)
+    ignored = (f"-ignore-policy={name}" for name in request.ignored_policies)
+    apply = root.command("apply", *ignored, f"./{out}" if out.startswith("-") else out)
     root.reporter.notice(f"saved the plan; to apply it, run: {apply}")
