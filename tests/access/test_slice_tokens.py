@@ -69,6 +69,16 @@ def test_it_cannot_release_another_lock(guarded, backend, send):
     assert lock["slice"] == "rest"
 
 
+def test_an_id_alone_releases_only_the_lock_of_its_slice(guarded, backend, send):
+    backend.slice("rest").lock(lock_info("other")).raise_for_status()
+    assert send("LOCK", lock_info("own")).is_success
+    for lock_id, status in (("other", 403), ("unknown", 403), (None, 403), ("own", 200)):
+        body = {"state": backend.name, "lock_id": lock_id}
+        assert send("POST", body, "/v1/call/force_unlock").status_code == status
+    (lock,) = guarded.server.call("state_status", state=backend.name)["locks"]
+    assert lock["slice"] == "rest"
+
+
 def test_force_unlock_with_a_released_id_names_the_holder(backend, send):
     for method, lock_id in (("LOCK", "old"), ("UNLOCK", "old"), ("LOCK", "new")):
         assert send(method, lock_info(lock_id)).is_success

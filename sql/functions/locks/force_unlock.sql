@@ -8,8 +8,12 @@ language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
+    -- The ID tells the slice, so a token for that slice need not name it.
+    v_granted  constant text := (
+        kl_internal.find_place(p_state, 'state:write', p_slice, p_any_slice => p_slice = '')
+    ).slice;
     v_state    kl_internal.states%rowtype := kl_internal.lock_state_row(
-        p_state, p_create => true, p_slice => p_slice
+        p_state, p_create => true, p_slice => coalesce(v_granted, p_slice)
     );
     v_slice    text := coalesce(
         (
