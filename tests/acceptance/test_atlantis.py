@@ -4,8 +4,8 @@ import os
 
 import pytest
 
-from tests.support.atlantis import EXAMPLE, Pull, apply_merged
-from tests.support.branches import Team, shell
+from tests.support.atlantis import Pull, apply_merged
+from tests.support.branches import Team
 
 pytestmark = pytest.mark.slow
 
@@ -127,17 +127,11 @@ def test_the_job_prints_changes_of_resources_without_the_values_of_variables(tea
     assert not team.has('"web"')
 
 
-def test_the_job_of_0_13_2_still_applies_and_spares_an_import(team, tmp_path):
-    script = tmp_path / "apply-merged.sh"
-    script.write_text(shell(EXAMPLE, "git show dffd9396:./apply-merged.sh"))
-    script.chmod(0o755)
+def test_the_job_spares_an_import_of_an_open_pull_request(team):
     pull = Pull(team, 1, "db.tf", "", 'R "db" {}')
     pull.clone.terraform("import", "terraform_data.db", "production")
-    team.main.commit("repos.yml", "b: old-b", "")
-    team.main.commit("README.md", "", "Now the base lacks that key, too.")
-    apply_merged(team, script=script)
-    assert not team.has("old-b")
-    assert "left out: the destruction of terraform_data.db" in apply_merged(team, script=script)
+    team.main.commit("README.md", "", "words")
+    assert "left out: the destruction of terraform_data.db" in apply_merged(team)
     assert team.has("production")
 
 

@@ -22,10 +22,10 @@ def _run(engineer, command, variables):
     )  # fmt: skip
 
 
-def apply_merged(team, code=0, arguments="", script=EXAMPLE / "apply-merged.sh"):
+def apply_merged(team, code=0, arguments=""):
     """Run the job of the default branch, and return its output."""
     variables = {"CI": "true", "KL_IAC_BIN": team.main.terraform.program[0]}
-    done = _run(team.main, f"'{script}' {arguments}", variables)
+    done = _run(team.main, f"'{EXAMPLE}/apply-merged.sh' {arguments}", variables)
     assert done.returncode == code, done.stdout
     return done.stdout
 
