@@ -71,7 +71,7 @@ def test_the_view_equals_the_state_after_the_apply(invocation, terraform, backen
     plan = read_plan(terraform("show", "-json", "tfplan").encode(), backend.name)
     # The first run has no changes, so it subtracts nothing.
     is_planned = "state_name in (select state_name from planned_changes)"
-    handles_masks = "name <> '(sensitive value)'"
+    handles_masks = "name <> '(sensitive value)' and unknown_paths is not null"
     query = f"{ROWS} from planned_resources where {is_planned} and {handles_masks}"
     settings = load({"state_url": backend.address})
     (result,) = run_check(invocation, settings, "", [plan], [Policy("all", query)]).policies

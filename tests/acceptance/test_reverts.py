@@ -195,11 +195,13 @@ def test_a_clean_plan_vouches_for_an_amended_branch(team, alice, bob):
     outdated.shell("git reset -q --hard HEAD^")
     bob.shell(PULL)
     bob.commit("web.tf", "alice-web", "bob-web")
-    assert WARNING in bob.kl("plan")
+    assert "planning the base" in bob.kl("plan")  # only that shows the edit to be his own
 
     assert "planned 0 of 3 blocks" in team.main.kl("plan -changed")
     assert WARNING in outdated.kl("plan -f web.tf")
-    assert "warning" not in bob.kl("plan")
+    notices = bob.kl("plan")
+    assert "warning" not in notices
+    assert "planning the base" not in notices
 
 
 @pytest.mark.costly
