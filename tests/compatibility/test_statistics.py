@@ -2,15 +2,17 @@
 
 import asyncio
 
+import httpx
 import pytest
 
-from pyengine import db, install, statefile, states
-from pyengine.places import Places
-from tests.support.documents import encoded, instance, resource, state
+from pyengine import install
+from tests.support.documents import instance, resource, state
+from tests.support.releases import Checkout
 from tests.support.writing import put
 
 pytestmark = pytest.mark.slow
 
+EARLIER = "dc19124"
 LINEAR = 50  # rows; with a scan of the state for each object, there would be 150 and more
 _KNOWN_ROWS = "select reltuples from pg_class where oid = 'kl_internal.objects'::regclass"
 _ROWS_READ = """
@@ -25,20 +27,19 @@ def tree(objects):
     return state(1, *(resource(f"r{no}", instance(dependencies=n)) for no, n in enumerate(needs)))
 
 
-async def write_all(database, documents):
-    async with db.SingleSession(database.conninfo(), "test") as session:
-        for name, document in documents:
-            split = statefile.split(encoded(document))
-            await states.write_state(Places(session), db.Caller(), name, split)
-
-
 @pytest.fixture(params=["new", "upgraded"])
-def filled(request, cluster, old_database):
+def filled(request, cluster, old_database, tmp_path):
     """A database with 50 states of 10 objects, and statistics that its release has gathered."""
-    source = old_database(cluster, "dc19124") if request.param == "upgraded" else None
+    source = old_database(cluster, EARLIER) if request.param == "upgraded" else None
     with cluster.clone(source) as database:
-        many = [(f"other{no}", tree(10)) for no in range(50)]
-        asyncio.run(write_all(database, many))
+        names = [f"other{no}" for no in range(50)]
+        if source:
+            with Checkout(EARLIER, tmp_path).serving(database) as url, httpx.Client() as client:
+                for name in names:
+                    client.post(f"{url}/v1/states/{name}", json=tree(10)).raise_for_status()
+        else:
+            for name in names:
+                put(database, name, tree(10))
         with database.connect("postgres") as root:
             root.execute("alter table kl_internal.objects set (autovacuum_enabled = off)")
             root.execute("analyze")

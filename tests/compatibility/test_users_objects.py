@@ -30,6 +30,7 @@ CHANGED = [
     *("drift_to_plan", "incomplete_notice", "known_path", "last_applies", "list_current_drift"),
     *("list_states", "name_state", "query_notice", "rollback_resource"),
     *("begin_scoped_apply", "hidden_object_users", "parent_arguments", "request_turns"),
+    "turn_holders",
 ]
 KEPT = "select proname from pg_proc where proname like '% (%'"
 
