@@ -114,7 +114,9 @@ class Checkout:
     def serving(self, database):
         """Run kld serve inside the block, and lend its URL."""
         env = environment(
-            KL_DATABASE_URL=database.conninfo(), KL_QUERY_URL=database.conninfo("kl_query")
+            KL_DATABASE_URL=database.conninfo(),
+            KL_QUERY_URL=database.conninfo("kl_query"),
+            KL_INSECURE_OPEN="true",  # otherwise 0.19 needs pyroute2, which is no longer installed
         )
         command = [*self.kld, "serve", "--listen", "127.0.0.1:0"]
         with subprocess.Popen(command, env=env, stdout=subprocess.PIPE, text=True) as process:
