@@ -54,7 +54,7 @@ def name_blocking_lock(state: StateClient, output: bytes) -> str | None:
     for run in read_unfinished(state):
         if run["lock_id"] and run["lock_id"].encode() in output:
             holder = f"{run['actor']} has held the lock for {age(run['age_seconds'])}"
-            return f"{holder}; to wait, pass -lock-timeout. {_advise_unlock(state.name, run)}"
+            return f"{holder}. {_advise_unlock(state.name, run)}"
     return None
 
 
