@@ -150,7 +150,7 @@ async def _move_away(main: str, environment: str, url: str, *, replace: bool) ->
         else:
             await _require_guest(there, environment, found.id)
         await require_server_roles(here, there)
-        options = address | {"options": f"-c kl.caller={found.caller}"}
+        options = address | {"options": f"-c kl.caller={found.caller} -c jit=off"}
         await _let_query(here, found.public_id, there, options)
         outcome = "was there already; it is connected again"
         if not is_there:

@@ -14,7 +14,7 @@ with session as (
             cross join unnest(s.setconfig) as c (setting)
             where s.setrole = 0 and s.setdatabase = d.oid and c.setting like 'search_path=%'
         ), '"$user", public') as search_path,
-        d.datacl, d.datdba
+        d.oid as database_id, d.datacl, d.datdba
     from pg_database as d
     join pg_roles as u on u.rolname = current_user
     where d.datname = current_database()
@@ -76,7 +76,7 @@ from (
         ('statement_timeout', '10s'),
         ('idle_in_transaction_session_timeout', '1min'),
         ('temp_file_limit', '1GB'),
-        ('jit', 'off')  -- compiling a query on our views takes longer than running it
+        ('jit', 'off')  -- also in a database that the installer may not alter
 ) as o (name, value)
 cross join session as s
 where (o.name <> 'temp_file_limit' or s.is_superuser) and not exists (
@@ -92,6 +92,17 @@ from session as s
 where exists (
     select from aclexplode(coalesce(s.datacl, acldefault('d', s.datdba))) as a
     where a.grantee = 0 and a.privilege_type = 'TEMPORARY'
+)
+
+union all
+
+-- Compiling a query on our views, or a statement in our functions, takes longer than running it.
+-- This setting is for the sessions of analysts. kld sets it in its own, which may pass a pooler.
+select format('alter database %I set jit = off', s.database), false
+from session as s
+where not exists (
+    select from pg_db_role_setting as r
+    where r.setrole = 0 and r.setdatabase = s.database_id and 'jit=off' = any (r.setconfig)
 )
 
 union all

@@ -121,9 +121,20 @@ def test_optional_statements_are_advice(bare_cluster: Cluster) -> None:
             "create role deployer login",
             "grant kl_owner to deployer",
             f"alter database {database.name} set search_path = app, public",
+            f"alter database {database.name} set jit = on",
             f"grant temporary on database {database.name} to public",
         )
         assert _migrate(database, "deployer").advice == (
             f"revoke temporary on database {database.name} from public;",
+            f"alter database {database.name} set jit = off;",
             f"alter database {database.name} set search_path = app, public, kl;",
         )
+
+
+def test_an_analysts_own_session_compiles_no_queries(bare_cluster: Cluster) -> None:
+    with bare_cluster.empty_database() as database:
+        bare_cluster.execute(f"alter database {database.name} set jit = on")
+        _migrate(database, "postgres")
+        bare_cluster.execute("create role ann login in role kl_analyst")
+        with database.connect("ann") as conn:
+            assert conn.execute("show jit").fetchone() == ("off",)

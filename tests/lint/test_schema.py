@@ -35,6 +35,11 @@ RULES = {
         where p.pronamespace {_OURS} and p.prosecdef
             and 'search_path=pg_catalog, pg_temp' <> all (coalesce(p.proconfig, '{{}}'))
     """,
+    "no function repeats the database's setting jit": f"""
+        select p.oid::regprocedure
+        from pg_proc as p
+        where p.pronamespace {_OURS} and 'jit=off' = any (p.proconfig)
+    """,
     "functions and views of kl have a comment": """
         select p.oid::regprocedure::text
         from pg_proc as p

@@ -95,6 +95,7 @@ class Cluster:
         database = self._create(f"template {template} strategy file_copy")
         self.execute(  # settings and rights of a database are not copied
             f"revoke temporary on database {database.name} from public",
+            f"alter database {database.name} set jit = off",
             f'alter database {database.name} set search_path = "$user", public, kl',
         )
         return database

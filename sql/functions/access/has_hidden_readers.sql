@@ -6,7 +6,6 @@ create or replace function kl.has_hidden_readers(p_state text)
 returns boolean
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
 declare
     v_sent    text;

@@ -39,7 +39,6 @@ create or replace function kl_internal.environments_of_analyst(p_login name)
 returns uuid[]
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
 begin
     return (

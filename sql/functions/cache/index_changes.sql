@@ -16,7 +16,6 @@ language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
 set enable_mergejoin = off  -- a merge join would read all older versions for each object
-set jit = off
 set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
@@ -157,7 +156,6 @@ returns table (state_id uuid, state_name text, version_no bigint, created_at tim
 language plpgsql stable rows 5
 security definer  -- analysts call it through views
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
 begin
     return query

@@ -20,7 +20,6 @@ set search_path = pg_catalog, pg_temp
 -- makes views skip other databases).
 set plan_cache_mode = force_custom_plan
 set enable_nestloop = on  -- nested loops may have been turned off for the user's query
-set jit = off
 as $$
 declare
     v_cached    uuid[];

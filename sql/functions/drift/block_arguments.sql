@@ -13,7 +13,6 @@ create or replace function kl_internal.record_block_arguments(
 returns void
 language sql volatile
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
     with given as materialized (
         select distinct on (1)

@@ -16,7 +16,6 @@ returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
-set jit = off
 as $$
 declare
     v_environment_id constant uuid := (
@@ -76,7 +75,6 @@ language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
 set enable_hashjoin = on  -- the caller may turn it off
-set jit = off
 as $$
 declare
     v_queued record;
@@ -132,7 +130,6 @@ returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
-set jit = off
 as $$
 begin
     if cardinality(p_ids) = 0 then
@@ -222,7 +219,6 @@ set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
 set enable_seqscan = off  -- the table grows
 set plan_cache_mode = force_generic_plan  -- plan once
-set jit = off
 as $$
 declare
     v_environment_id constant uuid := (

@@ -80,7 +80,6 @@ returns table (
 )
 language sql stable
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
     with objects as materialized (
         select

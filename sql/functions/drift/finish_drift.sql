@@ -74,7 +74,6 @@ returns table (
 )
 language sql stable
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
     select given.address, given.deposed, finding.path, finding.id, finding.kind::text, case
         when finding.kind = 'deleted' then saved.id is null

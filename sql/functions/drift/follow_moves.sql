@@ -15,7 +15,6 @@ language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
 set enable_seqscan = off  -- the table grows
-set jit = off
 as $$
 declare
     v_state_id constant uuid := p_origin.state_id;

@@ -132,7 +132,6 @@ returns void
 language sql volatile
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = off  -- the planner cannot estimate the row count
-set jit = off
 as $$
     with others as materialized (
         select distinct b.config_path

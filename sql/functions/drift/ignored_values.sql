@@ -33,7 +33,6 @@ create or replace function kl_internal.classify_findings(p_state_id uuid)
 returns bigint
 language sql volatile
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
     with objects as materialized (
         select

@@ -117,7 +117,6 @@ returns table (state_id uuid, id bigint, path text, address text)
 language plpgsql stable rows 2
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
-set jit = off
 as $$
 begin
     return query
@@ -135,7 +134,6 @@ language plpgsql stable
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
 set enable_seqscan = off  -- the table grows
-set jit = off
 as $$
 begin
     return array(

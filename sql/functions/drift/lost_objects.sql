@@ -58,7 +58,6 @@ returns bigint[]
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
-set jit = off
 as $$
 declare
     v_lost     kl_internal.objects;
@@ -169,7 +168,6 @@ returns boolean
 language sql stable
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
-set jit = off
 as $$
     select exists (
         select

@@ -105,7 +105,6 @@ language plpgsql stable rows 5
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
 set plan_cache_mode = force_generic_plan  -- plan once
-set jit = off
 as $$
 declare
     v_state_id  constant uuid := p_object.state_id;

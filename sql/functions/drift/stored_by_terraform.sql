@@ -33,7 +33,6 @@ returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
-set jit = off
 as $$
 declare
     v_state_id constant uuid := p_run.state_id;

@@ -24,7 +24,6 @@ returns table (
 )
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
 declare
     v_state   constant kl.states := kl_internal.find_anywhere(p_state);

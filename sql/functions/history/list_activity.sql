@@ -20,7 +20,6 @@ returns setof kl.activity
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
-set jit = off
 as $$
 declare
     v_prefix constant text := coalesce(p_prefix, '');

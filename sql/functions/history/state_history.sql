@@ -93,7 +93,6 @@ returns table (from_no bigint, to_no bigint, versions bigint, saves int8multiran
 language plpgsql stable rows 20
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
-set jit = off
 as $$
 begin
     if p_every_save then

@@ -52,7 +52,6 @@ returns jsonb
 language plpgsql immutable parallel safe
 set search_path = pg_catalog, pg_temp
 set plan_cache_mode = force_generic_plan  -- plan once
-set jit = off
 as $$
 declare
     v_type   text := jsonb_typeof(p_old);

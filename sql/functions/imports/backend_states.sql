@@ -20,7 +20,6 @@ create or replace function kl.backend_states(p_backend text, p_config jsonb)
 returns table (name text, origin text, workspace text)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
 declare
     -- To save work, consider only the origins that contain the last segment of the key or prefix.
@@ -68,7 +67,6 @@ create or replace function kl.imports_at(p_location text)
 returns table (name text, origin text)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
 declare
     v_location constant text := (kl_internal.origin_locations(p_location))[1];

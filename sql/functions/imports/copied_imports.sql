@@ -2,7 +2,6 @@ create or replace function kl.copied_imports()
 returns table (state text, copy_of text, is_older boolean)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
 declare
     v_imported uuid[];

@@ -2,7 +2,6 @@ create or replace function kl.count_mirror(p_mirror text)
 returns table (states bigint, objects bigint, accounts bigint)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
 declare
     v_state_ids uuid[];

@@ -86,7 +86,6 @@ returns table (
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = off  -- after a first import, the statistics still expect few states
-set jit = off
 as $$
 begin
     perform kl_internal.require_permission('state:read');

@@ -117,7 +117,6 @@ create or replace function kl_internal.agreements(
 returns table (account text, region text, versions int8range)
 language plpgsql immutable rows 1
 set search_path = pg_catalog, pg_temp
-set jit = off
 set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
@@ -164,7 +163,6 @@ set enable_seqscan = off  -- the table grows
 set enable_mergejoin = off  -- a merge join would read the whole state for each object
 set enable_hashjoin = off  -- a hash join would read the whole state for each object
 set enable_memoize = off  -- Memoize would hash each object's attributes, and none repeat
-set jit = off
 set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare

@@ -106,7 +106,6 @@ set search_path = pg_catalog, pg_temp
 -- views skip other databases.
 set plan_cache_mode = force_custom_plan
 set enable_nestloop = on  -- the caller may turn it off
-set jit = off
 as $$
 declare
     -- Only kl.state_versions has the versions in other databases, and omits those that a deleted

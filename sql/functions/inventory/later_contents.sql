@@ -6,7 +6,6 @@ language plpgsql stable rows 2
 set plan_cache_mode = force_generic_plan  -- plan once
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
-set jit = off
 as $$
 begin
     return query

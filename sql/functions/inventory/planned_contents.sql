@@ -29,7 +29,6 @@ language plpgsql stable
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
 set enable_seqscan = off  -- the table grows
-set jit = off
 set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
@@ -58,7 +57,6 @@ create or replace function kl_internal.record_planned_moves(
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = off  -- the planner cannot know the number of objects
-set jit = off
 as $$
 declare
     v_moved constant bigint[] := array(

@@ -79,7 +79,6 @@ returns bigint
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = off  -- the planner cannot know the number of objects
-set jit = off
 set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
@@ -267,7 +266,6 @@ returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
-set jit = off
 set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare

@@ -23,7 +23,6 @@ security definer  -- analysts call it through views, and may not call its helper
 set search_path = pg_catalog, pg_temp
 set plan_cache_mode = force_generic_plan  -- plan once
 set enable_nestloop = on  -- the caller may turn it off
-set jit = off
 as $$
 declare
     v_path       constant text[] := kl_internal.strings_of(p_steps);

@@ -33,7 +33,6 @@ security definer  -- analysts call it through views
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
 set enable_seqscan = off  -- the table grows
-set jit = off
 set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
@@ -109,7 +108,6 @@ language plpgsql stable rows 5
 security definer  -- analysts call it through views
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
-set jit = off
 as $$
 begin
     return query
@@ -207,7 +205,6 @@ language plpgsql stable rows 20
 security definer  -- analysts call it through views
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
-set jit = off
 as $$
 begin
     return query

@@ -88,7 +88,6 @@ security definer  -- analysts call it through views, and may not call its helper
 set search_path = pg_catalog, pg_temp
 set plan_cache_mode = force_generic_plan  -- plan once
 set enable_nestloop = on  -- the caller may turn it off
-set jit = off
 as $$
 begin
     return query
@@ -117,7 +116,6 @@ language plpgsql stable parallel safe
 security definer  -- analysts call it through views, and may not call its helpers
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
-set jit = off
 as $$
 declare
     v_outcomes constant text[] := array(

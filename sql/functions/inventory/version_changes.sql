@@ -27,7 +27,6 @@ security definer  -- analysts call it through views
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
 set enable_seqscan = off  -- the table grows
-set jit = off
 set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare

@@ -156,7 +156,6 @@ create or replace function kl_internal.turns_of_names(
 returns kl_internal.paths
 language sql stable
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
     with names as materialized (
         select named.* from kl_internal.read_names(p_names) as named
@@ -190,7 +189,6 @@ create or replace function kl_internal.turns_of_updates(
 returns kl_internal.paths
 language sql stable
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
     select kl_internal.paths_below(array(
         select concat_ws('.', updated.provider_turn, updated.digest, own.digest)
@@ -216,7 +214,6 @@ create or replace function kl_internal.turns_of_new_parents(
 returns kl_internal.paths
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
 begin
     return kl_internal.paths_below(array(
@@ -268,7 +265,6 @@ returns table (
 )
 language sql stable
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
     with types as materialized (
         select given.provider, given.type, array_agg(given) as rows

@@ -78,7 +78,6 @@ create or replace function kl_internal.add_shapes(p_types jsonb, p_is_imported b
 returns integer
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
 declare
     v_types text[];

@@ -211,7 +211,6 @@ create or replace function kl_internal.carry_masks(p_version kl_internal.state_v
 returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
-set jit = off
 set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare

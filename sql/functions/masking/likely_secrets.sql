@@ -51,7 +51,6 @@ returns boolean
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
-set jit = off
 as $$
 declare
     -- Map the digest of each resource block of a type in known_secrets to that type's sensitive

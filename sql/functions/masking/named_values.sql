@@ -21,7 +21,6 @@ returns jsonb
 language plpgsql immutable parallel safe
 set search_path = pg_catalog, pg_temp
 set plan_cache_mode = force_generic_plan  -- plan once
-set jit = off
 as $$
 declare
     -- The field that is exempt from masking by name. In an ExternalSecret or a Google resource,

@@ -12,7 +12,6 @@ create or replace function kl_internal.learn_secrets(p_state_id uuid, p_ids bigi
 returns text
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
-set jit = off
 set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
@@ -228,7 +227,6 @@ create or replace function kl_internal.masked_strings(p_state_id uuid, p_ids big
 returns setof text
 language sql stable
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
     select string.value
     from (

@@ -16,7 +16,6 @@ returns jsonb
 language plpgsql stable parallel safe
 set search_path = pg_catalog, pg_temp
 set plan_cache_mode = force_generic_plan  -- plan once
-set jit = off
 as $$
 declare
     v_block jsonb;

@@ -26,7 +26,6 @@ create or replace function kl.remove_marks(
 returns table (config_address text, attribute text)
 language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
 declare
     v_state   constant kl_internal.states := kl_internal.lock_state_row(p_state, false, 'admin');

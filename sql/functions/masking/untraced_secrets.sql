@@ -16,7 +16,6 @@ language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
 set plan_cache_mode = force_generic_plan  -- plan once
-set jit = off
 as $$
 declare
     v_is_copy constant boolean := p_version.source in ('move', 'remove', 'rollback');

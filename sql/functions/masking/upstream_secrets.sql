@@ -73,7 +73,6 @@ create or replace function kl_internal.mark_objects(
 returns bigint[]
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
-set jit = off
 set enable_memoize = off  -- Memoize would hash each document, although none repeats
 set plan_cache_mode = force_generic_plan  -- plan once
 as $$

@@ -82,7 +82,6 @@ returns uuid[]
 language sql stable
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
-set jit = off
 as $$
     select array(
         select state.id

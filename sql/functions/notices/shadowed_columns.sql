@@ -13,7 +13,6 @@ set search_path = pg_catalog, pg_temp
 -- views skip other databases. Knowing the types also lets the planner use the index on type.
 set plan_cache_mode = force_custom_plan
 set enable_nestloop = on  -- the user's query may have run with nested loops off
-set jit = off
 as $$
 declare
     v_read   record;

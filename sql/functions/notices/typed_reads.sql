@@ -9,7 +9,6 @@ returns jsonb
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the user's query may have run with nested loops off
-set jit = off
 as $$
 declare
     v_paths jsonb;

@@ -14,7 +14,6 @@ language plpgsql stable
 set search_path = pg_catalog, pg_temp
 set plan_cache_mode = force_custom_plan  -- to use the index on the names in p_states
 set enable_nestloop = on  -- the user's query may have run with nested loops off
-set jit = off
 as $$
 declare
     v_names text[];
@@ -43,7 +42,6 @@ language plpgsql stable
 set search_path = pg_catalog, pg_temp
 set plan_cache_mode = force_custom_plan  -- to use the index on the names in p_states
 set enable_nestloop = on  -- the user's query may have run with nested loops off
-set jit = off
 as $$
 begin
     return query
@@ -96,7 +94,6 @@ language plpgsql stable
 set search_path = pg_catalog, pg_temp
 set plan_cache_mode = force_custom_plan  -- to use the index on the names in p_states
 set enable_nestloop = on  -- the user's query may have run with nested loops off
-set jit = off
 as $$
 declare
     v_state_ids constant uuid[] := array(
@@ -133,7 +130,6 @@ language plpgsql stable
 set search_path = pg_catalog, pg_temp
 set plan_cache_mode = force_custom_plan  -- to use the indexes on name and type
 set enable_nestloop = on  -- the user's query may have run with nested loops off
-set jit = off
 as $$
 declare
     v_missing uuid[];
@@ -190,7 +186,6 @@ language plpgsql stable
 set search_path = pg_catalog, pg_temp
 set plan_cache_mode = force_custom_plan  -- to use the index on the names in p_states
 set enable_nestloop = on  -- the user's query may have run with nested loops off
-set jit = off
 as $$
 declare
     v_either constant text := 'kl refresh or kl apply';

@@ -218,7 +218,6 @@ create or replace function kl_internal.coverage_problems()
 returns table (status text, message text, command text)
 language sql stable
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
     select
         case gap.cause when 'encrypted' then 'ok' else 'warning' end,

@@ -26,7 +26,6 @@ returns table (
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
-set jit = off
 as $$
 declare
     v_state_id uuid := (kl_internal.find_state(p_state, 'state:read', p_slice)).id;
@@ -109,7 +108,6 @@ returns table (
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
-set jit = off
 as $$
 #variable_conflict use_column
 declare

@@ -108,7 +108,6 @@ returns text[]
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- prevents a scan of all states' objects if the statistics lag
-set jit = off
 as $$
 declare
     -- Pruning deletes the rows that show an earlier write, so every later row may hide one.

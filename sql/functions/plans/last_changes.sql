@@ -21,7 +21,6 @@ returns table (address text, paths text[], version_no bigint, run_id uuid, is_ce
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
-set jit = off
 as $$
 declare
     v_slice     constant kl_internal.slice_paths := kl_internal.find_slice(p_state_id, p_slice);

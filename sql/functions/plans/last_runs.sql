@@ -33,7 +33,6 @@ returns table (
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
-set jit = off
 as $$
 #variable_conflict use_column
 declare

@@ -12,7 +12,6 @@ create or replace function kl.later_runs(p_state text, p_runs uuid[], p_slice te
 returns table (earlier_id uuid, run_id uuid, git_commit text, source json)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
 declare
     v_state_id uuid := (kl_internal.find_state(p_state, 'state:read', p_slice)).id;

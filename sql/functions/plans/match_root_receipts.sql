@@ -7,7 +7,6 @@ returns boolean[]
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off
-set jit = off
 as $$
 begin
     return array(

@@ -16,7 +16,6 @@ returns text[]
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
-set jit = off
 as $$
 declare
     v_state_id uuid := (kl_internal.find_state(p_state, 'state:read')).id;
@@ -67,7 +66,6 @@ returns text[]
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
-set jit = off
 as $$
 declare
     v_state   kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:read');

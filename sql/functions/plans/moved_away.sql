@@ -11,7 +11,6 @@ returns table (address text, new_address text, actor text, version_no bigint, on
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
-set jit = off
 as $$
 declare
     v_state_id constant uuid := (kl_internal.find_state(p_state, 'state:read', p_slice)).id;

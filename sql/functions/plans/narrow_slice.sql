@@ -96,7 +96,6 @@ create or replace function kl_internal.direct_reads(p_writes text[], p_edges jso
 returns jsonb
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
 declare
     v_needs constant jsonb := kl_internal.needs_by_block(p_edges);

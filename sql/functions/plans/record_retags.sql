@@ -8,7 +8,6 @@ create or replace function kl_internal.record_retags(p_state_id uuid, p_run_id u
 returns void
 language sql volatile
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
     with writes as materialized (
         select change.path, kl_internal.retagged_between(change.old_body, change.new_body) as tags

@@ -19,7 +19,6 @@ returns table (address text, apply_id uuid)
 language sql stable
 security definer  -- analysts call it through kl.resource_runs
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
     with applied as (
         select

@@ -49,7 +49,6 @@ returns text[]
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- receipts arrive in bulk, so the statistics lag
-set jit = off
 as $$
 declare
     v_state_id constant uuid := (kl_internal.find_state(p_state, 'state:read')).id;

@@ -7,7 +7,6 @@ returns table (no bigint, reason text)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- receipts arrive in bulk, so the statistics lag
-set jit = off
 as $$
 declare
     v_state_id uuid := (kl_internal.find_state(p_state, 'state:read')).id;
@@ -88,7 +87,6 @@ returns boolean
 language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off
-set jit = off
 as $$
 declare
     v_state_id uuid := (kl_internal.find_state(p_state, 'state:write')).id;

@@ -12,7 +12,6 @@ returns text[]
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- readings arrive in bulk, so the statistics lag
-set jit = off
 as $$
 declare
     v_state_id uuid := (kl_internal.find_state(p_state, 'state:read')).id;
@@ -58,7 +57,6 @@ returns void
 language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off
-set jit = off
 as $$
 declare
     v_state_id uuid := (kl_internal.find_state(p_state, 'state:write')).id;

@@ -2,7 +2,6 @@ create or replace function kl.match_workspaces(p_state text, p_ids jsonb)
 returns table (state text, is_given boolean, equal_ids bigint)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
 declare
     v_given  kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:read');

@@ -19,7 +19,6 @@ language plpgsql immutable parallel safe rows 3
 security definer  -- analysts call it through views, and may not call its helpers
 set search_path = pg_catalog, pg_temp
 set plan_cache_mode = force_generic_plan  -- plan once
-set jit = off
 as $$
 declare
     v_other_spellings constant text[] := kl_internal.other_spellings(p_type, p_attributes);

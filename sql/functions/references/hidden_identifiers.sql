@@ -15,7 +15,6 @@ language plpgsql immutable parallel safe
 security definer  -- analysts call it through views, and may not call its helpers
 set search_path = pg_catalog, pg_temp
 set plan_cache_mode = force_generic_plan  -- plan once
-set jit = off
 as $$
 declare
     v_with_words jsonb;

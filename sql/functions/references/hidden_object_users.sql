@@ -5,7 +5,6 @@ create or replace function kl.hidden_object_users(p_state text, p_addresses text
 returns table (used_address text, relation text)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
 declare
     v_local     constant text := coalesce(current_setting('kl.local', true), '');
@@ -89,7 +88,6 @@ create or replace function kl.slice_object_users(p_state text, p_addresses text[
 returns table (used_address text, relation text)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
 declare
     v_local  constant text := coalesce(current_setting('kl.local', true), '');

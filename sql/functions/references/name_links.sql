@@ -38,7 +38,6 @@ language plpgsql stable rows 1000 security definer
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = off  -- the planner expects few names, and would compare all pairs
 set enable_mergejoin = off  -- a merge join would sort every string with its object
-set jit = off
 as $$
 begin
     return query

@@ -8,7 +8,6 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 -- Plan each call anew: a cached plan would ignore kl.local, which limits views to this database.
 set plan_cache_mode = force_custom_plan
-set jit = off
 as $$
 declare
     v_local    constant text := current_setting('kl.local', true);

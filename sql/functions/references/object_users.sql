@@ -8,7 +8,6 @@ language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 -- Plan each call anew: a cached plan would ignore kl.local, which limits views to this database.
 set plan_cache_mode = force_custom_plan
-set jit = off
 as $$
 declare
     v_local       constant text := current_setting('kl.local', true);
@@ -57,7 +56,6 @@ create or replace function kl.unsearched_states(p_state text)
 returns table (state_name text, reason text)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
 declare
     v_local constant text := current_setting('kl.local', true);

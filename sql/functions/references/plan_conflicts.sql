@@ -25,7 +25,6 @@ create or replace function kl.plan_conflicts(
 returns table (relation text, user_no bigint, destroyed_no bigint, imported_no bigint)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
 begin
     perform kl_internal.find_state(p_state, 'state:read', p_slice);

@@ -67,7 +67,6 @@ returns text[]
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = off  -- the planner would look up the state of each identifier
-set jit = off
 as $$
 begin
     return array(
@@ -103,7 +102,6 @@ language plpgsql stable rows 10000 security definer
 set search_path = pg_catalog, pg_temp
 -- The planner expects one row in "owners", and with a nested loop would compare all pairs.
 set enable_nestloop = off
-set jit = off
 as $$
 begin
     return query

@@ -12,7 +12,6 @@ create or replace function kl.same_objects(
 returns table (object_no bigint, other_no bigint)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
 begin
     perform kl_internal.find_state(p_state, 'state:read', p_slice);

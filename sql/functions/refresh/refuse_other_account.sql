@@ -22,7 +22,6 @@ returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
-set jit = off
 as $$
 declare
     -- The region and account in a field "arn" at any depth of an object's text.

@@ -20,7 +20,6 @@ returns bigint[]
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
-set jit = off
 as $$
 begin
     if p_providers = '{}' or p_gone = '{}' and not exists (

@@ -7,7 +7,6 @@ returns table (address text, deposed_key text, moved_to text, is_replaced boolea
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
-set jit = off
 as $$
 declare
     v_state kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:write', p_slice);

@@ -11,7 +11,6 @@ returns table (old_id bigint, id bigint)
 language sql stable
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
-set jit = off
 as $$
     with old as materialized (
         select object.id, object.closed_no
@@ -61,7 +60,6 @@ returns table (address text, other_address text, actor text)
 language sql stable
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
-set jit = off
 as $$
     with restored as materialized (
         select old.*, object.closed_no, ending.created_at as closed_at
@@ -127,7 +125,6 @@ returns text[]
 language sql stable
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
-set jit = off
 as $$
     with absent as materialized (
         select old.id, old.address

@@ -88,7 +88,6 @@ returns text[]
 language sql stable
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
-set jit = off
 as $$
     select array(
         select 'Terraform forgets a moved object unless you name both of its addresses: '
@@ -118,7 +117,6 @@ returns text[]
 language sql stable
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
-set jit = off
 as $$
     with writes as (
         select

@@ -20,7 +20,6 @@ returns setof kl_internal.undo_step
 language sql stable
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
-set jit = off
 as $$
     with changes as materialized (
         select change.old_id, change.new_id

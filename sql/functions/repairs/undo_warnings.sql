@@ -101,7 +101,6 @@ returns text[]
 language sql stable
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
-set jit = off
 as $$
     with exchanges as materialized (
         select

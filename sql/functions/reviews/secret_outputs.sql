@@ -2,7 +2,6 @@ create or replace function kl.secret_outputs(p_state text, p_slice text default 
 returns text[]
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
 declare
     -- kl.stored_outputs also checks the caller's permission, and refuses an encrypted state.

@@ -47,7 +47,6 @@ create or replace function kl_internal.follow_edges(
 returns table (address text, instances text[], needed_by text)
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
 declare
     -- Each recursive step looks up edges in these jsonb maps. Unlike a join, that stays fast

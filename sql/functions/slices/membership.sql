@@ -133,7 +133,6 @@ returns kl_internal.arrival[]
 language sql stable
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
-set jit = off
 as $$
     with owners as materialized (
         select owner.* from kl_internal.slice_owners(p_state_id) as owner
@@ -173,7 +172,6 @@ create or replace function kl_internal.free_blocks(
 returns table (slice text, blocks text[])
 language sql stable strict
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
     with owners as materialized (
         select owner.* from kl_internal.slice_owners(p_state_id) as owner

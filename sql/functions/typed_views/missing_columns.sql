@@ -6,7 +6,6 @@ create or replace function kl_internal.missing_columns(p_types text[])
 returns table (type text, attributes text)
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
 declare
     v_states   constant uuid[] := kl_internal.states_in_focus(null, null);

@@ -13,7 +13,6 @@ create or replace function kl_internal.renew_typed_view(
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 set plan_cache_mode = force_generic_plan  -- plan once
-set jit = off
 as $$
 declare
     v_view    constant kl_internal.typed_views :=

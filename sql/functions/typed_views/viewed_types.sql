@@ -5,7 +5,6 @@ create or replace function kl_internal.viewed_types(p_pattern text)
 returns setof text
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
 declare
     v_like  constant text := replace(regexp_replace(p_pattern, '[%_\\]', '\\\&', 'g'), '*', '%');

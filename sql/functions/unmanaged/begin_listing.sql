@@ -56,7 +56,6 @@ create or replace function kl.begin_listing(
 returns table (region text, type text, field text, arn_prefix text, config jsonb)
 language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
 declare
     v_state   constant kl_internal.states := kl_internal.find_listing_state(p_state);

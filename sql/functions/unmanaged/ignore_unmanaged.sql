@@ -208,7 +208,6 @@ create or replace function kl_internal.count_ignored(p_environment_id uuid)
 returns bigint
 language sql stable
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
     select count(object.ignored_reason)
     from kl_internal.unmanaged_objects as object

@@ -21,7 +21,6 @@ returns table (
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
-set jit = off
 as $$
 declare
     v_state_ids constant uuid[] := array(

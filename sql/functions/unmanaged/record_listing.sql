@@ -73,7 +73,6 @@ returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = off  -- the planner cannot estimate either side
-set jit = off
 as $$
 declare
     -- Read the time and the versions before the delete, so that a version that is written
@@ -112,7 +111,6 @@ returns void
 language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = off  -- the planner cannot estimate what the arguments contain
-set jit = off
 as $$
 begin
     with list as materialized (

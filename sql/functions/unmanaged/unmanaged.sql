@@ -57,7 +57,6 @@ create or replace function kl.list_unmanaged(
 returns setof kl.unmanaged
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
 declare
     v_environments constant text[] := array(
@@ -92,7 +91,6 @@ returns table (
 )
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
 declare
     v_environments constant text[] := array(
@@ -130,7 +128,6 @@ language plpgsql stable
 security definer  -- analysts call it through views
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = off  -- the planner cannot estimate either side
-set jit = off
 as $$
 declare
     v_comparison kl_internal.unmatched_comparisons%rowtype;
@@ -184,7 +181,6 @@ language plpgsql stable
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
 set enable_seqscan = off  -- the table grows
-set jit = off
 as $$
 begin
     return query

@@ -52,7 +52,6 @@ returns setof kl.listing_gaps
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- it may have been turned off for the user's query
-set jit = off
 as $$
 declare
     v_environments constant text[] := array(
@@ -91,7 +90,6 @@ language plpgsql stable rows 3
 security definer  -- analysts call it through views
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
-set jit = off
 as $$
 begin
     return query

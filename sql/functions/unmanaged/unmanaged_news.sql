@@ -14,7 +14,6 @@ returns table (
 )
 language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
-set jit = off
 as $$
 declare
     v_environment_id constant uuid := (kl_internal.find_listing_state(p_state)).environment_id;

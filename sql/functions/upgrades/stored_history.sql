@@ -47,7 +47,6 @@ set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the tables may lack statistics, as after a restore
 set enable_mergejoin = off  -- a merge join would read the whole state for each object
 set enable_hashjoin = off  -- a hash join would read the whole state for each object
-set jit = off
 set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
