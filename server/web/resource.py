@@ -111,6 +111,7 @@ async def show_resource(reader: Reader, arguments: Arguments) -> Page:
         "attributes": _attributes(lives),
         "gaps": await reader.rows(_GAPS, state_id=state.state_id) if is_hidden else [],
         "listed": _LISTED,
+        "all_dependencies": arguments.get("dependencies") == "all",
     }
 
 

@@ -95,6 +95,13 @@ def test_users_in_another_database(newest_cluster):
         assert server.call("namesakes", state=far) == []
         assert server.rows("select count(*) from resource_references") == [(3,)]
         assert ">near</span>" in page(server, far)
+        reached = server.call(
+            "blast_radius", state=far, address="terraform_data.a", across_states=True
+        )
+        assert [(row["hops"], row["dependent_state"]) for row in reached] == [
+            (1, "near"),
+            (2, "app"),
+        ]
 
         server.superuser.execute(f'alter database "{away.name}" allow_connections false')
         server.superuser.execute(

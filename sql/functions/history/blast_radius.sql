@@ -47,11 +47,12 @@ p_address: a resource or a module. depth: the distance in the graph. Stored depe
 instance keys, so all instances of a dependent count. p_across_states: continue into the states that
 read the outputs of this one, and into their readers. A state does not record what its outputs
 depend on, so the result has every terraform_remote_state that reads this state, and all their
-dependents. It also has the objects in other states that contain the ID or ARN of the resource, or
-of one of its dependents in this state (see kl.object_users). depth is null for every row that is
-reached across a state boundary. hops: how many state boundaries the shortest path crosses. For
-output.NAME, readers that are known not to use it are left out. A warning with SQLSTATE 01KL1 names
-the states in kl.unlinked_reads that may also be readers.
+dependents. It also has the objects in other states that contain the ID or ARN of the resource or of
+any listed object (see kl.object_users), through any number of states that the caller may view.
+Terraform stores no dependencies for data sources. depth is null for every row that is reached
+across a state boundary. hops: how many state boundaries the shortest path crosses. For output.NAME,
+readers that are known not to use it are left out. A warning with SQLSTATE 01KL1 names the states in
+kl.unlinked_reads that may also be readers.
 Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL203, KL206.
 Tags: analysts, report.';
 

@@ -34,7 +34,9 @@ declare
     v_ids     uuid[];
     v_sources text[];
     v_readers text[];
-    v_changed text[];
+    v_reached kl_internal.state_address[];  -- the objects that the previous hop has added
+    v_known   kl_internal.state_address[] := '{}';  -- the objects of all hops so far
+    v_object  record;
 begin
     select array_agg(distinct r.config_address) into v_sources
     from kl_internal.secured_resources as r
@@ -67,17 +69,18 @@ begin
     order by w.depth, f.path collate "C";
 
     -- Collect the instances at p_address and their dependents in this state.
-    v_changed := array(
-        select d.address
+    v_reached := array(
+        select (v_state.state_id, d.address)::kl_internal.state_address
         from kl_internal.with_dependents(v_state.state_id, v_sources) as d
         where d.config_address <> all (v_sources) or d.config_address = p_address
             or kl_internal.paths_below(array[p_address]) @> d.path
     );
     loop
-        -- Each iteration crosses one state boundary, to the data sources that read the states
-        -- v_names. The first one also finds the objects that contain an ID or ARN of v_changed. For
-        -- output.NAME, it skips the data sources that an apply has recorded as not using NAME.
+        -- Each iteration crosses one state boundary: to the data sources that read the states
+        -- v_names, and to the objects that contain an identifier of v_reached. For output.NAME, the
+        -- first one skips the data sources that an apply has recorded as not using NAME.
         v_hops := v_hops + 1;
+        v_known := v_known || v_reached;
         select array_agg(r.state_id), array_agg(r.config_address), array_agg(r.address)
         into v_ids, v_sources, v_readers
         from (
@@ -89,23 +92,35 @@ begin
                     and v_output <> all (r.outputs)
                 ) is not true
             union
-            select u.* from kl_internal.users_elsewhere(v_state.state, v_changed) as u
-            where v_hops = 1 and v_changed <> '{}'
+            select u.* from kl_internal.users_elsewhere(v_reached, v_known) as u
         ) as r;
         exit when v_ids is null;
-        return query
-        select d.address, d.config_address, d.type, null::integer, s.short_name, v_hops
-        from (
-            select u.id, array_agg(u.source) as sources, array_agg(u.reader) as readers
-            from unnest(v_ids, v_sources, v_readers) as u (id, source, reader)
-            group by u.id
-        ) as u
-        join kl_internal.secured_states as s on s.state_id = u.id and s.state_id = any (v_ids)
-        cross join lateral kl_internal.with_readers(u.id, u.sources, u.readers) as d
-        order by s.short_name, d.path collate "C";
+        v_reached := '{}';
+        for v_object in
+            select u.id as state_id, s.short_name, d.*
+            from (
+                select u.id, array_agg(u.source) as sources, array_agg(u.reader) as readers
+                from unnest(v_ids, v_sources, v_readers) as u (id, source, reader)
+                group by u.id
+            ) as u
+            join kl_internal.secured_states as s on s.state_id = u.id and s.state_id = any (v_ids)
+            cross join lateral kl_internal.with_readers(u.id, u.sources, u.readers) as d
+            order by s.short_name, d.path collate "C"
+        loop
+            return query values (
+                v_object.address, v_object.config_address, v_object.type, null::integer,
+                v_object.short_name, v_hops
+            );
+            v_reached := v_reached
+                || (v_object.state_id, v_object.address)::kl_internal.state_address;
+        end loop;
 
-        -- Continue only from the states that were not visited before, so that the loop ends even if
-        -- states read each other.
+        -- Continue only from the objects and states that were not visited before, so that the loop
+        -- ends on a cycle.
+        v_reached := array(
+            select object::kl_internal.state_address
+            from (select * from unnest(v_reached) except select * from unnest(v_known)) as object
+        );
         select array_agg(s.state) || array_agg(s.short_name), v_seen || array_agg(s.state_id)
         into v_names, v_seen
         from kl_internal.secured_states as s
@@ -115,27 +130,44 @@ begin
 end;
 $$;
 
--- The objects in other states whose attributes contain the ID or ARN of an object at p_addresses.
-create or replace function kl_internal.users_elsewhere(p_state text, p_addresses text[])
+-- The objects that use or also manage one of p_used from another state, as in kl.object_users,
+-- except p_skipped. One search covers all states of p_used, because a hop can reach hundreds.
+create or replace function kl_internal.users_elsewhere(
+    p_used    kl_internal.state_address[],
+    p_skipped kl_internal.state_address[]
+)
 returns table (state_id uuid, config_address text, address text)
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
+-- Plan each call anew: a cached plan would ignore kl.local, which limits views to this database.
+set plan_cache_mode = force_custom_plan
 as $$
+declare
+    v_state_ids   constant uuid[] := array(select distinct u.state_id from unnest(p_used) as u);
+    v_identifiers text[];
 begin
+    v_identifiers := array(
+        select distinct own.identifier
+        from kl.resource_identifiers as own
+        -- "is true" keeps the subquery a hashed subplan, instead of a join.
+        where own.state_id = any (v_state_ids) and own.role <> 'mention'
+            and ((own.state_id, own.address) in (select * from unnest(p_used))) is true
+    );
+    if v_identifiers = '{}' then
+        return;
+    end if;
     return query
-    select state.state_id, object.config_address collate "default", object.address
+    select
+        found.state_id, kl_internal.path_address(kl_internal.config_path(found.address)),
+        found.address
     from (
-        select found.state_name, array_agg(found.address) as addresses
-        from kl.object_users(p_state, p_addresses) as found
-        group by found.state_name
-    ) as users
-    join kl_internal.secured_states as state on state.short_name = users.state_name
-    cross join lateral (
-        select object.config_address, object.address
-        from kl_internal.secured_resources as object
-        where object.state_id = state.state_id and object.address = any (users.addresses)
-        offset 0  -- reads only that state
-    ) as object;
+        select link.state_id, link.address
+        from kl_internal.object_links(v_identifiers) as link
+        where link.state_id <> link.used_state_id
+            and ((link.used_state_id, link.used_address) in (select * from unnest(p_used))) is true
+        except
+        select * from unnest(p_skipped)
+    ) as found;
 end;
 $$;
 
