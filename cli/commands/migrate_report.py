@@ -55,12 +55,12 @@ _CLOUD_WARNING: Final = (
 _UNLINKED_WARNING: Final = (
     "secrets from terraform_remote_state stay unmasked if the state that it reads is encrypted or"
     " not imported. Before you grant state:view, import that state or see"
-    " docs/move-in/migration-rules.md. Readers:"
+    " docs/move-in/sources.md#secrets-in-imported-states. Readers:"
 )
 _RESTAMPED_WARNING: Final = (
     "terraform state pull writes its own release into a file. If a release before 1.8 wrote a"
     " pulled state, its secrets may show in queries. Before you grant state:view, see"
-    " docs/move-in/migration-rules.md#pulled-states. States:"
+    " docs/move-in/sources.md#pulled-states. States:"
 )
 _STALE_READS: Final = (
     "These data sources still read another backend. Its values go stale once you switch:"

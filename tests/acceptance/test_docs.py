@@ -118,11 +118,10 @@ def test_command_line(reader: Reader, server: Server) -> None:
 
 @pytest.mark.slow
 def test_backend(reader: Reader) -> None:
-    before = {
-        "authentication": lambda: _enter_folder(reader, "prod", "apply -auto-approve"),
-        "troubleshooting": lambda: reader.run("terraform state pull >errored.tfstate"),
-    }
+    before = {"authentication": lambda: _enter_folder(reader, "prod", "apply -auto-approve")}
     reader.read("docs/start/http-backend.md", before)
+    reader.run("terraform state pull >errored.tfstate")
+    reader.read("docs/operate/recovery.md")
 
 
 @pytest.mark.slow
@@ -219,20 +218,15 @@ def test_scaling(reader: Reader, server: Server, newest_cluster: Cluster) -> Non
     prefix = server.call("create_environment", workspace="acme", name="production")
     for name in ("app", "db", "net"):
         server.backend(f"{prefix}/{name}").post(state(1, resource("a")))
-    with newest_cluster.empty_database() as other, newest_cluster.empty_database() as cloud:
+    with newest_cluster.empty_database() as other:
         for role_at_host, database, login in (
             ("kld@primary", server.database, "kl_server"),
             ("kld@replica", server.database, "kl_server"),
             ("kilolock@db2", other, "postgres"),
-            ("kilolock@cloud", cloud, "postgres"),
         ):
             url = f"postgresql://{role_at_host}.example.com/kilolock"
             reader.here[url] = f"'{database.conninfo(login)}'"
-        before = {
-            "several-databases": reader.administrate,
-            "a-managed-distributed-postgresql": lambda: reader.run(f"cd {ROOT}"),
-        }
-        reader.read("docs/operate/scaling.md", before)
+        reader.read("docs/operate/scaling.md", {"several-databases": reader.administrate})
 
 
 @pytest.mark.costly

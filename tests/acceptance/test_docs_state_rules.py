@@ -51,14 +51,13 @@ def bucket(reader, monkeypatch):
 
 
 @pytest.mark.costly
-def test_migration_rules(reader, bucket):
-    dns = _state_with("dns")
+def test_sources_and_switching(reader, bucket):
     documents = {
         "env:/prod/live/app/terraform.tfstate": _state_with(
             "database", reads={"bucket": BUCKET, "key": "live/network.tfstate"}
         ),
         "live/api/shop-prod.tfstate": _state_with("api"),
-        "live/dns.tfstate": dns,
+        "live/dns.tfstate": _state_with("dns"),
         "live/mail.tfstate": _state_with(
             "mail", reads={"bucket": "acme-finance", "key": "billing.tfstate"}
         ),
@@ -71,11 +70,9 @@ def test_migration_rules(reader, bucket):
         bucket.put(key, document)
     _write_repository_on_s3(reader)
 
-    before = {
-        "states-that-have-left-the-source": lambda: bucket.delete("live/retired.tfstate"),
-        "copies-of-a-state": lambda: bucket.put("live/core/dns.tfstate", dns),
-    }
-    reader.read("docs/move-in/migration-rules.md", before)
+    before = {"results": lambda: bucket.delete("live/retired.tfstate")}
+    reader.read("docs/move-in/sources.md", before)
+    reader.read("docs/move-in/switching.md")
 
 
 def _state_with(name, reads=None):
@@ -130,6 +127,7 @@ def test_state_rules(reader, server, tmp_path):
     _initialize(reader, "legacy", "legacy", 'provider "aws" {}')
 
     reader.read("docs/operate/state-rules.md")
+    reader.read("docs/plan-and-apply/guards.md")
 
 
 def _add_related_states(server):

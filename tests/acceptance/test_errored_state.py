@@ -45,7 +45,7 @@ def _outdated(terraform, backend):
 
 
 def _merge(terraform, after_pull=":"):
-    page = blocks(PAGES["docs/start/http-backend.md"])
+    page = blocks(PAGES["docs/operate/recovery.md"])
     addresses, recipe = (block for block in page if block.section.startswith("merge-an-outdated"))
     terraform.write(addresses.text, addresses.file)
     script = f"""

@@ -19,8 +19,9 @@ pytestmark = [
 WEB, FIX, QUEUE = (f'resource "terraform_data" "{name}" {{}}\n' for name in ("web", "fix", "queue"))
 
 
-def _follow(terraform, section, page="docs/operate/outage.md", exit_code=0):
-    *_, recipe = (block for block in blocks(PAGES[page]) if block.section == section)
+def _follow(terraform, section, exit_code=0):
+    page = blocks(PAGES["docs/operate/recovery.md"])
+    *_, recipe = (block for block in page if block.section == section)
     script = f"""
         set -e
         export TF_CLI_ARGS_apply=-auto-approve
@@ -75,7 +76,7 @@ def test_an_object_that_the_copy_lacks_survives(terraform, backend):
 
     _follow(terraform, "if-the-state-has-changed")
     terraform.write("terraform_data.fix\n", "created.txt")
-    _follow(terraform, "merge-an-outdated-erroredtfstate", "docs/start/http-backend.md")
+    _follow(terraform, "merge-an-outdated-erroredtfstate")
     assert _ids(backend.get().json()) == before | {"fix": applied["fix"]}
     terraform.write(WEB + FIX + QUEUE)
     terraform("plan", "-detailed-exitcode")

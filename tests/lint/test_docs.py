@@ -14,6 +14,8 @@ from tests.support.pages import PAGES, ROOT, anchor, blocks
 
 pytestmark = pytest.mark.variant
 
+OTHER_PAGES = ("CHANGELOG.md", "SECURITY.md", "sql/README.md", "tests/SPECIFICATIONS.md")
+
 
 def test_the_lists_of_views_and_functions_are_up_to_date(newest_cluster: Cluster) -> None:
     for page, expected in sql.pages(newest_cluster.shared_database).items():
@@ -40,7 +42,7 @@ def test_a_directory_without_a_task_is_named(monkeypatch: pytest.MonkeyPatch) ->
 
 def test_the_tests_named_for_the_specifications_exist() -> None:
     """On that page, the names of tests follow the link to their file."""
-    page = PAGES["docs/reference/specifications.md"]
+    page = ROOT / "tests/SPECIFICATIONS.md"
     named = []
     for line in page.read_text(encoding="utf-8").splitlines():
         file = None
@@ -75,14 +77,30 @@ def test_blocks_are_run_or_say_why_not(name: str) -> None:
     assert not unknown, "write ```text above what is only to read"
 
 
-@pytest.mark.parametrize("name", PAGES)
+@pytest.mark.parametrize("name", [*PAGES, *OTHER_PAGES])
 def test_links_lead_somewhere_on_github(name: str) -> None:
-    for target in re.findall(r"\]\(([^)\s]+)\)", PAGES[name].read_text(encoding="utf-8")):
+    page = ROOT / name
+    for target in re.findall(r"\]\(([^)\s]+)\)", page.read_text(encoding="utf-8")):
         path, _, section = target.partition("#")
         if not path.startswith("https://"):
-            found = PAGES[name].parent / path if path else PAGES[name]
+            found = page.parent / path if path else page
             assert found.exists(), target
             assert not section or section in _anchors(found), target
+
+
+def test_the_pages_that_messages_and_comments_name_exist():
+    named = {
+        target
+        for directory in ("cli", "server", "pyengine", "sql/functions", "deploy", "examples")
+        for path in (ROOT / directory).rglob("*")
+        if path.is_file() and path.suffix != ".pyc"
+        for target in re.findall(rb"(?<![\w/])docs/[\w/-]+\.md(?:#[\w-]+)?", path.read_bytes())
+    }
+    assert named
+    for target in named:
+        name, _, section = target.decode().partition("#")
+        assert name in PAGES
+        assert not section or section in _anchors(PAGES[name]), target
 
 
 def _anchors(page: Path) -> list[str]:

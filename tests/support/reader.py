@@ -60,6 +60,8 @@ class Reader:
     def read(self, page: str, before: Mapping[str, Callable[[], object]] | None = None) -> None:
         """Do what a page says. `before` has what happens when a section begins, by its anchor."""
         coming = dict(before or {})
+        missing = coming.keys() - {block.section for block in blocks(PAGES[page])}
+        assert not missing, f"{page} has no block under the headings {sorted(missing)}"
         for block in blocks(PAGES[page]):
             coming.pop(block.section, lambda: None)()
             match block.kind:

@@ -12,5 +12,5 @@
 - `switch` (kl migrate switch) rewrites a repository so that it uses the imported states.
 
 A *store* is a bucket or a directory with state files. A state's *origin* is the URL or the path
-that it was imported from. docs/move-in/migration-rules.md has the rules for users.
+that it was imported from. docs/move-in has the guides for users.
 """

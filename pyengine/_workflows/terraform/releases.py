@@ -2,7 +2,7 @@
 
 Any other release, and every prerelease, takes a slower path that does not rely on it. Before you
 raise a limit, read that release's source as described below, and update the table of releases in
-docs/operate/postgresql.md.
+docs/reference/compatibility.md.
 
 A release is named as `terraform version` prints it, such as "OpenTofu v1.11.5".
 """

@@ -55,7 +55,7 @@ NEXT_STEPS: Final = {
     Cause.UPSTREAM: "switch the root modules that they read, then switch again",
     Cause.ELSEWHERE: "run kl migrate switch there, and apply",
     Cause.UNKNOWN_VALUE: "set their variables as TF_VAR_NAME or in .kl.toml, then switch again",
-    Cause.UNSUPPORTED: "switch by hand; see docs/move-in/migration-rules.md",
+    Cause.UNSUPPORTED: "switch by hand; see docs/move-in/switching.md",
 }
 
 
