@@ -200,7 +200,7 @@ async def _renew_derived(conn: db.Connection, *, gains_shapes: bool) -> None:
     if gains_shapes:
         await conn.execute("select kl_internal.flag_stored_untraced()")
         await conn.execute(  # also for the types that the catalog lacks
-            "select kl_internal.follow_schemas(null, array_agg(distinct block.type))"
+            "select kl_internal.follow_schemas(null, array_agg(distinct block.type), '{}')"
             " from kl_internal.blocks as block"
         )
     await conn.execute("select kl_internal.mask_stored_listings()")

@@ -1,6 +1,6 @@
 -- The current resource objects that the caller may read, except those of encrypted states. They
--- come from resource_cache. If a state has pending cache updates in the queue cache_backlog
--- (fill_cache.sql), its rows are computed on demand instead.
+-- come from resource_cache, unless they are *stale*: listed in the queue cache_backlog
+-- (fill_cache.sql). Stale objects are masked on demand.
 create or replace view kl_internal.current_resources as
 select c.* from kl_internal.cached_resources as c
 union all
@@ -9,24 +9,60 @@ select c.* from kl_internal.uncached_resources as c;
 create or replace view kl_internal.cached_resources as
 select s.name as state_name, c.*
 from kl_internal.clear_states as s
-join kl_internal.resource_cache as c on c.state_id = s.id
--- Skip the states in cache_backlog. "case ... end is not null" keeps this condition out of the row
--- estimate. As an anti-join, it would be estimated from the queue table's unreliable statistics.
-where case when s.id not in (
-    select b.state_id from kl_internal.cache_backlog as b
-) then true end is not null;
+join kl_internal.fresh_cache as c on c.state_id = s.id;
 
--- The current resource objects of the states in cache_backlog, masked on demand.
+-- The rows of resource_cache that are not stale, in all states. The CASE keeps the conditions out
+-- of the row estimate. As anti-joins, they would be estimated from a queue's unreliable statistics.
+-- Each statement that meets a state with a backlog hashes all stale objects once.
+create or replace view kl_internal.fresh_cache as
+select cached.*
+from kl_internal.resource_cache as cached
+where case
+    when not exists (select from kl_internal.cache_backlog as batch) then true
+    when cached.state_id not in (select batch.state_id from kl_internal.cache_backlog as batch)
+        then true
+    when cached.state_id not in (select * from kl_internal.stale_states())
+        and (cached.state_id, cached.id) not in (select * from kl_internal.stale_objects())
+        then true
+end is not null;
+
+-- The current resource objects that are stale, masked on demand.
 create or replace view kl_internal.uncached_resources as
 select s.name as state_name, c.*
 from kl_internal.clear_states as s
 join kl_internal.computed_resources as c on c.state_id = s.id
 where exists (select from kl_internal.cache_backlog as b)
     and s.id = any (array(select distinct b.state_id from kl_internal.cache_backlog as b))
+    and case
+        when c.state_id in (select * from kl_internal.stale_states())
+            or (c.state_id, c.id) in (select * from kl_internal.stale_objects())
+            then true
+    end is not null
     -- This condition is always true. It makes the planner expect one uncached state instead of ten;
     -- usually there is none. The estimated cost of masking ten states would dwarf that of an
     -- analyst's join, and the planner might then choose a slow nested loop.
     and nullif(s.id, s.id) is null;
+
+-- The objects that cache_backlog lists by ID. This is a function so that the planner expects few
+-- rows, and so always hashes them. Otherwise it might search a long list once for each object.
+create or replace function kl_internal.stale_objects()
+returns table (state_id uuid, id bigint)
+language sql stable parallel safe rows 10
+security definer  -- analysts call it through views
+set search_path = pg_catalog, pg_temp
+as $$
+    select batch.state_id, unnest(batch.object_ids) from kl_internal.cache_backlog as batch;
+$$;
+
+-- The states in which every object is stale, as after an upgrade.
+create or replace function kl_internal.stale_states()
+returns setof uuid
+language sql stable parallel safe rows 10
+security definer  -- analysts call it through views
+set search_path = pg_catalog, pg_temp
+as $$
+    select batch.state_id from kl_internal.cache_backlog as batch where batch.object_ids is null;
+$$;
 
 -- Compute the rows that kl_internal.resource_cache should have, in its column order.
 create or replace view kl_internal.computed_resources as

@@ -27,8 +27,8 @@ declare
     v_elsewhere uuid[];
     v_counts    boolean;
 begin
-    -- Sort the states into three arrays: up to date in resource_cache, waiting in cache_backlog,
-    -- and stored in another database.
+    -- Sort the states into three arrays: up to date in resource_cache, with some objects in
+    -- cache_backlog, and stored in another database.
     select
         array_agg(state.id) filter (where backlog.state_id is null),
         array_agg(state.id) filter (where backlog.state_id is not null),
@@ -49,10 +49,16 @@ begin
         select * from kl_internal.counted_outlines(p_types, v_cached) where v_counts
         union all
         select * from kl_internal.present_outlines(p_types, v_cached) where not v_counts
+        union all
+        select object.type, object.outline, count(*), array_agg(distinct object.state_id)
+        from kl_internal.fresh_cache as object
+        where v_uncached is not null and object.state_id = any (v_uncached)
+            and (p_types is null or object.type = any (p_types))
+        group by object.type, object.outline
     ) as alike
     cross join lateral (
         select object.mode, object.attributes, object.hidden_cause, object.hidden_attributes
-        from kl_internal.resource_cache as object
+        from kl_internal.fresh_cache as object
         where (object.type, object.outline, object.state_id)
             = (alike.type, alike.outline, alike.state_ids[1])
         limit 1
@@ -64,7 +70,7 @@ begin
             object.mode, object.type, count(*), array_agg(distinct object.state_id),
             (array_agg(object.attributes))[1], min(object.hidden_cause),
             (array_agg(object.hidden_attributes))[1]
-        from kl_internal.computed_resources as object
+        from kl_internal.uncached_resources as object
         where object.state_id = any (v_uncached)
             and (p_types is null or object.type = any (p_types))
         group by object.mode, object.type, object.outline;

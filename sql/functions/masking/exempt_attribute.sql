@@ -14,7 +14,6 @@ declare
     );
 begin
     perform kl_internal.require_permission('admin', p_everywhere => true);
-    perform kl_internal.require_read_committed();
     if (p_type ~ '^[\w-]{1,255}$' and length(v_path) between 1 and 1000) is not true
         or p_is_exempt is null
     then
@@ -22,8 +21,7 @@ begin
             errcode = 'KL001', detail = '{}',
             message = 'give a resource type, the path of an attribute, and true or false';
     end if;
-    -- Wait for the transactions that are filling the caches with the earlier exemptions.
-    lock table kl_internal.resource_schemas in share row exclusive mode;
+    perform kl_internal.block_fillers();
     if p_is_exempt then
         insert into kl_internal.exempt_attributes values (v_type, v_path) on conflict do nothing;
     else
@@ -36,9 +34,7 @@ begin
                 message = format('the attribute %s of %s is not exempt', p_attribute, p_type);
         end if;
     end if;
-    perform kl_internal.invalidate_states(array(
-        select distinct block.state_id from kl_internal.blocks as block where block.type = v_type
-    ));
+    perform kl_internal.invalidate_types(null, array[v_type], array[v_type]);
     perform kl_internal.record_event(null, 'exempt_attribute', json_build_object(
         'type', p_type, 'attribute', v_path, 'is_exempt', p_is_exempt
     ));

@@ -7,9 +7,6 @@ declare
     v_added integer;
 begin
     perform kl_internal.require_permission('state:write', p_everywhere => true);
-    -- Require READ COMMITTED. The import invalidates rows of resource_cache, and an older snapshot
-    -- would miss recently cached rows.
-    perform kl_internal.require_read_committed();
     perform kl_internal.require_shapes(p_types);
     v_added := kl_internal.add_shapes(p_types, p_is_imported => true);
     perform kl_internal.record_event(null, 'import_provider_schemas', json_build_object(
@@ -80,11 +77,10 @@ language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_types text[];
+    v_types        text[];
+    v_marked_types text[];
 begin
-    -- Wait for the transactions that are filling resource_cache (fill_state), and for other
-    -- imports.
-    lock table kl_internal.resource_schemas in share row exclusive mode;
+    perform kl_internal.block_fillers();
     insert into kl_internal.attribute_types (type, digest, releases)
     select given.type, kl_internal.text_digest(given.attribute_types::text), given.attribute_types
     from jsonb_to_recordset(p_types) as given (mode text, type text, attribute_types jsonb)
@@ -105,10 +101,14 @@ begin
             given.shapes
         from jsonb_to_recordset(p_types) as given (source text, mode text, type text, shapes jsonb)
         on conflict do nothing
-        returning type
+        returning type, kl_internal.has_new_marks(null, type, marks)
     )
-    select coalesce(array_agg(added.type), '{}') into v_types from added;
-    perform kl_internal.follow_schemas(null, v_types);
+    select
+        coalesce(array_agg(added.type), '{}'),
+        array_agg(added.type) filter (where added.has_new_marks)
+    into v_types, v_marked_types
+    from added;
+    perform kl_internal.follow_schemas(null, v_types, v_marked_types);
     return cardinality(v_types);
 end;
 $$;

@@ -309,19 +309,19 @@ as $$
     );
 $$;
 
--- Apply new schemas of the types p_types to a state, or to all states if p_state_id is null.
--- Invalidate everything cached for the states with these types, because the masks of past objects
--- change too. Then check the candidates again: one that contains a newly masked value is a secret.
-create or replace function kl_internal.follow_schemas(p_state_id uuid, p_types text[])
+-- Apply new schemas of the types p_types to a state, or to all states if p_state_id is null. Those
+-- of p_marked_types have new marks. Invalidate what was cached with the earlier schemas. Then check
+-- the candidates again: one that contains a newly masked value is a secret.
+create or replace function kl_internal.follow_schemas(
+    p_state_id     uuid,
+    p_types        text[],
+    p_marked_types text[]
+)
 returns void
 language sql volatile
 set search_path = pg_catalog, pg_temp
 as $$
-    select kl_internal.invalidate_states(array(
-        select distinct block.state_id
-        from kl_internal.blocks as block
-        where block.type = any (p_types) and block.state_id = coalesce(p_state_id, block.state_id)
-    ));
+    select kl_internal.invalidate_types(p_state_id, p_types, p_marked_types);
     select kl_internal.mark_secrets(state.id, array(
         select object.id
         from kl_internal.blocks as block

@@ -76,7 +76,7 @@ $$;
 
 -- p_state_ids without the states in cache_backlog that have no hidden strings. After an upgrade all
 -- states are there, and grouping their objects would mask each one. This test masks only the
--- objects with incomplete marks (masking/contents.sql).
+-- stale objects with incomplete marks (masking/contents.sql).
 create or replace function kl_internal.states_that_may_hide(p_state_ids uuid[])
 returns uuid[]
 language sql stable
@@ -89,9 +89,8 @@ as $$
         where state.id not in (select batch.state_id from kl_internal.cache_backlog as batch)
             or exists (
                 select
-                from kl_internal.contents as content
-                where content.state_id = state.id and content.closed_no is null
-                    and content.hidden_cause is not null
+                from kl_internal.current_resources as object
+                where object.state_id = state.id and object.hidden_cause is not null
                 offset 0  -- keeps the planner from testing the objects of all states
             )
     );

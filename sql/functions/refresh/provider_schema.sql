@@ -63,8 +63,9 @@ language plpgsql volatile security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-    v_state_id uuid;
-    v_types    text[];
+    v_state_id     uuid;
+    v_types        text[];
+    v_marked_types text[];
 begin
     if (jsonb_typeof(p_provider), jsonb_typeof(p_resources)) is distinct from ('object', 'object')
     then
@@ -72,9 +73,31 @@ begin
             errcode = 'KL001', detail = '{}',
             message = 'provider and resources must be JSON objects';
     end if;
-    v_types := array(select jsonb_object_keys(p_resources));
-    if p_state is not null then
+    if p_state is null then
+        perform kl_internal.require_permission('state:write', p_everywhere => true);
+        perform kl_internal.block_fillers();
+    else
         v_state_id := (kl_internal.lock_state_row(p_state)).id;
+    end if;
+    -- Most types are the same as in the previous release, or on another platform.
+    select array_agg(given.key), array_agg(given.key) filter (where kl_internal.has_new_marks(
+        v_state_id, given.key, kl_internal.schema_marks(given.value -> 'block')
+    ))
+    into v_types, v_marked_types
+    from jsonb_each(p_resources) as given
+    where kl_internal.changes_type_block(v_state_id, given.key, p_source, given.value -> 'block');
+
+    if p_state is null then
+        insert into kl_internal.provider_schemas as p (source, hash, provider, version)
+        values (p_source, p_hash, p_provider, p_version)
+        on conflict (source, hash) do update
+        set provider = excluded.provider, version = excluded.version
+        where not p.provider ? 'get_provider_schema_optional';
+        insert into kl_internal.resource_schemas (source, hash, type, schema, marks)
+        select p_source, p_hash, r.key, r.value, kl_internal.schema_marks(r.value -> 'block')
+        from jsonb_each(p_resources) as r
+        on conflict (source, hash, type) do nothing;
+    else
         insert into kl_internal.state_schemas (state_id, type, source, hash, version, schema, marks)
         select
             v_state_id, r.key, p_source, p_hash, p_version, r.value,
@@ -83,27 +106,12 @@ begin
             case r.key when '' then '[]' else kl_internal.schema_marks(r.value -> 'block') end
         from jsonb_each(p_resources || jsonb_build_object('', p_provider)) as r
         on conflict (state_id, type, source, hash) do nothing;
-        if found then
-            perform kl_internal.follow_schemas(v_state_id, v_types);
-        end if;
-        perform kl_internal.classify_findings(v_state_id);
-        return;
     end if;
-    perform kl_internal.require_permission('state:write', p_everywhere => true);
-    -- Require READ COMMITTED: with an older snapshot, follow_schemas below would miss rows that
-    -- other transactions have cached since.
-    perform kl_internal.require_read_committed();
-    insert into kl_internal.provider_schemas as p (source, hash, provider, version)
-    values (p_source, p_hash, p_provider, p_version)
-    on conflict (source, hash) do update
-    set provider = excluded.provider, version = excluded.version
-    where not p.provider ? 'get_provider_schema_optional';
-    insert into kl_internal.resource_schemas (source, hash, type, schema, marks)
-    select p_source, p_hash, r.key, r.value, kl_internal.schema_marks(r.value -> 'block')
-    from jsonb_each(p_resources) as r
-    on conflict (source, hash, type) do nothing;
-    if found then
-        perform kl_internal.follow_schemas(null, v_types);
+    if found and v_types is not null then
+        perform kl_internal.follow_schemas(v_state_id, v_types, v_marked_types);
+    end if;
+    if p_state is not null then
+        perform kl_internal.classify_findings(v_state_id);
     end if;
 end;
 $$;
@@ -171,4 +179,26 @@ as $$
     where kl_internal.common_name(c.source) = kl_internal.provider_source(p_provider)
     order by c.fetched_at desc
     limit 1;
+$$;
+
+-- Whether the block p_block of a new schema differs from the result of type_block in one state, or
+-- in any state if p_state_id is null. If not, the schema changes neither masks nor diffs.
+create or replace function kl_internal.changes_type_block(
+    p_state_id uuid,
+    p_type     text,
+    p_source   text,
+    p_block    jsonb
+)
+returns boolean
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select p_block is distinct from kl_internal.type_block(p_state_id, p_type, p_source)
+        or p_state_id is null and exists (
+            select
+            from kl_internal.blocks as block
+            join kl_internal.state_schemas as own
+                on own.state_id = block.state_id and own.type = p_type
+            where block.type = p_type and own.schema -> 'block' <> p_block
+        );
 $$;
